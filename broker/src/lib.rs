@@ -7,6 +7,7 @@
 //! ```
 
 mod advertised;
+mod backoff;
 mod broker;
 mod catalog;
 mod cluster;
@@ -25,6 +26,7 @@ mod solitary;
 mod store_kind;
 mod stores;
 mod subscription;
+mod tasks;
 mod time;
 mod trace;
 

@@ -8,7 +8,7 @@ use hqueue_protocol::stored::StoredMessage;
 use hqueue_storage::store::{QueueStore, StoreError};
 
 use super::story::{self, Content, Key};
-use crate::partition::{MessageScanner, TopicFilter};
+use crate::partition::{HiddenMessages, MessageScanner, TopicFilter};
 
 /// So much is read at once when the index is made.
 const READ_MESSAGES: u32 = 10_000;
@@ -68,15 +68,6 @@ impl LetterIndex {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Readers do not see this message.
-    #[must_use]
-    pub fn hides(&self, message: &StoredMessage<'_>) -> bool {
-        // A removal may be seen before it is noted; its value is empty, letters of empty messages are rare.
-        self.lock().hidden.contains(&message.id)
-            || (message.value.is_empty()
-                && story::decode(message).is_ok_and(|m| matches!(story::content(&m), Content::Removal(_))))
-    }
-
     pub(super) fn contains(&self, key: &Key) -> bool {
         self.lock().letters.contains_key(key)
     }
@@ -127,6 +118,15 @@ impl LetterIndex {
     /// Everything is gone.
     pub fn clear(&self) {
         *self.lock() = Known::default();
+    }
+}
+
+impl HiddenMessages for LetterIndex {
+    fn hides(&self, message: &StoredMessage<'_>) -> bool {
+        // A removal may be seen before it is noted; its value is empty, letters of empty messages are rare.
+        self.lock().hidden.contains(&message.id)
+            || (message.value.is_empty()
+                && story::decode(message).is_ok_and(|m| matches!(story::content(&m), Content::Removal(_))))
     }
 }
 

@@ -4,14 +4,17 @@ use std::sync::Arc;
 
 use hqueue_protocol::stored::{StoredMessage, TopicTable};
 
-use crate::dead_letters::LetterIndex;
+/// A predicate for stored messages that readers must not see, such as removed dead letters.
+pub trait HiddenMessages: std::fmt::Debug + Send + Sync {
+    fn hides(&self, message: &StoredMessage<'_>) -> bool;
+}
 
 /// The topics that a reader wants; none named means all.
 #[derive(Clone, Debug, Default)]
 pub struct TopicFilter {
     topics: Arc<[Vec<u8>]>,
     /// Of a dead-letter queue: what is removed is not seen.
-    letters: Option<Arc<LetterIndex>>,
+    letters: Option<Arc<dyn HiddenMessages>>,
 }
 
 impl PartialEq for TopicFilter {
@@ -47,8 +50,8 @@ impl TopicFilter {
 
     /// The same in a dead-letter queue.
     #[must_use]
-    pub fn among_letters(self, letters: Option<Arc<LetterIndex>>) -> Self {
-        Self { letters, ..self }
+    pub fn among_letters(self, letters: Option<Arc<impl HiddenMessages + 'static>>) -> Self {
+        Self { letters: letters.map(|letters| letters as _), ..self }
     }
 
     #[must_use]

@@ -6,6 +6,6 @@ mod scanner;
 mod scanner_tests;
 mod waiters;
 
-pub use filter::TopicFilter;
+pub use filter::{HiddenMessages, TopicFilter};
 pub use scanner::{Fill, MessageScanner, MissingCounts};
-pub use waiters::CommitWaiters;
+pub use waiters::{CommitWaiters, Wake};

@@ -5,13 +5,17 @@ use std::sync::{Arc, PoisonError, RwLock};
 use hqueue_storage::store::CommitListener;
 use tokio::sync::Notify;
 
-use crate::subscription::SubscriptionWorker;
+/// A reader that is notified of commits to a partition.
+pub trait Wake: std::fmt::Debug + Send + Sync {
+    /// Called on the committing thread, so it must not block.
+    fn on_commit(self: Arc<Self>);
+}
 
 /// For each partition of a queue the workers that push it, and the fetches that wait for a message. A worker that has caught up is an
 /// entry here and nothing else.
 #[derive(Debug)]
 pub struct CommitWaiters {
-    partitions: Vec<RwLock<Vec<Arc<SubscriptionWorker>>>>,
+    partitions: Vec<RwLock<Vec<Arc<dyn Wake>>>>,
     fetches: Arc<WaitingFetches>,
 }
 
@@ -39,19 +43,22 @@ impl CommitWaiters {
         }
     }
 
-    fn of(&self, partition: i16) -> Option<&RwLock<Vec<Arc<SubscriptionWorker>>>> {
+    fn of(&self, partition: i16) -> Option<&RwLock<Vec<Arc<dyn Wake>>>> {
         usize::try_from(partition).ok().and_then(|p| self.partitions.get(p))
     }
 
-    pub fn add(&self, worker: Arc<SubscriptionWorker>) {
-        if let Some(waiters) = self.of(worker.partition()) {
+    pub fn add(&self, partition: i16, worker: Arc<impl Wake + 'static>) {
+        if let Some(waiters) = self.of(partition) {
             waiters.write().unwrap_or_else(PoisonError::into_inner).push(worker);
         }
     }
 
-    pub fn remove(&self, worker: &Arc<SubscriptionWorker>) {
-        if let Some(waiters) = self.of(worker.partition()) {
-            waiters.write().unwrap_or_else(PoisonError::into_inner).retain(|w| !Arc::ptr_eq(w, worker));
+    pub fn remove(&self, partition: i16, worker: &Arc<impl Wake>) {
+        if let Some(waiters) = self.of(partition) {
+            waiters
+                .write()
+                .unwrap_or_else(PoisonError::into_inner)
+                .retain(|w| !std::ptr::addr_eq(Arc::as_ptr(w), Arc::as_ptr(worker)));
         }
     }
 
@@ -65,7 +72,7 @@ impl CommitListener for CommitWaiters {
     fn committed(&self, partition: i16) {
         if let Some(waiters) = self.of(partition) {
             for worker in waiters.read().unwrap_or_else(PoisonError::into_inner).iter() {
-                SubscriptionWorker::committed(worker);
+                Arc::clone(worker).on_commit();
             }
         }
         if let Some(fetches) = self.fetches.of(partition) {

@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use super::shared::TaskScope;
 use super::worker::SubscriptionWorker;
 use crate::paths;
+use crate::tasks::TaskScope;
 
 /// A node is written at most once in so long.
 const INTERVAL: Duration = Duration::from_secs(1);

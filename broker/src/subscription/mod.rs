@@ -4,7 +4,6 @@
 //! endpoint; a `MessageSender` serves the line over one connection: it takes the next worker, has its scanner fill a batch,
 //! calls, and settles what the endpoint answered. The [`CheckpointUpdater`] writes the checkpoints that have moved.
 
-pub mod backoff;
 mod call_log;
 mod caller;
 mod checkpoint;
@@ -32,13 +31,15 @@ mod unread;
 mod window;
 mod worker;
 
+pub(crate) use crate::backoff;
+pub use crate::tasks::TaskScope;
 pub use call_log::{Call, CallLog, CallResult, Calls, Event, Mover, What};
 pub use checkpoint::{Checkpoint, CheckpointUpdater};
 pub use endpoint::{EndpointSpec, Takes};
 pub use flights::FlightPlace;
 pub use letter::{DeadLetter, DeadLetterBox, SharedDeadLetterBox};
 pub use options::{OPTION_NAMES, OptionError, SubscriptionOptions};
-pub use shared::{SubscriptionShared, TaskScope};
+pub use shared::SubscriptionShared;
 pub use subscription::{Subscription, SubscriptionRecord, SubscriptionState};
 pub use topics_json::{from_slice as topics_from_json, to_vec as topics_to_json};
 pub use under_way::OnItsWay;

@@ -93,7 +93,7 @@ impl Subscription {
     }
 
     fn hand_over(&self, worker: &Arc<SubscriptionWorker>, next: &Self) {
-        self.waiters.remove(worker);
+        self.waiters.remove(worker.partition(), worker);
         worker.close();
         worker.forget();
         let heir = next.new_worker(worker.partition(), worker.checkpoint());

@@ -5,9 +5,6 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use hqueue_protocol::id::MessageId;
-use tokio::runtime::Handle;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use super::call_log::{Calls, What};
 use super::checkpoint::CheckpointUpdater;
@@ -22,24 +19,8 @@ use super::window::Window;
 use super::worker::SubscriptionWorker;
 use crate::cluster::Ownership;
 use crate::partition::TopicFilter;
+use crate::tasks::TaskScope;
 use crate::time::Moment;
-
-/// Where the broker's tasks run and how they are told to stop.
-#[derive(Clone, Debug)]
-pub struct TaskScope {
-    pub handle: Handle,
-    pub tasks: TaskTracker,
-    /// No new calls.
-    pub stop: CancellationToken,
-    /// Calls under way are dropped.
-    pub abort: CancellationToken,
-}
-
-impl TaskScope {
-    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.spawn_on(task, &self.handle);
-    }
-}
 
 /// The part of a subscription that its workers, endpoints and senders share.
 #[derive(Debug)]

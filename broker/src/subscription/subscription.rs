@@ -151,7 +151,7 @@ impl Subscription {
 
     pub(super) fn begin(&self, worker: &Arc<SubscriptionWorker>) {
         self.workers.write().unwrap_or_else(PoisonError::into_inner).insert(worker.partition(), Arc::clone(worker));
-        self.waiters.add(Arc::clone(worker));
+        self.waiters.add(worker.partition(), Arc::clone(worker));
         SubscriptionWorker::wake(worker);
     }
 
@@ -159,7 +159,7 @@ impl Subscription {
     pub fn end(&self, partition: i16) {
         let ended = self.workers.write().unwrap_or_else(PoisonError::into_inner).remove(&partition);
         if let Some(worker) = ended {
-            self.waiters.remove(&worker);
+            self.waiters.remove(worker.partition(), &worker);
             worker.close();
             worker.forget();
         }
@@ -270,7 +270,7 @@ impl Subscription {
     /// No more calls; waits for those under way, at most so long.
     pub async fn stop(&self, at_most: Duration) {
         let workers = self.workers();
-        workers.iter().for_each(|worker| self.waiters.remove(worker));
+        workers.iter().for_each(|worker| self.waiters.remove(worker.partition(), worker));
         self.set_endpoints(Vec::new());
         // Those too that a change in coordination has taken away a moment before.
         let leaving = self.leaving.lock().unwrap_or_else(PoisonError::into_inner).clone();

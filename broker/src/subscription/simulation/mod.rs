@@ -32,7 +32,7 @@ use super::call_log::Calls;
 use super::checkpoint::{Checkpoint, CheckpointUpdater};
 use super::endpoint::EndpointSpec;
 use super::options::{OnPoison, Ordering as MessageOrder, SubscriptionOptions};
-use super::shared::{SubscriptionShared, TaskScope};
+use super::shared::SubscriptionShared;
 use super::subscription::{Subscription, SubscriptionRecord, SubscriptionState};
 use super::unread::{Readers, Unread};
 use super::worker::before;
@@ -40,6 +40,7 @@ use crate::cluster::{Lease, Ownership};
 use crate::explain::state_of;
 use crate::partition::{CommitWaiters, TopicFilter};
 use crate::paths;
+use crate::tasks::TaskScope;
 
 const QUEUE: &str = "q";
 const NAME: &str = "s";

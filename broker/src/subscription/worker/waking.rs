@@ -6,19 +6,21 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::SubscriptionWorker;
+use crate::partition::Wake;
+
+impl Wake for SubscriptionWorker {
+    fn on_commit(self: Arc<Self>) {
+        if self.turn.wake() {
+            Self::gather(&self);
+        }
+    }
+}
 
 impl SubscriptionWorker {
     /// There may be something to send. Cheap, never blocks for long, callable from any thread.
     pub fn wake(worker: &Arc<Self>) {
         if worker.turn.wake() {
             worker.shared.enqueue(worker);
-        }
-    }
-
-    /// A message was committed. It may wait for others.
-    pub fn committed(worker: &Arc<Self>) {
-        if worker.turn.wake() {
-            Self::gather(worker);
         }
     }
 

@@ -1,8 +1,8 @@
-//! How long to wait before something that failed is tried again.
+//! Exponential backoff with jitter.
 
 use std::time::Duration;
 
-/// The wait before repetition number `failures` (1 is the first): `min` doubling to `max`, with 20 % of jitter either way.
+/// The delay before retry number `failures` (1 is the first): doubles from `min` up to `max`, with 20% jitter either way.
 /// `dice` is uniform in 0..1.
 #[must_use]
 pub fn delay(min: Duration, max: Duration, failures: u32, dice: f64) -> Duration {
