@@ -69,7 +69,8 @@ pub enum WhenFull {
 
 /// All the queues of one broker.
 pub trait MessageStore: Debug + Send + Sync + 'static {
-    /// Opens the queue, making it if it is new. Data of another queue of the same name is removed, never served.
+    /// Opens the queue, creating it if it is new. Data of another queue of the same name is never served. Fails if data that the
+    /// store knows it had is missing, or is in an unsupported format; the call can be retried.
     /// `listener` is told of every commit, from a thread of the store: it must not block.
     fn open_queue(
         &self,
@@ -85,6 +86,17 @@ pub trait MessageStore: Debug + Send + Sync + 'static {
 
     /// Counters of the whole store, for the metrics.
     fn counters(&self) -> StoreCounters;
+
+    /// Lists the queue data on the local disk: open, not open and quarantined. An entry whose uid belongs to no queue is leftover data.
+    fn stored_queues(&self) -> BoxFuture<'_, Result<Vec<StoredQueue>, StoreError>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
+    }
+
+    /// Looks for messages stored under `name`, before a queue of that name is created. Opening the queue with the uid that is returned
+    /// adopts them. Fails if the data cannot be read, or if the disk cannot tell `name` from the name of another queue.
+    fn leftover(&self, _name: &str) -> BoxFuture<'_, Result<Option<Leftover>, StoreError>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
 }
 
 /// One open queue. Cheap to share; methods without a future never wait for a sync or a read of a disk.
@@ -103,6 +115,44 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
     /// The same from wherever the messages lie. Reads a bounded stretch of the store, so it may return few blocks, or none with
     /// `at_end` false: go on at `next`.
     fn read(&self, partition: i16, from: Cursor, max_bytes: usize) -> BoxFuture<'_, Result<ReadBatch, StoreError>>;
+
+    /// Like [`read`](Self::read), for a reader that only wants `topics` (empty: all). The store may replace consecutive blocks that
+    /// have none of them with one [`Block`] without `parts`, which still accounts for their ids and running numbers.
+    fn read_topics(
+        &self,
+        partition: i16,
+        from: Cursor,
+        max_bytes: usize,
+        _topics: Arc<[Vec<u8>]>,
+    ) -> BoxFuture<'_, Result<ReadBatch, StoreError>> {
+        self.read(partition, from, max_bytes)
+    }
+
+    /// The lag of a reader of `topics` (empty: all) at `from`, computed from metadata. `None` if the store has no such metadata: use
+    /// [`count_from`](Self::count_from) and a read instead.
+    fn backlog(
+        &self,
+        _partition: i16,
+        _from: MessageId,
+        _topics: Arc<[Vec<u8>]>,
+    ) -> BoxFuture<'_, Result<Option<Backlog>, StoreError>> {
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
+    /// The running number at which the partition was last truncated, or 0 if unknown. A gap below it is not expiry.
+    fn truncated_below(&self, _partition: i16) -> u64 {
+        0
+    }
+
+    /// Why appends currently fail, if they do. The store recovers by itself, and this handle stays valid.
+    fn write_failure(&self) -> Option<String> {
+        None
+    }
+
+    /// The size of the queue's files, or `None` if it has none on the local disk.
+    fn disk_bytes(&self) -> Option<u64> {
+        None
+    }
 
     /// New ids of the partition will be above `floor`.
     fn raise_ids(&self, partition: i16, floor: MessageId) -> Result<(), StoreError>;
@@ -146,6 +196,47 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
     /// Ends what is under way in a partition and writes down what the next owner needs. It answers [`StoreError::NotHeld`] from then on.
     fn release(&self, _partition: i16) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(std::future::ready(Ok(())))
+    }
+}
+
+/// A directory of queue data, see [`MessageStore::stored_queues`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct StoredQueue {
+    pub name: String,
+    /// Nil if the files do not tell.
+    pub uid: Uuid,
+    pub path: PathBuf,
+    pub bytes: u64,
+    /// It was moved aside for another queue of the same name.
+    pub quarantined: bool,
+}
+
+/// Messages that a new queue can adopt, see [`MessageStore::leftover`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Leftover {
+    pub stored: StoredQueue,
+    pub messages: u64,
+    /// The adopting queue needs at least this many partitions.
+    pub min_partitions: i16,
+    /// No message arrived before this time, in milliseconds since 1970 UTC. The adopting queue's TTL counts from arrival.
+    pub oldest_ms: i64,
+}
+
+/// The unread messages of a partition, see [`QueueStore::backlog`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Backlog {
+    pub count: Count,
+    /// A lower bound for the id of the first of them, within the same block.
+    pub oldest: Option<MessageId>,
+}
+
+impl Backlog {
+    #[must_use]
+    pub const fn new(count: Count, oldest: Option<MessageId>) -> Self {
+        Self { count, oldest }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The file system as the log and the journal see it: [`RealDisk`] is the machine's, [`SimulatedDisk`] one in memory whose power can
+//! The file system as the log and the journal see it: [`RealDisk`] is the machine's, `SimulatedDisk` one in memory whose power can
 //! be cut and whose calls can be made to fail.
 //!
 //! # What a disk promises
@@ -9,6 +9,7 @@
 //!   again tells nothing.
 
 mod real;
+#[cfg(any(test, feature = "testing"))]
 mod simulated;
 mod whole;
 
@@ -20,6 +21,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub use real::RealDisk;
+#[cfg(any(test, feature = "testing"))]
 pub use simulated::{PowerCut, SimulatedDisk};
 pub use whole::{create_dir_durably, read_exact_at, read_file, write_all_at, write_file_atomically, zeros};
 
