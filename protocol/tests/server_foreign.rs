@@ -1,6 +1,7 @@
 //! Peers that speak no Thrift, and peers that only look in.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "a test")]
 
+#[path = "server/support/mod.rs"]
 mod server_support;
 
 use std::io::Read;

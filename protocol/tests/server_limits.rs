@@ -1,6 +1,7 @@
 //! Limits of a request, of memory, of connections and of file descriptors.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "a test")]
 
+#[path = "server/support/mod.rs"]
 mod server_support;
 
 use std::fs::File;

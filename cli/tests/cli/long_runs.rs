@@ -1,12 +1,9 @@
 //! Commands that run until they are told to stop.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by them")]
-
-mod support;
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, ChildStdout, Stdio};
 
-use support::{Broker, hqueue, run, send, wait};
+use crate::support::{Broker, hqueue, run, send, wait};
 
 /// `hqueue subscribe`, killed with the test.
 struct Subscriber {

@@ -1,11 +1,8 @@
 //! Wrong usage ends with exit code 2 and names the word; no broker ends with 1, soon.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by them")]
-
-mod support;
 
 use std::time::{Duration, Instant};
 
-use support::{hqueue, nobody, run};
+use crate::support::{hqueue, nobody, run};
 
 #[test]
 fn wrong_usage_is_named() {

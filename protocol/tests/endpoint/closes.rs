@@ -1,7 +1,4 @@
 //! Consumers that close connections: idle ones for nothing, others for a reason.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "a test")]
-
-mod endpoint_support;
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -9,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use endpoint_support::{Fake, batch, plain_caller, read_call, reply};
+use crate::support::{Fake, batch, plain_caller, read_call, reply};
 use hqueue_protocol::endpoint::CallError;
 
 const LONG: Duration = Duration::from_secs(8);

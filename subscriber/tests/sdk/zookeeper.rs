@@ -1,15 +1,12 @@
 //! Connected to a real ZooKeeper: brokers are found and followed; who cannot be reached is named.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by them")]
-
-mod support;
 
 use std::time::{Duration, Instant};
 
+use crate::support::cluster::{Cluster, options};
+use crate::support::{Broker, PATIENCE, eventually};
 use hqueue::{ConnectOptions, Error, HQueue, Listeners, Scan, Subscription};
 use hqueue_broker::Coordination;
 use hqueue_coordination::zookeeper::ZooKeeperOptions;
-use support::cluster::{Cluster, options};
-use support::{Broker, PATIENCE, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn brokers_are_found_and_followed() {

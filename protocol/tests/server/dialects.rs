@@ -1,13 +1,10 @@
 //! The stock library's clients are answered in the dialect they speak.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "a test")]
-
-mod server_support;
 
 use std::net::TcpStream;
 
+use crate::support::{TestServer, call, framed, oneway, reply};
 use hqueue_protocol::generated::{HQueueSubscriberServiceSyncClient, THQueueSubscriberServiceSyncClient, TMessage, TMessageID};
 use hqueue_protocol::server::ServerOptions;
-use server_support::{TestServer, call, framed, oneway, reply};
 use thrift::protocol::{
     TBinaryInputProtocol, TBinaryOutputProtocol, TCompactInputProtocol, TCompactOutputProtocol, TInputProtocol, TOutputProtocol,
 };
@@ -61,7 +58,7 @@ fn stock_clients_of_all_four_dialects_are_served_at_once() {
     });
     assert_eq!(server.counters.requests(), 20);
     assert_eq!(server.counters.accepted_connections(), 5);
-    server_support::eventually("all are gone", || server.counters.open_connections() == 0);
+    crate::support::eventually("all are gone", || server.counters.open_connections() == 0);
     assert!(server.counters.bytes_in() > 5 * 2_000_000);
 }
 

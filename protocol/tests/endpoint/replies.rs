@@ -1,13 +1,10 @@
 //! What a consumer may send in place of a reply.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "a test")]
-
-mod endpoint_support;
 
 use std::io::{Read, Write};
 use std::sync::Arc;
 use std::time::Duration;
 
-use endpoint_support::{Fake, answer_all, batch, hang, message, options, plain_caller, read_call, reply};
+use crate::support::{Fake, answer_all, batch, hang, message, options, plain_caller, read_call, reply};
 use hqueue_protocol::endpoint::{CallError, EndpointCaller, IdleEnd};
 use hqueue_protocol::wire::{MessageType, Protocol, Transport};
 

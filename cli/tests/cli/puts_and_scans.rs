@@ -1,11 +1,8 @@
 //! `put` and `scan`: what goes in comes out.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by them")]
-
-mod support;
 
 use std::process::Stdio;
 
-use support::{Broker, run};
+use crate::support::{Broker, run};
 
 /// Values of a scan, without partition, id and topic.
 fn values(scan: &str) -> Vec<&str> {

@@ -1,14 +1,11 @@
 //! Consumers with the habits of single libraries, which the memory of an endpoint learns.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "a test")]
-
-mod endpoint_support;
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use endpoint_support::{Fake, answer_all, batch, hang, options, plain_caller, read_call, reply};
+use crate::support::{Fake, answer_all, batch, hang, options, plain_caller, read_call, reply};
 use hqueue_protocol::endpoint::{CallError, EndpointCaller, EndpointMemory};
 
 /// The server leaves a connection that is idle for so long.
@@ -64,7 +61,7 @@ async fn a_server_that_ends_at_another_protocol_is_asked_in_its_own_in_the_end()
         let began = Instant::now();
         // Until it listens nothing is tried, and until it has ended another connection may be made to it.
         while !life.is_finished() {
-            assert!(began.elapsed() < endpoint_support::PATIENCE);
+            assert!(began.elapsed() < crate::support::PATIENCE);
             let error = caller.consume(&[]).await.unwrap_err();
             assert!(error.is_connect(), "{error}");
         }

@@ -1,12 +1,9 @@
 //! Scanners: ranges, topics, ends, and a broker that has forgotten them.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by them")]
-
-mod support;
 
 use std::collections::BTreeMap;
 
+use crate::support::Broker;
 use hqueue::{ErrorCode, MessageId, NewMessage, Queue, Scan};
-use support::Broker;
 
 /// Puts the numbers of a range into a partition; even ones under the topic `even`.
 async fn put_numbers(queue: &Queue, partition: i16, numbers: std::ops::Range<usize>) -> Vec<MessageId> {

@@ -1,14 +1,11 @@
 //! Subscribers that register themselves in a real ZooKeeper: which nodes stand there, in whose session, and until when.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by them")]
-
-mod support;
 
 use std::time::Duration;
 
+use crate::support::cluster::{Cluster, QUEUE, path, session};
+use crate::support::{Seen, eventually};
 use hqueue::{ErrorCode, Listeners, Position, SubscriberSpec, Subscription};
 use hqueue_coordination::NodeKind;
-use support::cluster::{Cluster, QUEUE, path, session};
-use support::{Seen, eventually};
 
 const BOTH: &[&str] = &["address", "topics"];
 

@@ -1,12 +1,9 @@
 //! Subscribers: pushed to while they run, from where they were when they come back.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by them")]
-
-mod support;
 
 use std::time::Duration;
 
+use crate::support::{Broker, Seen, eventually};
 use hqueue::{ErrorCode, Listeners, Message, Position, Queue, Subscription};
-use support::{Broker, Seen, eventually};
 
 async fn endpoints(queue: &Queue, broker: &Broker) -> Vec<String> {
     let status = broker.connect().await.admin().queue_status(queue.name()).await.unwrap();

@@ -1,12 +1,9 @@
 //! Calls that wait for something to happen hold up nobody, and do not outlive their peer.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "a test")]
-
-mod server_support;
 
 use std::net::Shutdown;
 
+use crate::support::{TestServer, bytes_struct, call, eventually, reply};
 use hqueue_protocol::server::{ServerOptions, Stopped};
-use server_support::{TestServer, bytes_struct, call, eventually, reply};
 
 /// What `wait` answers when it was told to hurry.
 const HURRIED: &[u8] = &[0];

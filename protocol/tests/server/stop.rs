@@ -1,14 +1,11 @@
 //! A stop lets calls in hand end, closes everything, and takes no longer than it may.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "a test")]
-
-mod server_support;
 
 use std::io::Read;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+use crate::support::{TestServer, bytes_struct, call, eventually, reply};
 use hqueue_protocol::server::{ServerOptions, Stopped};
-use server_support::{TestServer, bytes_struct, call, eventually, reply};
 
 #[test]
 fn calls_in_hand_end_and_no_others_begin() {

@@ -1,10 +1,7 @@
 //! Every way to put, and what comes back.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by them")]
 
-mod support;
-
+use crate::support::Broker;
 use hqueue::{Error, ErrorCode, HQueue, MessageId, NewMessage, Scan, Target, partition_of_key};
-use support::Broker;
 
 #[tokio::test]
 async fn messages_are_where_the_put_says() {

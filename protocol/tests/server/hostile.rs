@@ -1,10 +1,7 @@
 //! Requests that are no good: sizes, nesting, types. The connection is closed, the peer is told why if it can be.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "a test")]
 
-mod server_support;
-
+use crate::support::{TestServer, call, exception, framed, oneway, reply};
 use hqueue_protocol::server::ServerOptions;
-use server_support::{TestServer, call, exception, framed, oneway, reply};
 
 /// The head of a list of structs in field 1.
 const LIST: [u8; 4] = [0x0f, 0, 1, 0x0c];

@@ -1,12 +1,9 @@
 //! The producer: many puts at once, in order, each with its own answer.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by them")]
-
-mod support;
 
 use std::sync::Arc;
 
+use crate::support::Broker;
 use hqueue::{Error, ErrorCode, NewMessage, ProducerOptions, Scan, Target};
-use support::Broker;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_tasks_put_at_once_and_each_learns_its_place() {
@@ -97,7 +94,7 @@ async fn close_waits_for_what_was_handed_over_and_drop_does_not_hang() {
     let pending = producer.enqueue(Target::Any, NewMessage::new("t", "dropped")).await.unwrap();
     drop(producer);
     // It may have been sent or not; it must be said.
-    let _ = tokio::time::timeout(support::PATIENCE, pending.placed()).await.unwrap();
+    let _ = tokio::time::timeout(crate::support::PATIENCE, pending.placed()).await.unwrap();
     broker.stop().await;
 }
 

@@ -1,10 +1,7 @@
 //! Queues and subscribers, made, shown and removed from the command line.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by them")]
 
-mod support;
-
+use crate::support::Broker;
 use serde_json::json;
-use support::Broker;
 
 #[test]
 fn a_queue_from_creation_to_its_end() {

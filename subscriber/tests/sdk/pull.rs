@@ -1,12 +1,9 @@
 //! The pull consumer: positions kept by the broker and by itself, waits, shares, and what a dropped fetch leaves.
-#![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "a test fails by them")]
-
-mod support;
 
 use std::time::{Duration, Instant};
 
+use crate::support::{Broker, PATIENCE};
 use hqueue::{Error, ErrorCode, Fetched, MessageId, Position, PullConsumer};
-use support::{Broker, PATIENCE};
 
 fn values(fetched: &Fetched) -> Vec<String> {
     fetched.messages.iter().map(|m| String::from_utf8(m.value.to_vec()).unwrap()).collect()

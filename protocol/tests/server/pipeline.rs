@@ -1,12 +1,9 @@
 //! Several calls of one connection under way together: what begins when, and in what order replies come.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "a test")]
-
-mod server_support;
 
 use std::io::Write;
 
+use crate::support::{TestServer, bytes_struct, call, eventually, exception, pattern, reply};
 use hqueue_protocol::server::ServerOptions;
-use server_support::{TestServer, bytes_struct, call, eventually, exception, pattern, reply};
 
 fn begun(server: &TestServer) -> Vec<String> {
     server.service.begun.lock().unwrap().clone()

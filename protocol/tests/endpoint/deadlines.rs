@@ -1,7 +1,4 @@
 //! Consumers that hang, and connections that cannot be made.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "a test")]
-
-mod endpoint_support;
 
 use std::future::Future;
 use std::io::Write;
@@ -9,7 +6,7 @@ use std::net::TcpListener;
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use endpoint_support::{Fake, answer_all, batch, hang, options, plain_caller, read_call, reply};
+use crate::support::{Fake, answer_all, batch, hang, options, plain_caller, read_call, reply};
 use hqueue_protocol::endpoint::{CallError, EndpointCaller};
 use tokio::net::{TcpSocket, TcpStream};
 

@@ -1,14 +1,11 @@
 //! Stock consumers of every dialect are found, called and remembered.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "a test")]
-
-mod endpoint_support;
 
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use endpoint_support::{Consumer, DIALECTS, Handler, PATIENCE, Stock, batch, options};
+use crate::support::{Consumer, DIALECTS, Handler, PATIENCE, Stock, batch, options};
 use hqueue_protocol::endpoint::{CallError, EndpointCaller, EndpointMemory};
 use hqueue_protocol::generated::HQueueSubscriberServiceSyncProcessor;
 use hqueue_protocol::wire::{Dialect, Protocol, Transport};
@@ -145,9 +142,9 @@ async fn another_dialect_under_the_same_address_is_found_anew() {
 
 #[tokio::test]
 async fn a_server_of_no_dialect_is_told_apart_from_one_that_is_away() {
-    let silent = endpoint_support::Fake::start(|number, stream| {
+    let silent = crate::support::Fake::start(|number, stream| {
         if number % 2 == 0 {
-            endpoint_support::hang(&stream)
+            crate::support::hang(&stream)
         }
     });
     let mut options = options(silent.address);

@@ -1,13 +1,10 @@
 //! Silent, slow and vanished peers lose their place; the others notice nothing.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "a test")]
-
-mod server_support;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use crate::support::{Peer, TestServer, bytes_struct, call, eventually, framed, reply};
 use hqueue_protocol::server::ServerOptions;
-use server_support::{Peer, TestServer, bytes_struct, call, eventually, framed, reply};
 
 const MS: Duration = Duration::from_millis(1);
 

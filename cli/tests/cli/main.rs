@@ -1,0 +1,8 @@
+//! The `hqueue` binary, run as a user runs it.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "tests fail by panicking")]
+
+mod administration;
+mod long_runs;
+mod puts_and_scans;
+mod support;
+mod usage;
