@@ -129,7 +129,9 @@ struct TRegistration {
   /** auto, buffered or framed. Absent: auto. */
   7: optional string transport,
   /** auto, binary or compact. Absent: auto. */
-  8: optional string protocol
+  8: optional string protocol,
+  /** Connections to this endpoint: auto, or 1 to 256. Absent: the subscription's setting. */
+  9: optional string connections
 }
 
 struct TRegistered {
@@ -232,7 +234,9 @@ struct TQueueSpec {
   /** What happens when that is reached: reject (puts are refused, the default) or drop_oldest. */
   6: optional string whenFull,
   /** With drop_oldest: what a subscription has not consumed is not dropped before its time; puts are refused instead. Absent: false. */
-  7: optional bool keepUnread
+  7: optional bool keepUnread,
+  /** Take over the stored messages of an earlier queue of this name whose metadata was lost. Absent: false. */
+  8: optional bool adopt
 }
 
 struct TQueueDescription {
@@ -377,7 +381,13 @@ struct TSubscriptionStatus {
   14: optional string lastError,
   /** RFC 3339. */
   15: optional string lastErrorTime,
-  16: list<TCheckpoint> checkpoints
+  16: list<TCheckpoint> checkpoints,
+  /** Conditions that need an operator's attention, as sentences. */
+  17: optional list<string> warnings,
+  /** With ordering by key: keys whose oldest message is failing. The list may be truncated. */
+  18: optional list<binary> blockedKeys,
+  /** Connections in use, over all endpoints. */
+  19: optional i32 connections
 }
 
 struct TPartitionStatus {
@@ -388,14 +398,18 @@ struct TPartitionStatus {
   4: optional string firstID,
   5: optional string lastID,
   6: i64 messages,
-  7: i64 bytes
+  7: i64 bytes,
+  /** Why the partition is offline or rejects puts. */
+  8: optional string reason
 }
 
 struct TQueueStatus {
   1: Text name,
   2: string state,
   3: list<TPartitionStatus> partitions,
-  4: list<TSubscriptionStatus> subscriptions
+  4: list<TSubscriptionStatus> subscriptions,
+  /** Conditions that need an operator's attention, as sentences. */
+  5: optional list<string> warnings
 }
 
 struct TBrokerStatus {
@@ -423,7 +437,15 @@ struct TClusterStatus {
   1: list<TBrokerStatus> brokers,
   2: list<TQueueSummary> queues,
   /** What is wrong with coordination, as the broker that was asked sees it; absent: nothing. */
-  3: optional string trouble
+  3: optional string trouble,
+  /** Conditions that need an operator's attention, as sentences. */
+  4: optional list<string> warnings
+}
+
+/** The partitions of one queue that a decommissioned broker owned. */
+struct TLostPartitions {
+  1: Text queueName,
+  2: list<i16> partitions
 }
 
 /**
@@ -474,7 +496,12 @@ service HQueueAdminService {
   void movePartition(1: Text queueName, 2: i16 partitionID, 3: string broker) throws (1: HQueueError error),
   /** Off, the balancer gives away new queues and what gone brokers had, and moves nothing else. */
   void switchBalancer(1: bool on) throws (1: HQueueError error),
-  bool isBalancerOn() throws (1: HQueueError error)
+  bool isBalancerOn() throws (1: HQueueError error),
+  /**
+   * Removes a broker that is permanently down and reassigns its partitions. Messages in its log are lost: the partitions restart empty, and
+   * their ids keep rising. Returns those partitions. With dryRun nothing is changed.
+   */
+  list<TLostPartitions> decommissionBroker(1: string broker, 2: bool dryRun) throws (1: HQueueError error)
 }
 
 /** A dead letter that is there. */

@@ -21,6 +21,7 @@ fn registration(name: &str, address: &str) -> TRegistration {
         partition_start_positions: None,
         transport: None,
         protocol: None,
+        connections: None,
     }
 }
 

@@ -158,6 +158,7 @@ pub fn registration(name: &str, address: &str) -> TRegistration {
         partition_start_positions: None,
         transport: None,
         protocol: None,
+        connections: None,
     }
 }
 

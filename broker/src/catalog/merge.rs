@@ -64,6 +64,9 @@ fn merge_subscription(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscr
             all.sort_by_key(|c| c.partition);
             Some(all)
         },
+        warnings: None,
+        blocked_keys: None,
+        connections: None,
     }
 }
 

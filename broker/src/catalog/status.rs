@@ -44,6 +44,7 @@ pub async fn queue_status(catalog: &Catalog, queue: &Queue, broker: &str) -> Res
         state: Some(queue.record().0.state.name().to_owned()),
         partitions: Some(partitions),
         subscriptions: Some(subscriptions),
+        warnings: None,
     })
 }
 
@@ -84,6 +85,7 @@ async fn partition_status(catalog: &Catalog, queue: &Queue, partition: i16, brok
         last_i_d: statistics.last.map(|id| id.to_string()),
         messages: Some(signed(statistics.messages)),
         bytes: Some(signed(statistics.bytes)),
+        reason: None,
     })
 }
 
@@ -122,6 +124,9 @@ pub async fn subscription_status(queue: &Queue, subscription: &Subscription) -> 
         last_error: last_error.as_ref().map(|e| e.text.clone()),
         last_error_time: last_error.map(|e| e.at.to_string()),
         checkpoints: Some(checkpoints),
+        warnings: None,
+        blocked_keys: None,
+        connections: None,
     })
 }
 

@@ -115,7 +115,7 @@ impl Gateway {
         for queue in self.catalog.queues() {
             queues.push(catalog::queue_summary(&self.catalog, &queue).await?);
         }
-        let mut status = TClusterStatus { brokers: Some(Vec::new()), queues: Some(queues), trouble: None };
+        let mut status = TClusterStatus { brokers: Some(Vec::new()), queues: Some(queues), trouble: None, warnings: None };
         let ours = TBrokerStatus {
             name: Some(self.options.name.clone()),
             address: Some(self.options.advertised.clone()),

@@ -648,10 +648,12 @@ pub struct TRegistration {
   pub transport: Option<String>,
   /// auto, binary or compact. Absent: auto.
   pub protocol: Option<String>,
+  /// Connections to this endpoint: auto, or 1 to 256. Absent: the subscription's setting.
+  pub connections: Option<String>,
 }
 
 impl TRegistration {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>> {
     TRegistration {
       subscriber: subscriber.into(),
       address: address.into(),
@@ -661,6 +663,7 @@ impl TRegistration {
       partition_start_positions: partition_start_positions.into(),
       transport: transport.into(),
       protocol: protocol.into(),
+      connections: connections.into(),
     }
   }
 }
@@ -676,6 +679,7 @@ impl TSerializable for TRegistration {
     let mut f_6: Option<BTreeMap<i16, String>> = None;
     let mut f_7: Option<String> = None;
     let mut f_8: Option<String> = None;
+    let mut f_9: Option<String> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -734,6 +738,10 @@ impl TSerializable for TRegistration {
           let val = i_prot.read_string()?;
           f_8 = Some(val);
         },
+        9 => {
+          let val = i_prot.read_string()?;
+          f_9 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -750,6 +758,7 @@ impl TSerializable for TRegistration {
       partition_start_positions: f_6,
       transport: f_7,
       protocol: f_8,
+      connections: f_9,
     };
     Ok(ret)
   }
@@ -809,6 +818,11 @@ impl TSerializable for TRegistration {
       o_prot.write_string(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.connections {
+      o_prot.write_field_begin(&TFieldIdentifier::new("connections", TType::String, 9))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -825,6 +839,7 @@ impl Default for TRegistration {
       partition_start_positions: Some(BTreeMap::new()),
       transport: Some("".to_owned()),
       protocol: Some("".to_owned()),
+      connections: Some("".to_owned()),
     }
   }
 }
@@ -1241,10 +1256,12 @@ pub struct TQueueSpec {
   pub when_full: Option<String>,
   /// With drop_oldest: what a subscription has not consumed is not dropped before its time; puts are refused instead. Absent: false.
   pub keep_unread: Option<bool>,
+  /// Take over the stored messages of an earlier queue of this name whose metadata was lost. Absent: false.
+  pub adopt: Option<bool>,
 }
 
 impl TQueueSpec {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7>(name: F1, partitions: F2, ttl_seconds: F3, configuration: F4, max_bytes: F5, when_full: F6, keep_unread: F7) -> TQueueSpec where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i64>>, F4: Into<Option<BTreeMap<String, String>>>, F5: Into<Option<i64>>, F6: Into<Option<String>>, F7: Into<Option<bool>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8>(name: F1, partitions: F2, ttl_seconds: F3, configuration: F4, max_bytes: F5, when_full: F6, keep_unread: F7, adopt: F8) -> TQueueSpec where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i64>>, F4: Into<Option<BTreeMap<String, String>>>, F5: Into<Option<i64>>, F6: Into<Option<String>>, F7: Into<Option<bool>>, F8: Into<Option<bool>> {
     TQueueSpec {
       name: name.into(),
       partitions: partitions.into(),
@@ -1253,6 +1270,7 @@ impl TQueueSpec {
       max_bytes: max_bytes.into(),
       when_full: when_full.into(),
       keep_unread: keep_unread.into(),
+      adopt: adopt.into(),
     }
   }
 }
@@ -1267,6 +1285,7 @@ impl TSerializable for TQueueSpec {
     let mut f_5: Option<i64> = None;
     let mut f_6: Option<String> = None;
     let mut f_7: Option<bool> = None;
+    let mut f_8: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -1309,6 +1328,10 @@ impl TSerializable for TQueueSpec {
           let val = i_prot.read_bool()?;
           f_7 = Some(val);
         },
+        8 => {
+          let val = i_prot.read_bool()?;
+          f_8 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -1324,6 +1347,7 @@ impl TSerializable for TQueueSpec {
       max_bytes: f_5,
       when_full: f_6,
       keep_unread: f_7,
+      adopt: f_8,
     };
     Ok(ret)
   }
@@ -1370,6 +1394,11 @@ impl TSerializable for TQueueSpec {
       o_prot.write_bool(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.adopt {
+      o_prot.write_field_begin(&TFieldIdentifier::new("adopt", TType::Bool, 8))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -1385,6 +1414,7 @@ impl Default for TQueueSpec {
       max_bytes: Some(0),
       when_full: Some("".to_owned()),
       keep_unread: Some(false),
+      adopt: Some(false),
     }
   }
 }
@@ -2635,10 +2665,16 @@ pub struct TSubscriptionStatus {
   /// RFC 3339.
   pub last_error_time: Option<String>,
   pub checkpoints: Option<Vec<TCheckpoint>>,
+  /// Conditions that need an operator's attention, as sentences.
+  pub warnings: Option<Vec<String>>,
+  /// With ordering by key: keys whose oldest message is failing. The list may be truncated.
+  pub blocked_keys: Option<Vec<Vec<u8>>>,
+  /// Connections in use, over all endpoints.
+  pub connections: Option<i32>,
 }
 
 impl TSubscriptionStatus {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16>(name: F1, state: F2, endpoints: F3, topics: F4, lag_messages: F5, lag_exact: F6, lag_seconds: F7, in_flight: F8, attempts: F9, delivered: F10, failed: F11, expired_messages: F12, dead_lettered: F13, last_error: F14, last_error_time: F15, checkpoints: F16) -> TSubscriptionStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<Vec<Vec<u8>>>>, F5: Into<Option<i64>>, F6: Into<Option<bool>>, F7: Into<Option<OrderedFloat<f64>>>, F8: Into<Option<i64>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<i64>>, F13: Into<Option<i64>>, F14: Into<Option<String>>, F15: Into<Option<String>>, F16: Into<Option<Vec<TCheckpoint>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19>(name: F1, state: F2, endpoints: F3, topics: F4, lag_messages: F5, lag_exact: F6, lag_seconds: F7, in_flight: F8, attempts: F9, delivered: F10, failed: F11, expired_messages: F12, dead_lettered: F13, last_error: F14, last_error_time: F15, checkpoints: F16, warnings: F17, blocked_keys: F18, connections: F19) -> TSubscriptionStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<Vec<Vec<u8>>>>, F5: Into<Option<i64>>, F6: Into<Option<bool>>, F7: Into<Option<OrderedFloat<f64>>>, F8: Into<Option<i64>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<i64>>, F13: Into<Option<i64>>, F14: Into<Option<String>>, F15: Into<Option<String>>, F16: Into<Option<Vec<TCheckpoint>>>, F17: Into<Option<Vec<String>>>, F18: Into<Option<Vec<Vec<u8>>>>, F19: Into<Option<i32>> {
     TSubscriptionStatus {
       name: name.into(),
       state: state.into(),
@@ -2656,6 +2692,9 @@ impl TSubscriptionStatus {
       last_error: last_error.into(),
       last_error_time: last_error_time.into(),
       checkpoints: checkpoints.into(),
+      warnings: warnings.into(),
+      blocked_keys: blocked_keys.into(),
+      connections: connections.into(),
     }
   }
 }
@@ -2679,6 +2718,9 @@ impl TSerializable for TSubscriptionStatus {
     let mut f_14: Option<String> = None;
     let mut f_15: Option<String> = None;
     let mut f_16: Option<Vec<TCheckpoint>> = Some(Vec::new());
+    let mut f_17: Option<Vec<String>> = None;
+    let mut f_18: Option<Vec<Vec<u8>>> = None;
+    let mut f_19: Option<i32> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -2768,6 +2810,30 @@ impl TSerializable for TSubscriptionStatus {
           i_prot.read_list_end()?;
           f_16 = Some(val);
         },
+        17 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_27 = i_prot.read_string()?;
+            val.push(list_elem_27);
+          }
+          i_prot.read_list_end()?;
+          f_17 = Some(val);
+        },
+        18 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_28 = i_prot.read_bytes()?;
+            val.push(list_elem_28);
+          }
+          i_prot.read_list_end()?;
+          f_18 = Some(val);
+        },
+        19 => {
+          let val = i_prot.read_i32()?;
+          f_19 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -2792,6 +2858,9 @@ impl TSerializable for TSubscriptionStatus {
       last_error: f_14,
       last_error_time: f_15,
       checkpoints: f_16,
+      warnings: f_17,
+      blocked_keys: f_18,
+      connections: f_19,
     };
     Ok(ret)
   }
@@ -2890,6 +2959,29 @@ impl TSerializable for TSubscriptionStatus {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.warnings {
+      o_prot.write_field_begin(&TFieldIdentifier::new("warnings", TType::List, 17))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.blocked_keys {
+      o_prot.write_field_begin(&TFieldIdentifier::new("blockedKeys", TType::List, 18))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_bytes(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.connections {
+      o_prot.write_field_begin(&TFieldIdentifier::new("connections", TType::I32, 19))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -2914,6 +3006,9 @@ impl Default for TSubscriptionStatus {
       last_error: Some("".to_owned()),
       last_error_time: Some("".to_owned()),
       checkpoints: Some(Vec::new()),
+      warnings: Some(Vec::new()),
+      blocked_keys: Some(Vec::new()),
+      connections: Some(0),
     }
   }
 }
@@ -2932,10 +3027,12 @@ pub struct TPartitionStatus {
   pub last_i_d: Option<String>,
   pub messages: Option<i64>,
   pub bytes: Option<i64>,
+  /// Why the partition is offline or rejects puts.
+  pub reason: Option<String>,
 }
 
 impl TPartitionStatus {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7>(partition: F1, owner: F2, state: F3, first_i_d: F4, last_i_d: F5, messages: F6, bytes: F7) -> TPartitionStatus where F1: Into<Option<i16>>, F2: Into<Option<String>>, F3: Into<Option<String>>, F4: Into<Option<String>>, F5: Into<Option<String>>, F6: Into<Option<i64>>, F7: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8>(partition: F1, owner: F2, state: F3, first_i_d: F4, last_i_d: F5, messages: F6, bytes: F7, reason: F8) -> TPartitionStatus where F1: Into<Option<i16>>, F2: Into<Option<String>>, F3: Into<Option<String>>, F4: Into<Option<String>>, F5: Into<Option<String>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<String>> {
     TPartitionStatus {
       partition: partition.into(),
       owner: owner.into(),
@@ -2944,6 +3041,7 @@ impl TPartitionStatus {
       last_i_d: last_i_d.into(),
       messages: messages.into(),
       bytes: bytes.into(),
+      reason: reason.into(),
     }
   }
 }
@@ -2958,6 +3056,7 @@ impl TSerializable for TPartitionStatus {
     let mut f_5: Option<String> = None;
     let mut f_6: Option<i64> = Some(0);
     let mut f_7: Option<i64> = Some(0);
+    let mut f_8: Option<String> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -2993,6 +3092,10 @@ impl TSerializable for TPartitionStatus {
           let val = i_prot.read_i64()?;
           f_7 = Some(val);
         },
+        8 => {
+          let val = i_prot.read_string()?;
+          f_8 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -3008,6 +3111,7 @@ impl TSerializable for TPartitionStatus {
       last_i_d: f_5,
       messages: f_6,
       bytes: f_7,
+      reason: f_8,
     };
     Ok(ret)
   }
@@ -3049,6 +3153,11 @@ impl TSerializable for TPartitionStatus {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.reason {
+      o_prot.write_field_begin(&TFieldIdentifier::new("reason", TType::String, 8))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3064,6 +3173,7 @@ impl Default for TPartitionStatus {
       last_i_d: Some("".to_owned()),
       messages: Some(0),
       bytes: Some(0),
+      reason: Some("".to_owned()),
     }
   }
 }
@@ -3078,15 +3188,18 @@ pub struct TQueueStatus {
   pub state: Option<String>,
   pub partitions: Option<Vec<TPartitionStatus>>,
   pub subscriptions: Option<Vec<TSubscriptionStatus>>,
+  /// Conditions that need an operator's attention, as sentences.
+  pub warnings: Option<Vec<String>>,
 }
 
 impl TQueueStatus {
-  pub fn new<F1, F2, F3, F4>(name: F1, state: F2, partitions: F3, subscriptions: F4) -> TQueueStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<TPartitionStatus>>>, F4: Into<Option<Vec<TSubscriptionStatus>>> {
+  pub fn new<F1, F2, F3, F4, F5>(name: F1, state: F2, partitions: F3, subscriptions: F4, warnings: F5) -> TQueueStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<TPartitionStatus>>>, F4: Into<Option<Vec<TSubscriptionStatus>>>, F5: Into<Option<Vec<String>>> {
     TQueueStatus {
       name: name.into(),
       state: state.into(),
       partitions: partitions.into(),
       subscriptions: subscriptions.into(),
+      warnings: warnings.into(),
     }
   }
 }
@@ -3098,6 +3211,7 @@ impl TSerializable for TQueueStatus {
     let mut f_2: Option<String> = Some("".to_owned());
     let mut f_3: Option<Vec<TPartitionStatus>> = Some(Vec::new());
     let mut f_4: Option<Vec<TSubscriptionStatus>> = Some(Vec::new());
+    let mut f_5: Option<Vec<String>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -3117,8 +3231,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPartitionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_27 = TPartitionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_27);
+            let list_elem_29 = TPartitionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_29);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -3127,11 +3241,21 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_28 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_28);
+            let list_elem_30 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_30);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
+        },
+        5 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_31 = i_prot.read_string()?;
+            val.push(list_elem_31);
+          }
+          i_prot.read_list_end()?;
+          f_5 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -3145,6 +3269,7 @@ impl TSerializable for TQueueStatus {
       state: f_2,
       partitions: f_3,
       subscriptions: f_4,
+      warnings: f_5,
     };
     Ok(ret)
   }
@@ -3179,6 +3304,15 @@ impl TSerializable for TQueueStatus {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.warnings {
+      o_prot.write_field_begin(&TFieldIdentifier::new("warnings", TType::List, 5))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3191,6 +3325,7 @@ impl Default for TQueueStatus {
       state: Some("".to_owned()),
       partitions: Some(Vec::new()),
       subscriptions: Some(Vec::new()),
+      warnings: Some(Vec::new()),
     }
   }
 }
@@ -3465,14 +3600,17 @@ pub struct TClusterStatus {
   pub queues: Option<Vec<TQueueSummary>>,
   /// What is wrong with coordination, as the broker that was asked sees it; absent: nothing.
   pub trouble: Option<String>,
+  /// Conditions that need an operator's attention, as sentences.
+  pub warnings: Option<Vec<String>>,
 }
 
 impl TClusterStatus {
-  pub fn new<F1, F2, F3>(brokers: F1, queues: F2, trouble: F3) -> TClusterStatus where F1: Into<Option<Vec<TBrokerStatus>>>, F2: Into<Option<Vec<TQueueSummary>>>, F3: Into<Option<String>> {
+  pub fn new<F1, F2, F3, F4>(brokers: F1, queues: F2, trouble: F3, warnings: F4) -> TClusterStatus where F1: Into<Option<Vec<TBrokerStatus>>>, F2: Into<Option<Vec<TQueueSummary>>>, F3: Into<Option<String>>, F4: Into<Option<Vec<String>>> {
     TClusterStatus {
       brokers: brokers.into(),
       queues: queues.into(),
       trouble: trouble.into(),
+      warnings: warnings.into(),
     }
   }
 }
@@ -3483,6 +3621,7 @@ impl TSerializable for TClusterStatus {
     let mut f_1: Option<Vec<TBrokerStatus>> = Some(Vec::new());
     let mut f_2: Option<Vec<TQueueSummary>> = Some(Vec::new());
     let mut f_3: Option<String> = None;
+    let mut f_4: Option<Vec<String>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -3494,8 +3633,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBrokerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_29 = TBrokerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_29);
+            let list_elem_32 = TBrokerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_32);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -3504,8 +3643,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueSummary> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_30 = TQueueSummary::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_30);
+            let list_elem_33 = TQueueSummary::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_33);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -3513,6 +3652,16 @@ impl TSerializable for TClusterStatus {
         3 => {
           let val = i_prot.read_string()?;
           f_3 = Some(val);
+        },
+        4 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_34 = i_prot.read_string()?;
+            val.push(list_elem_34);
+          }
+          i_prot.read_list_end()?;
+          f_4 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -3525,6 +3674,7 @@ impl TSerializable for TClusterStatus {
       brokers: f_1,
       queues: f_2,
       trouble: f_3,
+      warnings: f_4,
     };
     Ok(ret)
   }
@@ -3554,6 +3704,15 @@ impl TSerializable for TClusterStatus {
       o_prot.write_string(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.warnings {
+      o_prot.write_field_begin(&TFieldIdentifier::new("warnings", TType::List, 4))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3565,6 +3724,97 @@ impl Default for TClusterStatus {
       brokers: Some(Vec::new()),
       queues: Some(Vec::new()),
       trouble: Some("".to_owned()),
+      warnings: Some(Vec::new()),
+    }
+  }
+}
+
+//
+// TLostPartitions
+//
+
+/// The partitions of one queue that a decommissioned broker owned.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TLostPartitions {
+  pub queue_name: Option<Text>,
+  pub partitions: Option<Vec<i16>>,
+}
+
+impl TLostPartitions {
+  pub fn new<F1, F2>(queue_name: F1, partitions: F2) -> TLostPartitions where F1: Into<Option<Text>>, F2: Into<Option<Vec<i16>>> {
+    TLostPartitions {
+      queue_name: queue_name.into(),
+      partitions: partitions.into(),
+    }
+  }
+}
+
+impl TSerializable for TLostPartitions {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TLostPartitions> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = Some(Vec::new());
+    let mut f_2: Option<Vec<i16>> = Some(Vec::new());
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_35 = i_prot.read_i16()?;
+            val.push(list_elem_35);
+          }
+          i_prot.read_list_end()?;
+          f_2 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TLostPartitions {
+      queue_name: f_1,
+      partitions: f_2,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TLostPartitions");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.queue_name {
+      o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.partitions {
+      o_prot.write_field_begin(&TFieldIdentifier::new("partitions", TType::List, 2))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::I16, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_i16(*e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TLostPartitions {
+  fn default() -> Self {
+    TLostPartitions{
+      queue_name: Some(Vec::new()),
+      partitions: Some(Vec::new()),
     }
   }
 }
@@ -3863,8 +4113,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_31 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_31);
+            let list_elem_36 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_36);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -6064,8 +6314,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_32 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_32);
+            let list_elem_37 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_37);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -6358,8 +6608,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_33 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_33);
+            let list_elem_38 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_38);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -6615,8 +6865,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_34 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_34);
+            let list_elem_39 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_39);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -6805,8 +7055,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_35 = i_prot.read_bytes()?;
-            val.push(list_elem_35);
+            let list_elem_40 = i_prot.read_bytes()?;
+            val.push(list_elem_40);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -6940,8 +7190,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_36 = i_prot.read_bytes()?;
-            val.push(list_elem_36);
+            let list_elem_41 = i_prot.read_bytes()?;
+            val.push(list_elem_41);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -7021,8 +7271,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_37 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_37);
+            let list_elem_42 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_42);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -7940,6 +8190,9 @@ pub trait THQueueAdminServiceSyncClient {
   /// Off, the balancer gives away new queues and what gone brokers had, and moves nothing else.
   fn switch_balancer(&mut self, on: bool) -> thrift::Result<()>;
   fn is_balancer_on(&mut self) -> thrift::Result<bool>;
+  /// Removes a broker that is permanently down and reassigns its partitions. Messages in its log are lost: the partitions restart empty, and
+  /// their ids keep rising. Returns those partitions. With dryRun nothing is changed.
+  fn decommission_broker(&mut self, broker: String, dry_run: bool) -> thrift::Result<Vec<TLostPartitions>>;
 }
 
 pub trait THQueueAdminServiceSyncClientMarker {}
@@ -8560,6 +8813,33 @@ impl <C: TThriftClient + THQueueAdminServiceSyncClientMarker> THQueueAdminServic
       result.ok_or()
     }
   }
+  fn decommission_broker(&mut self, broker: String, dry_run: bool) -> thrift::Result<Vec<TLostPartitions>> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("decommissionBroker", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceDecommissionBrokerArgs { broker, dry_run };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("decommissionBroker", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceDecommissionBrokerResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -8607,6 +8887,9 @@ pub trait HQueueAdminServiceSyncHandler {
   /// Off, the balancer gives away new queues and what gone brokers had, and moves nothing else.
   fn handle_switch_balancer(&self, on: bool) -> thrift::Result<()>;
   fn handle_is_balancer_on(&self) -> thrift::Result<bool>;
+  /// Removes a broker that is permanently down and reassigns its partitions. Messages in its log are lost: the partitions restart empty, and
+  /// their ids keep rising. Returns those partitions. With dryRun nothing is changed.
+  fn handle_decommission_broker(&self, broker: String, dry_run: bool) -> thrift::Result<Vec<TLostPartitions>>;
 }
 
 pub struct HQueueAdminServiceSyncProcessor<H: HQueueAdminServiceSyncHandler> {
@@ -8684,6 +8967,9 @@ impl <H: HQueueAdminServiceSyncHandler> HQueueAdminServiceSyncProcessor<H> {
   }
   fn process_is_balancer_on(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_is_balancer_on(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_decommission_broker(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_decommission_broker(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -10010,6 +10296,66 @@ impl THQueueAdminServiceProcessFunctions {
       },
     }
   }
+  pub fn process_decommission_broker<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceDecommissionBrokerArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_decommission_broker(args.broker, args.dry_run) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("decommissionBroker", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceDecommissionBrokerResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceDecommissionBrokerResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("decommissionBroker", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("decommissionBroker", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("decommissionBroker", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("decommissionBroker", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncProcessor<H> {
@@ -10081,6 +10427,9 @@ impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncPro
       },
       "isBalancerOn" => {
         self.process_is_balancer_on(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "decommissionBroker" => {
+        self.process_decommission_broker(message_ident.sequence_number, i_prot, o_prot)
       },
       method => {
         Err(
@@ -10187,8 +10536,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_38 = i_prot.read_string()?;
-            val.push(list_elem_38);
+            let list_elem_43 = i_prot.read_string()?;
+            val.push(list_elem_43);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -10310,8 +10659,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_39 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_39);
+            let list_elem_44 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_44);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -11162,9 +11511,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_40 = i_prot.read_string()?;
-            let map_val_41 = i_prot.read_string()?;
-            val.insert(map_key_40, map_val_41);
+            let map_key_45 = i_prot.read_string()?;
+            let map_val_46 = i_prot.read_string()?;
+            val.insert(map_key_45, map_val_46);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -11536,8 +11885,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_42 = i_prot.read_i16()?;
-            val.push(list_elem_42);
+            let list_elem_47 = i_prot.read_i16()?;
+            val.push(list_elem_47);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -11677,8 +12026,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_43 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_43);
+            let list_elem_48 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_48);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -11834,8 +12183,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_44 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_44);
+            let list_elem_49 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_49);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -12203,8 +12552,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_45 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_45);
+            let list_elem_50 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_50);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -12830,6 +13179,152 @@ impl HQueueAdminServiceIsBalancerOnResult {
 }
 
 //
+// HQueueAdminServiceDecommissionBrokerArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceDecommissionBrokerArgs {
+  broker: String,
+  dry_run: bool,
+}
+
+impl HQueueAdminServiceDecommissionBrokerArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDecommissionBrokerArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<String> = None;
+    let mut f_2: Option<bool> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_string()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bool()?;
+          f_2 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceDecommissionBrokerArgs.broker", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceDecommissionBrokerArgs.dry_run", &f_2)?;
+    let ret = HQueueAdminServiceDecommissionBrokerArgs {
+      broker: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      dry_run: f_2.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("decommissionBroker_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("broker", TType::String, 1))?;
+    o_prot.write_string(&self.broker)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("dryRun", TType::Bool, 2))?;
+    o_prot.write_bool(self.dry_run)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceDecommissionBrokerResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceDecommissionBrokerResult {
+  result_value: Option<Vec<TLostPartitions>>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceDecommissionBrokerResult {
+  fn ok_or(self) -> thrift::Result<Vec<TLostPartitions>> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceDecommissionBroker"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDecommissionBrokerResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<Vec<TLostPartitions>> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_51 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_51);
+          }
+          i_prot.read_list_end()?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceDecommissionBrokerResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceDecommissionBrokerResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::List, 0))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
 // HQueueBrokerService service client
 //
 
@@ -13355,8 +13850,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_46 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_46);
+            let list_elem_52 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_52);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -13593,8 +14088,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_47 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_47);
+            let list_elem_53 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_53);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);

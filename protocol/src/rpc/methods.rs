@@ -110,6 +110,7 @@ methods! {
     MovePartition = "movePartition" MovePartitionArgs(1: queue_name: Text, 2: partition: i16, 3: broker: String) -> ();
     SwitchBalancer = "switchBalancer" SwitchBalancerArgs(1: on: bool) -> ();
     IsBalancerOn = "isBalancerOn" IsBalancerOnArgs() -> bool;
+    DecommissionBroker = "decommissionBroker" DecommissionBrokerArgs(1: broker: String, 2: dry_run: bool) -> Vec<TLostPartitions>;
 }
 
 // HQueueBrokerService

@@ -55,6 +55,7 @@ samples! {
     TRedriven = TRedriven { accepted: Some(5), more: Some(true), error: None };
     TKeptLetter = TKeptLetter { subscriber: Some(b"s".to_vec()), attempts: Some(3), ..Default::default() };
     Vec<TKeptLetter> = vec![TKeptLetter::sample()];
+    Vec<TLostPartitions> = vec![TLostPartitions { queue_name: Some(b"q".to_vec()), partitions: Some(vec![0, 2]) }];
     TExplanation = TExplanation { topic: Some(vec![0, 255]), subscriptions: Some(vec![TMessageStanding::default()]), ..Default::default() };
     HQueueError = HQueueError::new(2, "no such queue".to_owned());
 }
@@ -186,6 +187,8 @@ same_bytes! {
         MovePartitionArgs(queue_name: Text, partition: i16, broker: String) -> ();
     SwitchBalancer switch_balancer handle_switch_balancer SwitchBalancerArgs(on: bool) -> ();
     IsBalancerOn is_balancer_on handle_is_balancer_on IsBalancerOnArgs() -> bool;
+    DecommissionBroker decommission_broker handle_decommission_broker
+        DecommissionBrokerArgs(broker: String, dry_run: bool) -> Vec<TLostPartitions>;
 }
 
 same_bytes! {

@@ -169,6 +169,7 @@ structs!(
     TRedriven,
     TExplanation,
     TKeptLetter,
+    TLostPartitions,
     HQueueError,
     TMessage,
     TMessageScan,

@@ -101,6 +101,7 @@ impl Admin {
             when_full: (spec.max_bytes.is_some() || spec.when_full != WhenFull::default())
                 .then(|| spec.when_full.name().to_owned()),
             keep_unread: spec.keep_unread.then_some(true),
+            adopt: None,
         };
         Ok(self.client.call::<rpc::CreateQueue>(&rpc::CreateQueueArgs { spec }).await?)
     }

@@ -67,6 +67,7 @@ impl Subscription {
             partition_start_positions: (!own.is_empty()).then_some(own),
             transport: Some("framed".to_owned()),
             protocol: Some("binary".to_owned()),
+            connections: None,
         }
     }
 }
