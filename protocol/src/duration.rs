@@ -1,25 +1,54 @@
-//! Lengths of time as people write them: `50ms`, `30s`, `5m`, `2h`, `7d`.
+//! Durations: `50ms`, `1.5s`, `1h30m`, `7d`, `2 weeks`, `PT5M`.
 
 use std::time::Duration;
 
-/// Units and their milliseconds, the longest first.
+use jiff::{Span, SpanRelativeTo};
+
+use crate::text;
+
+/// The units that [`format()`] writes and their milliseconds, longest first.
 const UNITS: [(&str, u64); 5] = [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1)];
 
-/// The text is no length of time.
+/// The text is not a valid duration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no duration: a whole number and ms, s, m, h or d, such as 50ms, 30s, 5m")]
+#[error("invalid duration {0:?}: expected a number with a unit (ms, s, m, h or d), such as 50ms, 30s or 1h30m")]
 pub struct BadDuration(pub String);
 
-/// Reads a whole number and a unit. 0 of any unit is allowed.
+/// Parses a duration of whole milliseconds. A day is 24 hours, and only `0` needs no unit.
+///
+/// Rejects months and years, and forms with two readings: `1M` (minute or month) and `1,500s` (1.5 or 1500).
 pub fn parse(text: &str) -> Result<Duration, BadDuration> {
-    let bad = || BadDuration(text.to_owned());
-    let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).ok_or_else(bad)?);
-    let number: u64 = digits.parse().map_err(|_| bad())?;
-    let (_, factor) = UNITS.iter().find(|(name, _)| *name == unit).ok_or_else(bad)?;
-    number.checked_mul(*factor).map(Duration::from_millis).ok_or_else(bad)
+    let trimmed = text::trim(text);
+    let duration = if trimmed == "0" { Some(Duration::ZERO) } else { canonical(trimmed).or_else(|| friendly(trimmed)) };
+    duration.filter(|duration| duration.subsec_nanos().is_multiple_of(1_000_000)).ok_or_else(|| BadDuration(text.to_owned()))
 }
 
-/// Writes a duration in the longest unit that divides it; less than a millisecond is left out.
+/// Like [`parse`], but a whole number without a unit means seconds.
+pub fn parse_seconds(text: &str) -> Result<Duration, BadDuration> {
+    text::trim(text).parse().map(Duration::from_secs).or_else(|_| parse(text))
+}
+
+/// The inverse of [`format()`], whose range exceeds that of a [`Span`].
+fn canonical(text: &str) -> Option<Duration> {
+    let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
+    let (_, factor) = UNITS.iter().find(|(name, _)| *name == unit)?;
+    digits.parse::<u64>().ok()?.checked_mul(*factor).map(Duration::from_millis)
+}
+
+fn friendly(text: &str) -> Option<Duration> {
+    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.')?);
+    let has_decimal_comma = text.split(',').skip(1).any(|rest| !rest.starts_with(' '));
+    if text.starts_with(['+', '-']) || has_decimal_comma || unit.trim() == "M" {
+        return None;
+    }
+    // jiff allows a fraction only on hours and smaller units.
+    let hours = text::keyword(unit, &[("d", 24), ("day", 24), ("days", 24), ("w", 168), ("week", 168), ("weeks", 168)]);
+    let (text, factor) = hours.map_or_else(|| (text.to_ascii_lowercase(), 1), |hours| (format!("{number}h"), hours));
+    let signed = text.parse::<Span>().ok()?.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+    Duration::try_from(signed).ok()?.checked_mul(factor)
+}
+
+/// Formats a duration in the longest unit that divides it, dropping fractions of a millisecond.
 #[must_use]
 pub fn format(duration: Duration) -> String {
     let millis = duration.as_millis();
@@ -49,18 +78,30 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_refused_by_name() {
-        for bad in [
-            "",
-            "5",
-            "s",
-            "-5s",
-            "+5s",
-            "1.5s",
-            "5 s",
-            "5S",
-            "5min",
-            "1h30m",
+    fn common_spellings_are_accepted() {
+        for (text, millis) in [
+            ("0", 0),
+            ("1.5s", 1500),
+            (" 5 s\r\n", 5000),
+            ("5S", 5000),
+            ("5min", 300_000),
+            ("PT5M", 300_000),
+            ("1h30m", 5_400_000),
+            ("1H30M", 5_400_000),
+            ("1 hour, 30 minutes", 5_400_000),
+            ("1.5d", 129_600_000),
+            ("1d 12h", 129_600_000),
+            ("2 Weeks", 1_209_600_000),
+        ] {
+            assert_eq!(parse(text), Ok(Duration::from_millis(millis)), "{text:?}");
+        }
+        assert_eq!(parse_seconds("86400"), Ok(Duration::from_secs(86_400)));
+        assert_eq!(parse_seconds("1d"), Ok(Duration::from_secs(86_400)));
+    }
+
+    #[test]
+    fn invalid_and_ambiguous_durations_are_rejected() {
+        for bad in ["", "5", "s", "-5s", "+5s", "5s ago", "1M", "1mo", "P1M", "1y", "1,500s", "500us", "1:30", "1h30",
             "99999999999999999999s",
             "9999999999999999d",
             "５s",

@@ -33,6 +33,16 @@ impl MessageId {
         }
     }
 
+    /// The largest id below this one, or [`MIN`](Self::MIN).
+    #[must_use]
+    pub const fn predecessor(self) -> Self {
+        match (self.timestamp, self.sequence) {
+            (timestamp, 1..) => Self::new(timestamp, self.sequence - 1),
+            (1.., _) => Self::new(self.timestamp - 1, i16::MAX),
+            _ => Self::MIN,
+        }
+    }
+
     /// The id that follows `last` when the clock shows `now_ms`: the clock may stand still or step back, ids never do.
     #[must_use]
     pub fn next(last: Option<Self>, now_ms: i64) -> Self {
@@ -91,6 +101,14 @@ mod tests {
     fn a_full_millisecond_overflows_into_the_next() {
         let last = MessageId::new(1000, i16::MAX);
         assert_eq!(MessageId::next(Some(last), 1000), MessageId::new(1001, 0));
+    }
+
+    #[test]
+    fn predecessor_undoes_successor_and_stops_at_the_minimum() {
+        for id in [MessageId::MIN, MessageId::new(1000, 7), MessageId::new(1000, i16::MAX)] {
+            assert_eq!(id.successor().predecessor(), id);
+        }
+        assert_eq!(MessageId::MIN.predecessor(), MessageId::MIN);
     }
 
     #[test]

@@ -11,5 +11,7 @@ mod pieces;
 pub mod position;
 pub mod rpc;
 pub mod server;
+pub mod size;
 pub mod stored;
+pub mod text;
 pub mod wire;

@@ -3,14 +3,16 @@
 //! | text | position |
 //! |---|---|
 //! | `earliest` | the oldest message |
-//! | `latest` | behind the newest message at this moment |
-//! | `1700000000000:12` | this message, or the first behind it |
+//! | `latest`, `now` | after the newest message at this moment |
+//! | `1700000000000:12` | this message, or the first after it |
 //! | `1700000000000` | the first message of this millisecond or later |
 //! | `2026-03-29T02:30:00+05:30`, `2026-03-29T02:30:00Z` | the first message of this moment or later |
-//! | `-10m` | the first message of the last ten minutes |
+//! | `-10m`, `10m ago` | the first message of the last ten minutes |
 //!
-//! A time of day alone (`14:05`) is none, though it reads as an id.
+//! Text that would parse as something its author cannot have meant is rejected with a hint: a time of day (`14:05`, not an id), a date
+//! without separators (`202612242306`, not a moment in 1976), and a Unix time in seconds, microseconds or nanoseconds.
 
+use std::ops::Range;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -19,6 +21,7 @@ use jiff::civil::{DateTime, Time};
 
 use crate::duration;
 use crate::id::MessageId;
+use crate::text::{keyword, trim};
 
 /// Where reading begins: at the first message whose id is not below it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +31,7 @@ pub enum Position {
     Id(MessageId),
     /// Milliseconds since 1970-01-01 UTC.
     Time(i64),
-    /// So long before now.
+    /// This long before now.
     Ago(Duration),
 }
 
@@ -57,47 +60,47 @@ pub fn text_of_id(id: MessageId) -> String {
     if time_of_day(&text).is_some() { format!("{}:{:03}", id.timestamp, id.sequence) } else { text }
 }
 
-/// The text is no position.
+/// The text is not a valid position.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadPosition {
     #[error(
-        "{0:?} is no position: an id (1700000000000:12), milliseconds since 1970, a time (2026-03-29T02:30:00Z), -10m, earliest or latest"
+        "invalid position {0:?}: expected an id (1700000000000:12), milliseconds since 1970, a time (2026-03-29T02:30:00Z), -10m, earliest or latest"
     )]
     Unknown(String),
-    #[error("{0:?} has no time zone: add Z for UTC, or an offset such as +05:30")]
+    #[error("{0:?} has no time zone: {hint}", hint = zone_hint(.0.parse().unwrap_or_default()))]
     NoZone(String),
     #[error(
-        "{text:?} is a time of day and lacks the day and the zone: 2026-03-29T{shown}Z (UTC), 2026-03-29T{shown}+02:00, or -10m"
+        "{text:?} is a time of day without a date and a zone: use a form such as 2026-03-29T{shown}Z (UTC), 2026-03-29T{shown}+02:00, or -10m"
     )]
     TimeOfDay { text: String, shown: String },
-    #[error("{0:?} looks like seconds, a position is in milliseconds since 1970: {0}000")]
+    #[error("{0:?} looks like seconds, but a position is in milliseconds since 1970: use {0}000")]
     Seconds(String),
-    #[error("{text:?} is no time: {reason}")]
+    #[error("invalid time {text:?}: {reason}")]
     Time { text: String, reason: String },
 }
 
-/// Smaller numbers are refused: as milliseconds they would lie before March 1973.
+fn zone_hint(time: DateTime) -> String {
+    format!("use {time}Z for UTC, or an offset as in {time}+05:30")
+}
+
+/// Smaller numbers are rejected: as milliseconds they would be before March 1973.
 const LEAST_MILLISECONDS: i64 = 100_000_000_000;
+/// The years 2001 to 2099 in milliseconds, used to recognize a Unix time in a finer unit.
+const PLAUSIBLE_MILLISECONDS: Range<i64> = 1_000_000_000_001..4_102_444_800_000;
 
 impl FromStr for Position {
     type Err = BadPosition;
 
     fn from_str(text: &str) -> Result<Self, BadPosition> {
+        let text = trim(text);
         let unknown = || BadPosition::Unknown(text.to_owned());
-        match text {
-            "earliest" => return Ok(Self::Earliest),
-            "latest" => return Ok(Self::Latest),
-            "" => return Err(unknown()),
-            _ => {}
+        if let Some(position) = keyword(text, &[("earliest", Self::Earliest), ("latest", Self::Latest), ("now", Self::Latest)]) {
+            return Ok(position);
         }
         if text.bytes().all(|b| b.is_ascii_digit()) {
-            return match text.parse() {
-                Ok(ms) if ms < LEAST_MILLISECONDS => Err(BadPosition::Seconds(text.to_owned())),
-                Ok(ms) => Ok(Self::Time(ms)),
-                Err(_) => Err(unknown()),
-            };
+            return milliseconds(text).map(Self::Time);
         }
-        if let Some(ago) = text.strip_prefix('-') {
+        if let Some(ago) = text.strip_prefix('-').or_else(|| text.strip_suffix(" ago")) {
             return duration::parse(ago).map(Self::Ago).map_err(|_| unknown());
         }
         // Before ids: nobody who writes 14:05 means message 5 of the 14th millisecond of 1970, and gets everything by it.
@@ -109,6 +112,36 @@ impl FromStr for Position {
         }
         time(text).unwrap_or_else(|| Err(unknown()))
     }
+}
+
+/// Parses digits as milliseconds since 1970, unless they look like a date or another unit.
+fn milliseconds(digits: &str) -> Result<i64, BadPosition> {
+    let text = || digits.to_owned();
+    let number: i64 = digits.parse().map_err(|_| BadPosition::Unknown(text()))?;
+    if let Some(date) = compact_date(digits) {
+        let reason = format!("this looks like a date, but a number means milliseconds since 1970; {}", zone_hint(date));
+        return Err(BadPosition::Time { text: text(), reason });
+    }
+    for (unit, ms) in [("microseconds", number / 1000), ("nanoseconds", number / 1_000_000)] {
+        if PLAUSIBLE_MILLISECONDS.contains(&ms) {
+            let reason = format!("this looks like {unit}, but a position is in milliseconds since 1970; use {ms}");
+            return Err(BadPosition::Time { text: text(), reason });
+        }
+    }
+    match number {
+        LEAST_MILLISECONDS.. => Ok(number),
+        _ if number * 1000 >= LEAST_MILLISECONDS => Err(BadPosition::Seconds(text())),
+        _ => Err(BadPosition::Unknown(text())),
+    }
+}
+
+/// Recognizes `20YYMMDD[hhmm[ss[mmm]]]`. None of these lengths is that of a current Unix time in any unit.
+fn compact_date(digits: &str) -> Option<DateTime> {
+    if !digits.starts_with("20") || !matches!(digits.len(), 8 | 12 | 14 | 17) {
+        return None;
+    }
+    let (date, time) = digits.split_at(8);
+    format!("{date}T{time:0<6.6}").parse().ok()
 }
 
 /// What begins as a time of day does: one or two digits, a colon, two digits, and no further digit. As it stands in a time of the calendar;
@@ -129,7 +162,9 @@ fn time_of_day(text: &str) -> Option<String> {
 fn time(text: &str) -> Option<Result<Position, BadPosition>> {
     let looks_like_one =
         text.get(..5).is_some_and(|begin| begin.ends_with('-') && begin.bytes().take(4).all(|b| b.is_ascii_digit()));
-    match text.parse::<Timestamp>() {
+    // `date` and SQL clients print a space before the zone.
+    let compact = text.replace(" UTC", "Z").replace(" +", "+").replace(" -", "-");
+    match compact.parse::<Timestamp>() {
         Ok(time) => Some(Ok(Position::Time(time.as_millisecond()))),
         Err(_) if text.parse::<DateTime>().is_ok() => Some(Err(BadPosition::NoZone(text.to_owned()))),
         Err(error) if looks_like_one => Some(Err(BadPosition::Time { text: text.to_owned(), reason: error.to_string() })),
@@ -155,6 +190,40 @@ mod tests {
         assert_eq!(parse("5:0"), Ok(Position::Id(MessageId::new(5, 0))));
         assert_eq!(parse("1700000000000"), Ok(Position::Time(1_700_000_000_000)));
         assert_eq!(parse("-10m"), Ok(Position::Ago(Duration::from_secs(600))));
+    }
+
+    #[test]
+    fn common_spellings_are_accepted() {
+        for (text, canonical) in [
+            ("Earliest", "earliest"),
+            (" NOW\r\n", "latest"),
+            ("-1h30m", "-90m"),
+            ("10 minutes ago", "-10m"),
+            ("2026-03-29 02:30:00 UTC", "2026-03-29T02:30:00Z"),
+            ("2026-03-29 02:30:00 -0200", "2026-03-29T04:30:00Z"),
+        ] {
+            assert_eq!(parse(text).unwrap(), parse(canonical).unwrap(), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn likely_mistakes_get_a_hint_that_parses() {
+        for (text, hint) in [
+            ("202612242306", "2026-12-24T23:06:00Z"),
+            ("20261224230659", "2026-12-24T23:06:59Z"),
+            ("20261224230659000", "2026-12-24T23:06:59Z"),
+            ("20261224", "2026-12-24T00:00:00Z"),
+            ("2026-12-24", "2026-12-24T00:00:00Z"),
+            ("1700000000", "1700000000000"),
+            ("1700000000123456", "1700000000123"),
+            ("1700000000123456789", "1700000000123"),
+            ("0", "earliest"),
+            ("42", "earliest"),
+        ] {
+            let error = parse(text).unwrap_err().to_string();
+            assert!(error.split(' ').any(|word| word == hint), "{error}");
+            parse(hint).unwrap();
+        }
     }
 
     #[test]
@@ -216,13 +285,14 @@ mod tests {
     fn seconds_are_refused_as_such() {
         assert_eq!(parse("1700000000"), Err(BadPosition::Seconds("1700000000".to_owned())));
         assert!(parse("99999999999").unwrap_err().to_string().contains("looks like seconds"));
+        assert_eq!(parse("9223372036854775807"), Ok(Position::Time(i64::MAX)));
         assert!(parse("100000000000").is_ok());
         assert!(parse("99999999999999999999").is_err());
     }
 
     #[test]
     fn refusals_repeat_the_word() {
-        for text in ["", "newest", "10m", "-10", "-m", "--5s", "1:2:3", "2026-13-01T00:00:00Z", "2026-02-30", "Earliest", "-1:5"]
+        for text in ["", "newest", "10m", "-10", "-m", "--5s", "1:2:3", "2026-13-01T00:00:00Z", "2026-02-30", "-1:5"]
         {
             let error = parse(text).unwrap_err().to_string();
             assert!(error.contains(&format!("{text:?}")), "{error}");
