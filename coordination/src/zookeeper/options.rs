@@ -55,6 +55,7 @@ impl ZooKeeperOptions {
     /// # Errors
     /// What is wrong with which word.
     pub fn parse(connect: &str) -> Result<Self, ZooKeeperOptionsError> {
+        let connect = connect.trim();
         if let Some((scheme, _)) = connect.split_once("://") {
             return Err(host_error(scheme, "it is a scheme; give the hosts only"));
         }
@@ -65,8 +66,12 @@ impl ZooKeeperOptions {
         if hosts.trim().is_empty() {
             return Err(ZooKeeperOptionsError::NoHost);
         }
+        if root.split_once(',').is_some_and(|(_, rest)| rest.contains([':', '/', '.']) || !hosts.contains(':')) {
+            let why = "give the root once, after the last host, as in zk1:2181,zk2:2181/hqueue (write %2C for a comma in the root)";
+            return Err(ZooKeeperOptionsError::Root { root: root.to_owned(), why });
+        }
         let hosts = hosts.split(',').map(|host| with_port(host.trim())).collect::<Result<_, _>>()?;
-        let options = Self { hosts, root: root.to_owned(), session_timeout: DEFAULT_SESSION_TIMEOUT, auth: None };
+        let options = Self { hosts, root: root.replace("%2C", ","), session_timeout: DEFAULT_SESSION_TIMEOUT, auth: None };
         options.check()?;
         Ok(options)
     }
@@ -153,6 +158,17 @@ mod tests {
         assert_eq!(options.session_timeout, Duration::from_secs(10));
         assert_eq!(ZooKeeperOptions::parse("h1").unwrap().root, "/hqueue");
         assert_eq!(ZooKeeperOptions::parse("h1/").unwrap().root, "/");
+    }
+
+    #[test]
+    fn hosts_after_the_root_are_not_taken_for_a_path() {
+        for connect in ["h:1/hq,h:2/hq", "h:1/hq, h:2", "h1/hq,h2", "h1:1/hq,h2.example"] {
+            let error = ZooKeeperOptions::parse(connect).unwrap_err().to_string();
+            assert!(error.contains("give the root once"), "{connect}: {error}");
+        }
+        for (connect, root) in [("h:1/a,b", "/a,b"), ("h:1/hq%2Ch:2/hq", "/hq,h:2/hq"), ("h:1/hq ", "/hq")] {
+            assert_eq!(ZooKeeperOptions::parse(connect).unwrap().root, root);
+        }
     }
 
     #[test]
