@@ -171,7 +171,7 @@ pub use hqueue_protocol::id::{BadMessageId, MessageId};
 pub use hqueue_protocol::position::{BadPosition, Position};
 
 pub use self::admin::{
-    Admin, BrokerStatus, CallDetails, ClusterStatus, Explanation, MessageStanding, PartitionStatus, QueueDescription, QueueSpec,
+    Admin, BrokerStatus, CallDetails, ClusterReport, PartitionReport, QueueReport, SubscriptionReport, ClusterStatus, Explanation, MessageStanding, PartitionStatus, QueueDescription, QueueSpec,
     QueueStatus, QueueSummary, Redriven, SubscriberSpec, SubscriptionStatus, WhenFull,
 };
 pub use self::dead_letter::{DeadLetter, DeadLetters};

@@ -18,7 +18,7 @@ pub(crate) struct ListSubscribers {
 
 impl ListSubscribers {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let subscribers = self.connection.open().await?.admin().list_subscribers(&self.queue).await?;
+        let subscribers = self.connection.open().await?.admin().subscription_reports(&self.queue).await?;
         print_subscribers(self.connection.format, &subscribers)
     }
 }

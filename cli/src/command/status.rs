@@ -2,7 +2,7 @@
 
 use clap::Args;
 use futures_util::stream::{self, StreamExt};
-use hqueue::{Admin, ClusterStatus, ErrorCode, HQueue, QueueStatus};
+use hqueue::{Admin, ClusterStatus, ErrorCode, HQueue, QueueReport};
 
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -29,27 +29,27 @@ impl Status {
         let hqueue = self.connection.open().await?;
         let admin = hqueue.admin();
         if let Some(queue) = &self.queue {
-            let status = admin.queue_status(queue).await?;
+            let status = admin.queue_report(queue).await?;
             let letters = if self.connection.is_json() { Vec::new() } else { letters(&hqueue, &status).await };
             return print_queue_status(self.connection.format, &status, &letters);
         }
-        let status = admin.cluster_status().await?;
+        let status = admin.cluster_report().await?;
         if self.connection.is_json() {
             return print_cluster_json(&status);
         }
-        let subscribers = subscribers(&admin, &status).await;
+        let subscribers = subscribers(&admin, &status.status).await;
         print_cluster_text(&status, &subscribers)
     }
 }
 
 /// The oldest dead letter of each subscriber that has any: the count in the status begins anew with a broker's start, letters stay.
-async fn letters(hqueue: &HQueue, status: &QueueStatus) -> Vec<OldestLetter> {
+async fn letters(hqueue: &HQueue, status: &QueueReport) -> Vec<OldestLetter> {
     // A dead-letter queue has none itself, nor has one whose queue was never made.
     let Ok(letters) = hqueue.queue(&format!("{}.dlq", status.name)) else { return Vec::new() };
     if letters.partitions().await.is_err_and(|error| error.code() == Some(ErrorCode::NotFound)) {
         return Vec::new();
     }
-    let asked = status.subscriptions.iter().map(|subscriber| async move {
+    let asked = status.subscriptions.iter().map(|report| &report.status).map(|subscriber| async move {
         let oldest = async { hqueue.queue(&status.name)?.dead_letters(&subscriber.name).await?.next_batch(1).await };
         match oldest.await {
             Ok(batch) => batch.into_iter().next().map(|letter| (subscriber.name.clone(), Ok(letter))),
@@ -63,7 +63,7 @@ async fn letters(hqueue: &HQueue, status: &QueueStatus) -> Vec<OldestLetter> {
 async fn subscribers(admin: &Admin, status: &ClusterStatus) -> Vec<Subscribers> {
     let queues = status.queues.iter().filter(|queue| queue.subscriptions > 0).map(|queue| queue.name.clone());
     let asked = queues.map(|queue| async move {
-        let known = admin.list_subscribers(&queue).await;
+        let known = admin.subscription_reports(&queue).await;
         (queue, known)
     });
     stream::iter(asked).buffered(AT_ONCE).collect().await

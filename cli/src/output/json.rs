@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hqueue::{BrokerStatus, ClusterStatus, PartitionStatus, QueueDescription, QueueStatus, QueueSummary, SubscriptionStatus};
+use hqueue::{BrokerStatus, ClusterReport, PartitionReport, QueueDescription, QueueReport, QueueSummary, SubscriptionReport};
 use serde::Serialize;
 
 use super::escaped;
@@ -43,6 +43,8 @@ pub(super) struct Cluster<'a> {
     queues: Vec<Summary<'a>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     trouble: Option<&'a str>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    warnings: &'a [String],
 }
 
 #[derive(Debug, Serialize)]
@@ -73,6 +75,8 @@ pub(super) struct Status<'a> {
     state: &'a str,
     partitions: Vec<Partition<'a>>,
     subscriptions: Vec<Subscription<'a>>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    warnings: &'a [String],
 }
 
 #[derive(Debug, Serialize)]
@@ -84,6 +88,8 @@ struct Partition<'a> {
     last_id: Option<String>,
     messages: i64,
     bytes: i64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<&'a str>,
 }
 
 #[derive(Debug, Serialize)]
@@ -111,6 +117,12 @@ struct Subscription<'a> {
     last_error: Option<&'a str>,
     last_error_time: Option<&'a str>,
     checkpoints: Vec<Checkpoint>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    connections: Option<i32>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    blocked_keys: Vec<String>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    warnings: &'a [String],
 }
 
 #[derive(Debug, Serialize)]
@@ -146,12 +158,13 @@ impl<'a> From<&'a QueueDescription> for Described<'a> {
     }
 }
 
-impl<'a> From<&'a ClusterStatus> for Cluster<'a> {
-    fn from(status: &'a ClusterStatus) -> Self {
+impl<'a> From<&'a ClusterReport> for Cluster<'a> {
+    fn from(ClusterReport { status, warnings, .. }: &'a ClusterReport) -> Self {
         Self {
             brokers: status.brokers.iter().map(Broker::from).collect(),
             queues: status.queues.iter().map(Summary::from).collect(),
             trouble: status.trouble.as_deref(),
+warnings,
         }
     }
 }
@@ -171,19 +184,20 @@ impl<'a> From<&'a QueueSummary> for Summary<'a> {
     }
 }
 
-impl<'a> From<&'a QueueStatus> for Status<'a> {
-    fn from(queue: &'a QueueStatus) -> Self {
+impl<'a> From<&'a QueueReport> for Status<'a> {
+    fn from(queue: &'a QueueReport) -> Self {
         Self {
             name: &queue.name,
             state: &queue.state,
             partitions: queue.partitions.iter().map(Partition::from).collect(),
             subscriptions: queue.subscriptions.iter().map(Subscription::from).collect(),
+warnings: &queue.warnings,
         }
     }
 }
 
-impl<'a> From<&'a PartitionStatus> for Partition<'a> {
-    fn from(partition: &'a PartitionStatus) -> Self {
+impl<'a> From<&'a PartitionReport> for Partition<'a> {
+    fn from(PartitionReport { status: partition, reason, .. }: &'a PartitionReport) -> Self {
         Self {
             partition: partition.partition,
             owner: &partition.owner,
@@ -192,18 +206,20 @@ impl<'a> From<&'a PartitionStatus> for Partition<'a> {
             last_id: partition.last_id.map(|id| id.to_string()),
             messages: partition.messages,
             bytes: partition.bytes,
+reason: reason.as_deref(),
         }
     }
 }
 
-impl<'a> From<&'a [SubscriptionStatus]> for Subscribers<'a> {
-    fn from(subscribers: &'a [SubscriptionStatus]) -> Self {
+impl<'a> From<&'a [SubscriptionReport]> for Subscribers<'a> {
+    fn from(subscribers: &'a [SubscriptionReport]) -> Self {
         Self { subscribers: subscribers.iter().map(Subscription::from).collect() }
     }
 }
 
-impl<'a> From<&'a SubscriptionStatus> for Subscription<'a> {
-    fn from(s: &'a SubscriptionStatus) -> Self {
+impl<'a> From<&'a SubscriptionReport> for Subscription<'a> {
+    fn from(report: &'a SubscriptionReport) -> Self {
+let s = &report.status;
         Self {
             name: &s.name,
             state: &s.state,
@@ -225,34 +241,41 @@ impl<'a> From<&'a SubscriptionStatus> for Subscription<'a> {
                 .iter()
                 .map(|(partition, id)| Checkpoint { partition: *partition, id: id.to_string() })
                 .collect(),
+connections: report.connections,
+blocked_keys: report.blocked_keys.iter().map(|key| escaped(key).into_owned()).collect(),
+warnings: &report.warnings,
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use hqueue::MessageId;
+    use hqueue::{MessageId, SubscriptionStatus};
 
     use super::*;
 
     #[test]
     fn a_subscription_has_every_field() {
-        let status = SubscriptionStatus {
+        let mut report = SubscriptionReport::default();
+report.status = SubscriptionStatus {
             name: "s".to_owned(),
             topics: vec![b"a\xff".to_vec().into()],
             lag_exact: true,
             checkpoints: vec![(2, MessageId::new(5, 6))],
             ..SubscriptionStatus::default()
         };
-        let text = serde_json::to_string(&Subscription::from(&status)).unwrap();
+        let text = serde_json::to_string(&Subscription::from(&report)).unwrap();
         assert_eq!(
             text,
             "{\"name\":\"s\",\"state\":\"\",\"endpoints\":[],\"topics\":[\"a\\\\xff\"],\"lag_messages\":0,\"lag_seconds\":0.0,\
              \"in_flight\":0,\"attempts\":0,\"delivered\":0,\"failed\":0,\"expired_messages\":0,\"dead_lettered\":0,\
              \"last_error\":null,\"last_error_time\":null,\"checkpoints\":[{\"partition\":2,\"id\":\"5:6\"}]}"
         );
-        let bound = SubscriptionStatus { lag_exact: false, ..status };
-        assert!(serde_json::to_string(&Subscription::from(&bound)).unwrap().contains("\"lag_exact\":false"));
+        report.status.lag_exact = false;
+        (report.connections, report.blocked_keys, report.warnings) = (Some(3), vec!["k".into()], vec!["w".to_owned()]);
+        let text = serde_json::to_string(&Subscription::from(&report)).unwrap();
+        assert!(text.contains(r#""lag_exact":false"#), "{text}");
+        assert!(text.ends_with(r#""connections":3,"blocked_keys":["k"],"warnings":["w"]}"#), "{text}");
     }
 
     #[test]

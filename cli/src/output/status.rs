@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use hqueue::{ClusterStatus, DeadLetter, Error, MessageId, QueueDescription, QueueStatus, SubscriptionStatus};
+use hqueue::{ClusterReport, DeadLetter, Error, MessageId, QueueDescription, QueueReport, SubscriptionReport};
 
 use super::table::Table;
 use super::{escaped, json, print_json, say, trouble};
@@ -48,18 +48,19 @@ pub(crate) fn print_description(format: Format, queue: &QueueDescription) -> Res
 }
 
 /// The subscribers of a queue, or why they are not known.
-pub(crate) type Subscribers = (String, Result<Vec<SubscriptionStatus>, Error>);
+pub(crate) type Subscribers = (String, Result<Vec<SubscriptionReport>, Error>);
 
 /// A subscriber with dead letters, and the oldest of these, or why it is not known.
 pub(crate) type OldestLetter = (String, Result<DeadLetter, Error>);
 
 /// `status --format json` without a queue.
-pub(crate) fn print_cluster_json(status: &ClusterStatus) -> Result<(), Failure> {
+pub(crate) fn print_cluster_json(status: &ClusterReport) -> Result<(), Failure> {
     print_json(&json::Cluster::from(status))
 }
 
 /// `status` without a queue.
-pub(crate) fn print_cluster_text(status: &ClusterStatus, subscribers: &[Subscribers]) -> Result<(), Failure> {
+pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &[Subscribers]) -> Result<(), Failure> {
+let status = &report.status;
     let mut out = io::stdout().lock();
     if let Some(trouble) = &status.trouble {
         say(format_args!("hqueue: {}", escaped(trouble.as_bytes())));
@@ -74,6 +75,7 @@ pub(crate) fn print_cluster_text(status: &ClusterStatus, subscribers: &[Subscrib
     brokers.write(&mut out)?;
     let mut queues = Table::new(&["QUEUE", ">PARTITIONS", ">OFFLINE", ">SUBSCRIPTIONS", ">IN TROUBLE", ">LAG", ">DEAD-LETTERED"]);
     let mut lines = trouble::of_cluster(status);
+lines.extend(trouble::of_warnings(&report.warnings));
     for q in &status.queues {
         let [partitions, offline, subscriptions] = [q.partitions, q.offline, q.subscriptions].map(|n| n.to_string());
         let known = subscribers.iter().find(|(queue, _)| *queue == q.name).map(|(_, known)| known);
@@ -82,7 +84,7 @@ pub(crate) fn print_cluster_text(status: &ClusterStatus, subscribers: &[Subscrib
             Some(Ok(all)) => {
                 lines.extend(trouble::of_subscribers(all, &format!(" of queue {}", q.name)));
                 let in_trouble = all.iter().filter(|s| trouble::is_in_trouble(s)).count();
-                (in_trouble.to_string(), all.iter().map(|s| s.dead_lettered).sum::<i64>().to_string())
+                (in_trouble.to_string(), all.iter().map(|s| s.status.dead_lettered).sum::<i64>().to_string())
             }
             Some(Err(error)) => {
                 lines.push(format!("queue {}: its subscribers are not known: {}", q.name, escaped(error.to_string().as_bytes())));
@@ -98,7 +100,7 @@ pub(crate) fn print_cluster_text(status: &ClusterStatus, subscribers: &[Subscrib
 }
 
 /// `status QUEUE`.
-pub(crate) fn print_queue_status(format: Format, queue: &QueueStatus, letters: &[OldestLetter]) -> Result<(), Failure> {
+pub(crate) fn print_queue_status(format: Format, queue: &QueueReport, letters: &[OldestLetter]) -> Result<(), Failure> {
     if format == Format::Json {
         return print_json(&json::Status::from(queue));
     }
@@ -106,7 +108,7 @@ pub(crate) fn print_queue_status(format: Format, queue: &QueueStatus, letters: &
     writeln!(out, "queue {}, {}\n", queue.name, queue.state)?;
     let mut table = Table::new(&[">PARTITION", "OWNER", "STATE", "FIRST ID", "LAST ID", ">MESSAGES", ">BYTES"]);
     let id = |id: Option<MessageId>| id.map_or_else(|| "-".to_owned(), |id| id.to_string());
-    for p in &queue.partitions {
+    for p in queue.partitions.iter().map(|report| &report.status) {
         let (first, last) = (id(p.first_id), id(p.last_id));
         let (messages, bytes) = (p.messages.to_string(), p.bytes.to_string());
         table.row(vec![p.partition.to_string(), p.owner.clone(), p.state.clone(), first, last, messages, bytes]);
@@ -116,13 +118,13 @@ pub(crate) fn print_queue_status(format: Format, queue: &QueueStatus, letters: &
     Ok(write_subscriptions(
         &mut out,
         &queue.subscriptions,
-        trouble::of_partitions(&queue.partitions),
+        [trouble::of_partitions(&queue.partitions), trouble::of_warnings(&queue.warnings)].concat(),
         trouble::of_letters(&queue.name, letters),
     )?)
 }
 
 /// `list_subscribers`.
-pub(crate) fn print_subscribers(format: Format, subscribers: &[SubscriptionStatus]) -> Result<(), Failure> {
+pub(crate) fn print_subscribers(format: Format, subscribers: &[SubscriptionReport]) -> Result<(), Failure> {
     if format == Format::Json {
         return print_json(&json::Subscribers::from(subscribers));
     }
@@ -132,7 +134,7 @@ pub(crate) fn print_subscribers(format: Format, subscribers: &[SubscriptionStatu
 /// What else is wrong stands before and behind what is wrong with them.
 fn write_subscriptions(
     out: &mut impl Write,
-    subscriptions: &[SubscriptionStatus],
+    subscriptions: &[SubscriptionReport],
     before: Vec<String>,
     behind: Vec<String>,
 ) -> io::Result<()> {
@@ -148,8 +150,9 @@ fn write_subscriptions(
         ">FAILED",
         ">EXPIRED",
         ">DEAD-LETTERED",
+">CONNECTIONS",
     ]);
-    for s in subscriptions {
+    for SubscriptionReport { status: s, connections, .. } in subscriptions {
         let topics: Vec<_> = s.topics.iter().map(|topic| escaped(topic)).collect();
         let bound = if s.lag_exact { "" } else { "up to " };
         table.row(vec![
@@ -164,11 +167,12 @@ fn write_subscriptions(
             s.failed.to_string(),
             s.expired_messages.to_string(),
             s.dead_lettered.to_string(),
+connections.map_or_else(|| "-".to_owned(), |count| count.to_string()),
         ]);
     }
     table.write(out)?;
     // Of those in trouble it stands there.
-    for s in subscriptions.iter().filter(|s| !trouble::is_in_trouble(s)) {
+    for s in subscriptions.iter().map(|report| &report.status).filter(|s| trouble::of_state(s).is_none()) {
         if let Some(error) = &s.last_error {
             writeln!(out, "last error of {}, {}: {}", s.name, trouble::time_of_error(s), escaped(error.as_bytes()))?;
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use hqueue::{ClusterStatus, PartitionStatus, SubscriptionStatus};
+use hqueue::{ClusterStatus, PartitionReport, SubscriptionReport, SubscriptionStatus};
 
 use super::status::{OldestLetter, rfc3339};
 use super::{escaped, partitions};
@@ -17,14 +17,22 @@ pub(super) fn write(out: &mut impl Write, lines: &[String]) -> io::Result<()> {
     lines.iter().try_for_each(|line| writeln!(out, "  {line}"))
 }
 
-/// Partitions that nobody serves, by the broker that has them.
-pub(super) fn of_partitions(all: &[PartitionStatus]) -> Vec<String> {
-    let mut by_owner: BTreeMap<&str, Vec<i16>> = BTreeMap::new();
-    for partition in all.iter().filter(|partition| partition.state == "offline") {
-        by_owner.entry(&partition.owner).or_default().push(partition.partition);
+/// Partitions that are offline or reject puts, grouped by owner and reason.
+pub(super) fn of_partitions(all: &[PartitionReport]) -> Vec<String> {
+    let mut groups: BTreeMap<_, Vec<i16>> = BTreeMap::new();
+    for PartitionReport { status, reason, .. } in all.iter().filter(|p| p.status.state != "online" || p.reason.is_some()) {
+        groups.entry((&status.owner, &status.state, reason)).or_default().push(status.partition);
     }
-    let line = |(owner, numbers): (&str, Vec<i16>)| format!("{}: offline, {}", partitions(&numbers), whose(owner));
-    by_owner.into_iter().map(line).collect()
+    let lines = groups.into_iter().map(|((owner, state, reason), numbers)| {
+        let reason = reason.as_ref().map(|reason| format!(": {}", escaped(reason.as_bytes()))).unwrap_or_default();
+        format!("{}: {state}, {}{reason}", partitions(&numbers), whose(owner))
+    });
+    lines.collect()
+}
+
+/// A broker's warnings, made safe for a terminal.
+pub(super) fn of_warnings(warnings: &[String]) -> Vec<String> {
+    warnings.iter().map(|warning| escaped(warning.as_bytes()).into_owned()).collect()
 }
 
 /// Who has a partition that is offline.
@@ -42,9 +50,16 @@ pub(super) fn of_cluster(status: &ClusterStatus) -> Vec<String> {
     brokers.chain(queues).collect()
 }
 
-/// Subscribers that do not get on, each with its last error. `place` stands behind their names.
-pub(super) fn of_subscribers(subscribers: &[SubscriptionStatus], place: &str) -> Vec<String> {
-    subscribers.iter().filter_map(|s| Some(format!("subscriber {}{place}: {}", s.name, what(s)?))).collect()
+/// The problems of each subscriber. `place` follows its name.
+pub(super) fn of_subscribers(subscribers: &[SubscriptionReport], place: &str) -> Vec<String> {
+    let problems = subscribers.iter().flat_map(|s| problems(s).map(move |problem| (&s.status.name, problem)));
+    problems.map(|(name, problem)| format!("subscriber {name}{place}: {problem}")).collect()
+}
+
+fn problems(report: &SubscriptionReport) -> impl Iterator<Item = String> {
+    let keys: Vec<_> = report.blocked_keys.iter().map(|key| if key.is_empty() { "(no key)".into() } else { escaped(key) }).collect();
+    let blocked = (!keys.is_empty()).then(|| format!("blocked keys: {}", keys.join(", ")));
+    of_state(&report.status).into_iter().chain(blocked).chain(of_warnings(&report.warnings))
 }
 
 /// Dead letters, which wait for somebody to redrive or to drop them.
@@ -59,12 +74,13 @@ pub(super) fn of_letters(queue: &str, letters: &[OldestLetter]) -> Vec<String> {
     letters.iter().map(line).collect()
 }
 
-/// A state that needs somebody.
-pub(super) fn is_in_trouble(s: &SubscriptionStatus) -> bool {
-    what(s).is_some()
+/// Whether the subscriber needs an operator's attention.
+pub(super) fn is_in_trouble(report: &SubscriptionReport) -> bool {
+    problems(report).next().is_some()
 }
 
-fn what(s: &SubscriptionStatus) -> Option<String> {
+/// Describes a state in which the subscriber makes no progress, with its last error.
+pub(super) fn of_state(s: &SubscriptionStatus) -> Option<String> {
     let lag = s.lag_messages;
     let state = match s.state.as_str() {
         "blocked" => format!("blocked by a message after {} attempts, {lag} messages wait; resume tries it again", s.attempts),
@@ -91,8 +107,9 @@ mod tests {
 
     use super::*;
 
-    fn subscriber(state: &str, error: Option<&str>) -> SubscriptionStatus {
-        SubscriptionStatus {
+    fn subscriber(state: &str, error: Option<&str>) -> SubscriptionReport {
+let mut report = SubscriptionReport::default();
+report.status = SubscriptionStatus {
             name: "s".to_owned(),
             state: state.to_owned(),
             lag_messages: 7,
@@ -100,7 +117,8 @@ mod tests {
             last_error: error.map(str::to_owned),
             last_error_time: error.map(|_| "2026-03-29T02:30:00Z".to_owned()),
             ..SubscriptionStatus::default()
-        }
+        };
+report
     }
 
     #[test]
@@ -120,22 +138,32 @@ mod tests {
         for state in ["active", "paused"] {
             assert!(of_subscribers(&[subscriber(state, Some("old"))], "").is_empty());
         }
-        let idle = SubscriptionStatus { lag_messages: 0, ..subscriber("waiting", None) };
+        let mut idle = subscriber("waiting", None);
+idle.status.lag_messages = 0;
         assert!(!is_in_trouble(&idle));
     }
 
     #[test]
     fn what_is_offline_stands_with_its_broker() {
-        let partition = |partition, owner: &str, state: &str| PartitionStatus {
-            partition,
-            owner: owner.to_owned(),
-            state: state.to_owned(),
-            ..PartitionStatus::default()
-        };
+        let partition = |partition, owner: &str, state: &str| {
+let mut report = PartitionReport::default();
+(report.status.partition, report.status.owner, report.status.state) = (partition, owner.to_owned(), state.to_owned());
+report
+};
         let all = [("a", "offline"), ("a", "offline"), ("b", "online"), ("", "offline"), ("a", "offline")];
-        let all: Vec<_> = (0..).zip(all).map(|(n, (owner, state))| partition(n, owner, state)).collect();
+        let mut all: Vec<_> = (0..).zip(all).map(|(n, (owner, state))| partition(n, owner, state)).collect();
         let lines = of_partitions(&all);
         assert_eq!(lines, ["partition 3: offline, no broker has it yet", "partitions 0-1, 4: offline, with broker a"]);
+        all[2].reason = Some("disk\nfull".to_owned());
+        assert_eq!(of_partitions(&all)[2], "partition 2: online, with broker b: disk\\nfull");
+    }
+
+    #[test]
+    fn an_active_subscriber_shows_blocked_keys_and_warnings() {
+        let mut report = subscriber("active", None);
+        (report.blocked_keys, report.warnings) = (vec!["a".into(), "".into()], vec!["topics differ".to_owned()]);
+        assert!(is_in_trouble(&report));
+        assert_eq!(of_subscribers(&[report], ""), ["subscriber s: blocked keys: a, (no key)", "subscriber s: topics differ"]);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 mod description;
 mod explanation;
+mod report;
 mod status;
 
 use std::collections::BTreeMap;
@@ -16,12 +17,14 @@ use hqueue_protocol::rpc;
 
 pub use self::description::QueueDescription;
 pub use self::explanation::{CallDetails, Explanation, MessageStanding};
+pub use self::report::{ClusterReport, PartitionReport, QueueReport, SubscriptionReport};
 pub use self::status::{BrokerStatus, ClusterStatus, PartitionStatus, QueueStatus, QueueSummary, SubscriptionStatus};
 use crate::error::Error;
 use crate::subscriber::position_text;
 
-/// Making and dropping takes time with many partitions.
-const PATIENCE: Duration = Duration::from_secs(60);
+const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// Extra time for creating a queue. It is generous, because the broker itself reports a creation that has stalled.
+const CREATE_TIMEOUT_PER_PARTITION: Duration = Duration::from_millis(100);
 
 /// A queue to be made.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -86,11 +89,12 @@ pub struct Admin {
 
 impl Admin {
     pub(crate) fn new(client: RpcClient) -> Self {
-        Self { client: client.with_call_timeout(PATIENCE) }
+        Self { client: client.with_call_timeout(CALL_TIMEOUT) }
     }
 
     /// Makes a queue; returns when every partition has an owner. Says which parts of the configuration have no effect here.
     pub async fn create_queue(&self, spec: &QueueSpec) -> Result<Vec<String>, Error> {
+        let timeout = CALL_TIMEOUT + CREATE_TIMEOUT_PER_PARTITION * spec.partitions.unsigned_abs();
         let spec = TQueueSpec {
             name: Some(spec.name.clone().into_bytes()),
             partitions: Some(spec.partitions),
@@ -103,7 +107,7 @@ impl Admin {
             keep_unread: spec.keep_unread.then_some(true),
             adopt: None,
         };
-        Ok(self.client.call::<rpc::CreateQueue>(&rpc::CreateQueueArgs { spec }).await?)
+        Ok(self.client.with_call_timeout(timeout).call::<rpc::CreateQueue>(&rpc::CreateQueueArgs { spec }).await?)
     }
 
     /// All queues.
@@ -159,19 +163,34 @@ impl Admin {
 
     /// The subscribers of a queue.
     pub async fn list_subscribers(&self, queue: &str) -> Result<Vec<SubscriptionStatus>, Error> {
+        Ok(self.subscription_reports(queue).await?.into_iter().map(|report| report.status).collect())
+    }
+
+    /// Like [`list_subscribers`](Self::list_subscribers), with warnings, blocked keys and connection counts.
+    pub async fn subscription_reports(&self, queue: &str) -> Result<Vec<SubscriptionReport>, Error> {
         let args = rpc::ListSubscribersArgs { queue_name: queue.into() };
         let subscribers = self.client.call::<rpc::ListSubscribers>(&args).await?;
-        subscribers.into_iter().map(SubscriptionStatus::read).collect()
+        subscribers.into_iter().map(SubscriptionReport::read).collect()
     }
 
     /// A queue's partitions and subscriptions at this moment.
     pub async fn queue_status(&self, queue: &str) -> Result<QueueStatus, Error> {
-        QueueStatus::read(self.client.call::<rpc::QueueStatus>(&rpc::QueueStatusArgs { queue_name: queue.into() }).await?)
+        Ok(self.queue_report(queue).await?.into())
+    }
+
+    /// Like [`queue_status`](Self::queue_status), with warnings and the reasons why partitions are offline.
+    pub async fn queue_report(&self, queue: &str) -> Result<QueueReport, Error> {
+        QueueReport::read(self.client.call::<rpc::QueueStatus>(&rpc::QueueStatusArgs { queue_name: queue.into() }).await?)
     }
 
     /// All brokers and queues.
     pub async fn cluster_status(&self) -> Result<ClusterStatus, Error> {
-        Ok(self.client.call::<rpc::ClusterStatus>(&rpc::ClusterStatusArgs {}).await?.into())
+        Ok(self.cluster_report().await?.status)
+    }
+
+    /// Like [`cluster_status`](Self::cluster_status), with warnings.
+    pub async fn cluster_report(&self) -> Result<ClusterReport, Error> {
+        Ok(ClusterReport::read(self.client.call::<rpc::ClusterStatus>(&rpc::ClusterStatusArgs {}).await?))
     }
 
     /// `host:port` of the owner of each partition, in the order of the partitions.

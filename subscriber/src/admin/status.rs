@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use hqueue_protocol::generated::{
-    TBrokerStatus, TClusterStatus, TPartitionStatus, TQueueStatus, TQueueSummary, TSubscriptionStatus,
+    TBrokerStatus, TClusterStatus, TPartitionStatus, TQueueSummary, TSubscriptionStatus,
 };
 use hqueue_protocol::id::MessageId;
 
@@ -135,21 +135,8 @@ impl From<TQueueSummary> for QueueSummary {
     }
 }
 
-impl QueueStatus {
-    pub(super) fn read(queue: TQueueStatus) -> Result<Self, Error> {
-        let partitions = queue.partitions.unwrap_or_default().into_iter().map(PartitionStatus::read);
-        let subscriptions = queue.subscriptions.unwrap_or_default().into_iter().map(SubscriptionStatus::read);
-        Ok(Self {
-            name: text(queue.name),
-            state: queue.state.unwrap_or_default(),
-            partitions: partitions.collect::<Result<_, _>>()?,
-            subscriptions: subscriptions.collect::<Result<_, _>>()?,
-        })
-    }
-}
-
 impl PartitionStatus {
-    fn read(partition: TPartitionStatus) -> Result<Self, Error> {
+    pub(super) fn read(partition: TPartitionStatus) -> Result<Self, Error> {
         Ok(Self {
             partition: partition.partition.unwrap_or_default(),
             owner: partition.owner.unwrap_or_default(),

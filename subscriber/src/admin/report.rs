@@ -1,0 +1,100 @@
+//! Status together with its diagnostics: warnings, offline reasons and blocked keys.
+
+use bytes::Bytes;
+use hqueue_protocol::generated::{TClusterStatus, TPartitionStatus, TQueueStatus, TSubscriptionStatus};
+
+use super::status::{ClusterStatus, PartitionStatus, QueueStatus, SubscriptionStatus};
+use super::text;
+use crate::error::Error;
+
+/// The status of all brokers and queues, with diagnostics.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ClusterReport {
+    pub status: ClusterStatus,
+    /// Conditions that need an operator's attention.
+    pub warnings: Vec<String>,
+}
+
+/// The status of a queue, with diagnostics.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct QueueReport {
+    pub name: String,
+    /// `enabled` or `disabled`.
+    pub state: String,
+    pub partitions: Vec<PartitionReport>,
+    pub subscriptions: Vec<SubscriptionReport>,
+    /// Conditions that need an operator's attention.
+    pub warnings: Vec<String>,
+}
+
+/// The status of a partition, with diagnostics.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PartitionReport {
+    pub status: PartitionStatus,
+    /// Why the partition is offline or rejects puts.
+    pub reason: Option<String>,
+}
+
+/// The status of a subscription, with diagnostics.
+#[derive(Clone, Debug, Default, PartialEq)]
+#[non_exhaustive]
+pub struct SubscriptionReport {
+    pub status: SubscriptionStatus,
+    /// Conditions that need an operator's attention.
+    pub warnings: Vec<String>,
+    /// With ordering by key: keys whose oldest message is failing. The list may be truncated.
+    pub blocked_keys: Vec<Bytes>,
+    /// Connections in use, over all endpoints. `None` if the broker does not report them.
+    pub connections: Option<i32>,
+}
+
+impl ClusterReport {
+    pub(super) fn read(mut status: TClusterStatus) -> Self {
+        Self { warnings: status.warnings.take().unwrap_or_default(), status: status.into() }
+    }
+}
+
+impl QueueReport {
+    pub(super) fn read(queue: TQueueStatus) -> Result<Self, Error> {
+        let partitions = queue.partitions.unwrap_or_default().into_iter().map(PartitionReport::read);
+        let subscriptions = queue.subscriptions.unwrap_or_default().into_iter().map(SubscriptionReport::read);
+        Ok(Self {
+            name: text(queue.name),
+            state: queue.state.unwrap_or_default(),
+            partitions: partitions.collect::<Result<_, _>>()?,
+            subscriptions: subscriptions.collect::<Result<_, _>>()?,
+            warnings: queue.warnings.unwrap_or_default(),
+        })
+    }
+}
+
+impl From<QueueReport> for QueueStatus {
+    fn from(report: QueueReport) -> Self {
+        Self {
+            name: report.name,
+            state: report.state,
+            partitions: report.partitions.into_iter().map(|partition| partition.status).collect(),
+            subscriptions: report.subscriptions.into_iter().map(|subscription| subscription.status).collect(),
+        }
+    }
+}
+
+impl PartitionReport {
+    fn read(mut status: TPartitionStatus) -> Result<Self, Error> {
+        Ok(Self { reason: status.reason.take().filter(|reason| !reason.is_empty()), status: PartitionStatus::read(status)? })
+    }
+}
+
+impl SubscriptionReport {
+    pub(super) fn read(mut status: TSubscriptionStatus) -> Result<Self, Error> {
+        Ok(Self {
+            warnings: status.warnings.take().unwrap_or_default(),
+            blocked_keys: status.blocked_keys.take().unwrap_or_default().into_iter().map(Bytes::from).collect(),
+            connections: status.connections,
+            status: SubscriptionStatus::read(status)?,
+        })
+    }
+}
