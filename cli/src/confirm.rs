@@ -28,6 +28,6 @@ impl Confirm {
         err.flush()?;
         let mut answer = String::new();
         io::stdin().lock().read_line(&mut answer).map_err(Failure::failed)?;
-        if answer.trim() == "yes" { Ok(()) } else { Err(Failure::failed("nothing was done")) }
+        if hqueue_protocol::text::is_keyword(&answer, "yes") { Ok(()) } else { Err(Failure::failed("nothing was done")) }
     }
 }

@@ -1,83 +1,131 @@
-//! Lines of a file or of standard input, as they come.
+//! Streams the lines of a file or of standard input.
 
-use std::io::{self, Read};
+use std::io::{self, Cursor, Read};
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
+use encoding_rs_io::DecodeReaderBytesBuilder;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-/// Read at once.
+use crate::output::warn;
+
+/// Bytes per read.
 const CHUNK: usize = 64 * 1024;
-/// Batches of lines that wait to be taken.
-const WAITING: usize = 16;
+/// Batches of lines that are read ahead.
+const READ_AHEAD: usize = 16;
+const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 
-/// Cuts what is read into lines. A line ends with `\n`, which does not belong to it (a carriage return before it does); what stands
-/// behind the last one is a line too, unless it is empty.
-struct Lines {
-    rest: BytesMut,
-    /// Searched already, without a line's end.
-    searched: usize,
-    max_line: usize,
+/// How input is split into lines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// Lines end with LF, CRLF or CR. Byte order marks are removed and UTF-16 is converted to UTF-8; all other bytes are kept.
+    Text,
+    /// Lines end with LF, and every other byte is kept.
+    Raw,
 }
 
-impl Lines {
-    fn new(max_line: usize) -> Self {
-        Self { rest: BytesMut::new(), searched: 0, max_line }
-    }
+type Batch = io::Result<Vec<Bytes>>;
 
-    /// Takes the lines that are complete. A line that is too long ends it.
-    fn take(&mut self) -> io::Result<Vec<Bytes>> {
-        let mut lines = Vec::new();
-        while let Some(found) = self.rest.get(self.searched..).and_then(|new| new.iter().position(|b| *b == b'\n')) {
-            let mut line = self.rest.split_to(self.searched + found + 1);
-            line.truncate(line.len() - 1);
-            self.searched = 0;
-            lines.push(line.freeze());
-        }
-        self.searched = self.rest.len();
-        if self.searched > self.max_line {
-            return Err(io::Error::other(format!("a line of more than {} bytes is too large", self.max_line)));
-        }
-        Ok(lines)
-    }
-
-    fn last(self) -> Option<Bytes> {
-        (!self.rest.is_empty()).then(|| self.rest.freeze())
-    }
-}
-
-/// Reads lines in a thread of its own until the end, an error, or until nobody takes them any more.
-pub(crate) fn read_lines(
-    source: impl Read + Send + 'static,
-    max_line: usize,
-) -> (mpsc::Receiver<io::Result<Vec<Bytes>>>, JoinHandle<()>) {
-    let (sender, receiver) = mpsc::channel(WAITING);
+/// Reads lines on a blocking thread until the input ends, an error occurs or the receiver is dropped.
+pub(crate) fn read_lines(source: impl Read + Send + 'static, mode: Mode, max_line: usize) -> (mpsc::Receiver<Batch>, JoinHandle<()>) {
+    let (sender, receiver) = mpsc::channel(READ_AHEAD);
     let task = tokio::task::spawn_blocking(move || {
-        let mut source = source;
-        let mut lines = Lines::new(max_line);
-        loop {
-            match read_some(&mut source, &mut lines.rest) {
-                Ok(0) => break,
-                Ok(_) => {}
-                Err(error) => return drop(sender.blocking_send(Err(error))),
-            }
-            let taken = lines.take();
-            let stop = taken.is_err();
-            let nothing = taken.as_ref().is_ok_and(Vec::is_empty);
-            if (!nothing && sender.blocking_send(taken).is_err()) || stop {
-                return;
-            }
-        }
-        if let Some(last) = lines.last() {
-            // If nobody takes it, nobody wants it.
-            let _ = sender.blocking_send(Ok(vec![last]));
+        if let Err(error) = send_lines(source, mode, max_line, &sender) {
+            let _ = sender.blocking_send(Err(error));
         }
     });
     (receiver, task)
 }
 
-/// Reads once, behind what is there.
-fn read_some(source: &mut impl Read, into: &mut BytesMut) -> io::Result<usize> {
+fn send_lines(source: impl Read + 'static, mode: Mode, max_line: usize, sender: &mpsc::Sender<Batch>) -> io::Result<()> {
+    let mut source = match mode {
+        Mode::Text => decode(source)?,
+        Mode::Raw => Box::new(source),
+    };
+    let mut splitter = Splitter { mode, buffer: BytesMut::new(), searched: 0, after_cr: false };
+    while read_chunk(&mut source, &mut splitter.buffer)? > 0 {
+        let lines: Vec<Bytes> = std::iter::from_fn(|| splitter.next_line()).collect();
+        if !lines.is_empty() && sender.blocking_send(Ok(lines)).is_err() {
+            return Ok(());
+        }
+        if splitter.buffer.len() > max_line {
+            return Err(io::Error::other(format!("a line of more than {max_line} bytes is too large")));
+        }
+    }
+    let last = splitter.take(splitter.buffer.len());
+    if !last.is_empty() {
+        let _ = sender.blocking_send(Ok(vec![last]));
+    }
+    Ok(())
+}
+
+/// Picks a decoder by the byte order mark. Waits for more input only while a mark is possible, so a short typed line is not held back.
+fn decode(mut source: impl Read + 'static) -> io::Result<Box<dyn Read>> {
+    let mut head = BytesMut::new();
+    loop {
+        if read_chunk(&mut source, &mut head)? == 0 {
+            // A terminal reports the end of input only once.
+            let is_only_a_mark = matches!(*head, [0xff, 0xfe] | [0xfe, 0xff]);
+            return Ok(if is_only_a_mark { Box::new(io::empty()) } else { Box::new(Cursor::new(head)) });
+        }
+        if head.len() >= 4 || !matches!(*head, [0 | 0xfe | 0xff, ..]) {
+            break;
+        }
+    }
+    let is_utf16 = match *head {
+        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
+            return Err(io::Error::other("the input is UTF-32, which is not supported; save it as UTF-8"));
+        }
+        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] => true,
+        [1..=0x7f, 0, 1..=0x7f, 0, ..] | [0, 1..=0x7f, 0, 1..=0x7f, ..] => {
+            warn("the input looks like UTF-16 without a byte order mark and is not converted; save it as UTF-8");
+            false
+        }
+        _ => false,
+    };
+    let input = Cursor::new(head).chain(source);
+    Ok(if is_utf16 { Box::new(DecodeReaderBytesBuilder::new().build(input)) } else { Box::new(input) })
+}
+
+struct Splitter {
+    mode: Mode,
+    buffer: BytesMut,
+    /// Length of the buffer's prefix that is known to contain no line ending.
+    searched: usize,
+    /// The previous line ended with CR, so a leading LF belongs to it.
+    after_cr: bool,
+}
+
+impl Splitter {
+    /// The next complete line, without its ending.
+    fn next_line(&mut self) -> Option<Bytes> {
+        let first = *self.buffer.first()?;
+        if std::mem::take(&mut self.after_cr) && first == b'\n' {
+            self.buffer.advance(1);
+        }
+        let is_ending = |byte: &u8| *byte == b'\n' || (*byte == b'\r' && self.mode == Mode::Text);
+        let Some(found) = self.buffer.get(self.searched..)?.iter().position(is_ending) else {
+            self.searched = self.buffer.len();
+            return None;
+        };
+        let line = self.take(self.searched + found);
+        self.after_cr = self.buffer.get_u8() == b'\r';
+        Some(line)
+    }
+
+    fn take(&mut self, length: usize) -> Bytes {
+        self.searched = 0;
+        let mut line = self.buffer.split_to(length).freeze();
+        // On any line, because concatenated files each bring their own mark.
+        if self.mode == Mode::Text && line.starts_with(UTF8_BOM) {
+            line.advance(UTF8_BOM.len());
+        }
+        line
+    }
+}
+
+/// Appends the result of one read.
+fn read_chunk(source: &mut impl Read, into: &mut BytesMut) -> io::Result<usize> {
     let had = into.len();
     into.resize(had + CHUNK, 0);
     let read = loop {
@@ -94,41 +142,63 @@ fn read_some(source: &mut impl Read, into: &mut BytesMut) -> io::Result<usize> {
 mod tests {
     use super::*;
 
-    /// Gives a few bytes at a time.
-    struct Slow(Vec<u8>, usize);
+    /// Returns a few bytes per read.
+    struct Slow(Cursor<Vec<u8>>, u64);
 
     impl Read for Slow {
         fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-            let n = self.0.len().min(self.1).min(buffer.len());
-            buffer[..n].copy_from_slice(&self.0[..n]);
-            self.0.drain(..n);
-            Ok(n)
+            Read::take(&mut self.0, self.1).read(buffer)
         }
     }
 
-    async fn lines(text: &[u8], at_once: usize, max: usize) -> io::Result<Vec<Bytes>> {
-        let (mut receiver, task) = read_lines(Slow(text.to_vec(), at_once), max);
+    async fn lines(input: &[u8], mode: Mode, per_read: u64) -> io::Result<Vec<Bytes>> {
+        let (mut receiver, task) = read_lines(Slow(Cursor::new(input.to_vec()), per_read), mode, 99);
         let mut lines = Vec::new();
-        while let Some(some) = receiver.recv().await {
-            lines.extend(some?);
+        while let Some(batch) = receiver.recv().await {
+            lines.extend(batch?);
         }
         task.await.unwrap();
         Ok(lines)
     }
 
+    fn encodings(text: &str) -> [Vec<u8>; 4] {
+        let marked = format!("\u{feff}{text}");
+        let utf16 = |order: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(order).collect();
+        [text.into(), marked.clone().into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)]
+    }
+
     #[tokio::test]
-    async fn lines_are_the_same_however_they_come() {
-        for at_once in [1, 2, 3, 1000] {
-            assert_eq!(lines(b"a\n\nbc\r\n\xff", at_once, 100).await.unwrap(), [&b"a"[..], b"", b"bc\r", b"\xff"]);
-            assert_eq!(lines(b"a\n", at_once, 100).await.unwrap(), [&b"a"[..]]);
-            assert_eq!(lines(b"\n", at_once, 100).await.unwrap(), [&b""[..]]);
-            assert!(lines(b"", at_once, 100).await.unwrap().is_empty());
+    async fn text_is_the_same_in_every_encoding_line_ending_and_read_size() {
+        for clean in ["Zoë\n\n 🦀 \u{a0d}\nlast", "a\n", "\n", ""] {
+            for input in ["\n", "\r\n", "\r"].into_iter().flat_map(|ending| encodings(&clean.replace('\n', ending))) {
+                for per_read in [1, 2, 3, 1000] {
+                    let read = lines(&input, Mode::Text, per_read).await.unwrap();
+                    assert_eq!(read, clean.lines().collect::<Vec<_>>(), "{input:?}, {per_read} per read");
+                }
+            }
         }
     }
 
     #[tokio::test]
-    async fn an_endless_line_is_refused() {
-        let error = lines(&[b'x'; 1000], 7, 99).await.unwrap_err();
-        assert!(error.to_string().contains("99"), "{error}");
+    async fn other_bytes_are_kept() {
+        assert_eq!(lines(b"\xffZo\xeb\n\0", Mode::Text, 1).await.unwrap(), [&b"\xffZo\xeb"[..], b"\0"]);
+        let raw = lines(b"\xff\xfea\r\n\n\xef\xbb\xbfb\rc", Mode::Raw, 1).await.unwrap();
+        assert_eq!(raw, [&b"\xff\xfea\r"[..], b"", b"\xef\xbb\xbfb\rc"]);
+    }
+
+    #[tokio::test]
+    async fn a_short_line_arrives_before_the_input_ends() {
+        let (reader, mut writer) = io::pipe().unwrap();
+        let (mut receiver, _task) = read_lines(reader, Mode::Text, 99);
+        io::Write::write_all(&mut writer, b"a\n").unwrap();
+        assert_eq!(receiver.recv().await.unwrap().unwrap(), ["a"]);
+    }
+
+    #[tokio::test]
+    async fn endless_lines_and_utf32_are_rejected() {
+        for (input, says) in [(&[b'x'; 1000][..], "99"), (b"\xff\xfe\0\0a\0\0\0", "UTF-32")] {
+            let error = lines(input, Mode::Text, 1).await.unwrap_err();
+            assert!(error.to_string().contains(says), "{error}");
+        }
     }
 }

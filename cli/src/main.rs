@@ -25,6 +25,9 @@ use crate::failure::Failure;
 fn main() -> ExitCode {
     let matches = table::command_line().get_matches_from(table::help_words(std::env::args_os()));
     let Arguments { command } = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    if command.is_broker() {
+ logging::start_queue();
+}
     let ended = logging::start(command.default_log()).and_then(|()| {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(Failure::from)?;
         let ended = runtime.block_on(command.run());
@@ -32,8 +35,7 @@ fn main() -> ExitCode {
         runtime.shutdown_timeout(Duration::ZERO);
         ended
     });
-    match ended {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => failure.report(),
-    }
+    let code = ended.map_or_else(Failure::report, |()| ExitCode::SUCCESS);
+    logging::flush();
+    code
 }

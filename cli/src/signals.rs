@@ -26,12 +26,13 @@ impl Signals {
         }
     }
 
-    /// Does what has to be done before the end, unless another signal comes.
-    pub(crate) async fn or_end(&mut self, orderly: impl Future<Output = ()>) {
+    /// Runs a graceful shutdown, unless another signal arrives first.
+    pub(crate) async fn or_end(&mut self, shutdown: impl Future<Output = ()>) {
         tokio::select! {
-            () = orderly => {}
+            () = shutdown => {}
             name = self.next() => {
-                say(format_args!("hqueue: {name} again, ending at once"));
+                say(format_args!("hqueue: {name} again, exiting immediately"));
+                crate::logging::flush();
                 std::process::exit(1);
             }
         }

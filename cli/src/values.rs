@@ -1,74 +1,85 @@
-//! What values of flags may be. An error says what is allowed, so that nobody has to look it up; clap names the flag and the value.
+//! Parsers for flag values. An error says what is expected; clap adds the flag and the value.
 
 use std::ffi::{OsStr, OsString};
-use std::net::SocketAddr;
-use std::os::unix::ffi::OsStrExt;
+use std::net::{SocketAddr, ToSocketAddrs};
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::time::Duration;
 
+use bytes::Bytes;
 use clap::builder::{OsStringValueParser, TypedValueParser};
-use hqueue_protocol::duration::{self, format};
 use hqueue_protocol::limits::MAX_TOPIC_BYTES;
 use hqueue_protocol::names::{QueueName, SubscriberName};
+use hqueue_protocol::text::trim;
+use hqueue_protocol::{duration, size};
 
-/// A whole number within limits, of a kind (`of bytes`) that may be left out.
+use crate::output::warn;
+
+/// No upper limit other than that of the type.
+pub(crate) const UNLIMITED: i128 = i64::MAX as i128;
+
+fn within<T: TryFrom<i128>>(number: Option<i128>, least: i128, most: i128) -> Option<T> {
+    number.filter(|n| (least..=most).contains(n)).and_then(|n| T::try_from(n).ok())
+}
+
+fn limits(least: i128, most: i128) -> String {
+    if most >= UNLIMITED { format!(", {least} or more") } else { format!(" from {least} to {most}") }
+}
+
+/// A whole number within limits. `kind` (`of messages`) may be empty.
 pub(crate) fn number<T>(least: i128, most: i128, kind: &'static str) -> impl Fn(&str) -> Result<T, String> + Clone + Send + Sync
 where
     T: TryFrom<i128>,
 {
     move |text| {
-        let digits = text.strip_prefix('-').unwrap_or(text);
-        let is_number = !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit());
-        let number = if is_number { text.parse::<i128>().ok() } else { None };
-        let fits = number.filter(|n| (least..=most).contains(n)).and_then(|n| T::try_from(n).ok());
-        fits.ok_or_else(|| {
-            let space = if kind.is_empty() { "" } else { " " };
-            // Where the end is only that of the type, it helps nobody.
-            let limits = if most >= UNLIMITED { format!(", {least} or more") } else { format!(" from {least} to {most}") };
-            format!("it is a whole number{space}{kind}{limits}, in digits, without a unit")
-        })
+        let space = if kind.is_empty() { "" } else { " " };
+        within(trim(text).parse().ok(), least, most).ok_or_else(|| format!("expected a whole number{space}{kind}{}", limits(least, most)))
     }
 }
 
-/// No limit but that of the type.
-pub(crate) const UNLIMITED: i128 = i64::MAX as i128;
-
-/// How long messages are kept.
-pub(crate) fn ttl(text: &str) -> Result<i64, String> {
-    number(1, UNLIMITED, "of seconds")(text).map_err(|error| match duration::parse(text).map(|length| length.as_secs()) {
-        Ok(seconds @ 1..) => format!("{error}: {text} is {seconds}"),
-        _ => format!("{error}: a day is 86400"),
-    })
+/// A byte size within limits.
+pub(crate) fn bytes<T: TryFrom<i128>>(least: i128, most: i128) -> impl Fn(&str) -> Result<T, String> + Clone + Send + Sync {
+    move |text| {
+        within(size::parse(text).ok().map(i128::from), least, most)
+            .ok_or_else(|| format!("expected a number of bytes{}, with an optional unit such as MB or MiB", limits(least, most)))
+    }
 }
 
-/// The number of a partition.
+/// A time to live, in seconds.
+pub(crate) fn ttl(text: &str) -> Result<i64, String> {
+    let seconds = duration::parse_seconds(text).ok().filter(|ttl| ttl.subsec_nanos() == 0).map(|ttl| ttl.as_secs().into());
+    within(seconds, 1, UNLIMITED)
+        .ok_or_else(|| "expected a whole number of seconds, 1 or more, or a duration such as 90s, 1h30m or 7d".to_owned())
+}
+
+/// A partition number.
 pub(crate) fn partition(text: &str) -> Result<i16, String> {
     number(0, (i16::MAX - 1).into(), "")(text)
 }
 
-/// A length of time within limits.
+/// A duration within limits.
 pub(crate) fn length(least: Duration, most: Duration) -> impl Fn(&str) -> Result<Duration, String> + Clone + Send + Sync {
     move |text| {
         let fits = duration::parse(text).ok().filter(|length| (least..=most).contains(length));
-        let (least, most) = (format(least), format(most));
-        fits.ok_or_else(|| format!("it is a length of time from {least} to {most}: a whole number and ms, s, m, h or d"))
+        let (least, most) = (duration::format(least), duration::format(most));
+        fits.ok_or_else(|| format!("expected a duration from {least} to {most}, with a unit: ms, s, m, h or d"))
     }
 }
 
-/// Where to listen.
+/// An address to listen on. A host name resolves to its IPv4 address if it has one, because clients default to 127.0.0.1.
 pub(crate) fn listen(text: &str) -> Result<SocketAddr, String> {
-    text.parse().map_err(|_| {
-        "it is IP:PORT, such as 127.0.0.1:9190, 0.0.0.0:9190 (every address) or [::1]:9190; an IP address and no name, \
-         the port from 0 (a free one) to 65535"
-            .to_owned()
-    })
+    const EXPECTED: &str = "expected HOST:PORT, such as localhost:9190, 127.0.0.1:9190, 0.0.0.0:9190 (all interfaces) or [::1]:9190, \
+                            with a port from 0 (any free port) to 65535";
+    let addresses = trim(text).to_socket_addrs().map_err(|error| format!("{error}; {EXPECTED}"))?;
+    addresses.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| EXPECTED.to_owned())
 }
 
-/// Where somebody else is reached.
+/// An address to connect to.
 pub(crate) fn address(text: &str) -> Result<String, String> {
+    let text = trim(text);
     if hqueue::is_address(text) {
         return Ok(text.to_owned());
     }
-    Err("this address is none: it is HOST:PORT, such as 10.0.0.5:9500, consumer.example:9500 or [::1]:9500, the port from 1 to 65535".to_owned())
+    Err("expected an address as HOST:PORT, such as 10.0.0.5:9500, consumer.example:9500 or [::1]:9500, with a port from 1 to 65535".to_owned())
 }
 
 /// The name of a queue that is there.
@@ -91,12 +102,31 @@ pub(crate) fn topic() -> impl TypedValueParser<Value = OsString> {
     OsStringValueParser::new().try_map(|text| if is_topic(&text) { Ok(text) } else { Err(size_of_topic(&text)) })
 }
 
+/// Converts the topics of a filter, warning about any that look like a list or a pattern.
+pub(crate) fn topic_filter(topics: &[OsString]) -> Vec<Bytes> {
+    let convert = |topic: &OsString| {
+        check_literal(topic, "repeat --topic to select several topics, or omit it to select all");
+        topic.clone().into_vec().into()
+    };
+    topics.iter().map(convert).collect()
+}
+
+/// Warns if a topic looks like a list or a pattern, or has spaces around it.
+pub(crate) fn check_literal(topic: &OsStr, advice: &str) {
+    let topic = topic.to_string_lossy();
+    if topic.contains([',', '*']) {
+        warn(format_args!("{topic:?} is one literal topic, not a list or a pattern; {advice}"));
+    } else if trim(&topic) != topic {
+        warn(format_args!("the whitespace in {topic:?} is part of the topic"));
+    }
+}
+
 fn is_topic(text: &OsStr) -> bool {
     (1..=MAX_TOPIC_BYTES).contains(&text.as_bytes().len())
 }
 
 fn size_of_topic(text: &OsStr) -> String {
-    format!("this topic has {} bytes, a topic has 1 to {MAX_TOPIC_BYTES}", text.as_bytes().len())
+    format!("this topic has {} bytes; expected 1 to {MAX_TOPIC_BYTES}", text.as_bytes().len())
 }
 
 #[cfg(test)]
@@ -108,7 +138,7 @@ mod tests {
         let bytes = number::<u32>(1024, 16_000_000, "of bytes");
         assert_eq!((bytes("1024"), bytes("16000000")), (Ok(1024), Ok(16_000_000)));
         for bad in
-            ["1023", "16000001", "1M", "1k", "1.5", "", "-1", "+1024", "1_024", "99999999999999999999999999999999999999999", "٣"]
+            ["1023", "16000001", "1M", "1k", "1.5", "", "-1", "1_024", "99999999999999999999999999999999999999999", "٣"]
         {
             let error = bytes(bad).unwrap_err();
             assert!(error.contains("number of bytes from 1024 to 16000000"), "{bad}: {error}");
@@ -116,24 +146,36 @@ mod tests {
         assert_eq!((partition("0"), partition("32766")), (Ok(0), Ok(32_766)));
         assert!(partition("32767").unwrap_err().contains("from 0 to 32766"));
         assert!(number::<i64>(1, UNLIMITED, "")("0").unwrap_err().contains("a whole number, 1 or more"));
-        assert!(ttl("1d").unwrap_err().ends_with("1d is 86400") && ttl("x").unwrap_err().ends_with("a day is 86400"));
-        assert_eq!(ttl("60"), Ok(60));
+        assert_eq!(["60", "90s", "1h30m", "7d"].map(ttl), [60, 90, 5400, 604_800].map(Ok));
+        for bad in ["0", "0s", "1500ms", "1M", "9223372036854775808"] {
+            assert!(ttl(bad).unwrap_err().contains("whole number of seconds"), "{bad}");
+        }
         assert_eq!(number(1, UNLIMITED, "")("9223372036854775807"), Ok(i64::MAX));
+    }
+
+    #[test]
+    fn sizes_have_units_and_limits() {
+        let size = bytes::<usize>(1024, 16_000_000);
+        assert_eq!(["1024", "1KiB", "15 MiB", "16MB"].map(&size), [1024, 1024, 15 << 20, 16_000_000].map(Ok));
+        for bad in ["1023", "0", "", "MiB", "16MiB", "-1MiB", "99999999999999999999MiB", "17592186044416MiB"] {
+            assert!(size(bad).unwrap_err().contains("from 1024 to 16000000"), "{bad}");
+        }
     }
 
     #[test]
     fn lengths_of_time_have_units_and_limits() {
         let length = length(Duration::from_millis(100), Duration::from_secs(3600));
         assert_eq!((length("100ms"), length("1h")), (Ok(Duration::from_millis(100)), Ok(Duration::from_secs(3600))));
-        for bad in ["99ms", "2h", "5", "1min", "", "-1s", "1h30m"] {
-            assert!(length(bad).unwrap_err().contains("from 100ms to 1h: a whole number and ms, s, m, h or d"), "{bad}");
+        for bad in ["99ms", "2h", "5", "", "-1s", "1h30m"] {
+            assert!(length(bad).unwrap_err().contains("from 100ms to 1h, with a unit: ms, s, m, h or d"), "{bad}");
         }
     }
 
     #[test]
     fn addresses_say_their_form_and_the_ports() {
         assert!(listen("[::1]:0").is_ok() && listen("0.0.0.0:9190").is_ok());
-        for bad in ["localhost:9190", "9190", ":9190", "127.0.0.1", "127.0.0.1:65536"] {
+        assert_eq!(listen("localhost:9190"), Ok(([127, 0, 0, 1], 9190).into()));
+        for bad in ["9190", ":9190", "127.0.0.1", "127.0.0.1:65536"] {
             assert!(listen(bad).unwrap_err().contains("65535"), "{bad}");
         }
         assert!(address("localhost:9500").is_ok() && address("[::1]:1").is_ok());

@@ -1,10 +1,11 @@
-//! Where a client connects to: `hqueue://host:port[,host:port]` or `zk://host:port[,host:port][/root]`.
+//! Where a client connects to: `[hqueue://]host:port[,host:port]` or `zk://host:port[,host:port][/root]`.
 
 use hqueue_coordination::zookeeper::ZooKeeperOptions;
+use hqueue_protocol::text::trim;
 
 use crate::error::Error;
 
-const FORMS: &str = "it is written hqueue://host:port[,host:port] or zk://host:port[,host:port][/root]";
+const FORMS: &str = "expected host:port, hqueue://host:port[,host:port] or zk://host:port[,host:port][/root]";
 
 /// What a URL names.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,23 +18,26 @@ pub(crate) enum Way {
 
 /// Takes a URL apart.
 pub(crate) fn parse(url: &str) -> Result<Way, Error> {
-    let wrong = |why: &str| Error::Invalid(format!("{url:?} is no way to a broker: {why}"));
-    let (scheme, rest) = url.split_once("://").ok_or_else(|| wrong(FORMS))?;
-    match scheme {
-        "hqueue" => addresses(rest).map(Way::Brokers).map_err(|why| wrong(&why)),
+    let wrong = |why: &str| Error::Invalid(format!("invalid broker URL {url:?}: {why}"));
+    let Some((scheme, rest)) = trim(url).split_once("://") else {
+        return addresses(url).map(Way::Brokers).map_err(|_| wrong(FORMS));
+    };
+    match scheme.to_ascii_lowercase().as_str() {
+        "hqueue" => addresses(rest.trim_end_matches('/')).map(Way::Brokers).map_err(|why| wrong(&why)),
         "zk" => ZooKeeperOptions::parse(rest).map(Way::ZooKeeper).map_err(|error| wrong(&error.to_string())),
-        _ => Err(wrong(&format!("the scheme {scheme:?} is not known, only hqueue and zk are"))),
+        _ => Err(wrong(&format!("unknown scheme {scheme:?}; {FORMS}"))),
     }
 }
 
 fn addresses(hosts: &str) -> Result<Vec<String>, String> {
     hosts
         .split(',')
+        .map(trim)
         .map(|address| {
             if is_address(address) {
                 Ok(address.to_owned())
             } else {
-                Err(format!("{address:?} is no host:port, with a port from 1 to 65535"))
+                Err(format!("{address:?} is not host:port with a port from 1 to 65535"))
             }
         })
         .collect()
@@ -61,6 +65,9 @@ mod tests {
         assert_eq!(parse("hqueue://127.0.0.1:9190"), Ok(Way::Brokers(vec!["127.0.0.1:9190".to_owned()])));
         let two = vec!["broker-1.example:1".to_owned(), "[::1]:65535".to_owned()];
         assert_eq!(parse("hqueue://broker-1.example:1,[::1]:65535"), Ok(Way::Brokers(two)));
+        for url in ["a:1,b:2", " a:1, b:2\r", "HQUEUE://a:1, b:2/"] {
+            assert_eq!(parse(url), Ok(Way::Brokers(vec!["a:1".to_owned(), "b:2".to_owned()])), "{url:?}");
+        }
     }
 
     #[test]
@@ -79,7 +86,8 @@ mod tests {
     #[test]
     fn everything_else_is_refused_by_name() {
         for (url, says) in [
-            ("127.0.0.1:9190", "hqueue://host:port"),
+            ("127.0.0.1", "hqueue://host:port"),
+("a:2181/hqueue", "zk://host:port"),
             ("http://x:1", "\"http\""),
             ("hqueue://", "\"\""),
             ("hqueue://a", "\"a\""),

@@ -87,7 +87,7 @@ fn lines_of_standard_input_and_files() {
         let lines = broker.run(&["scan", "q", "--topic", topic, "--format", "json"]).json_lines();
         lines.iter().map(|l| l["value"].as_str().unwrap().to_owned()).collect()
     };
-    assert_eq!(values("t"), ["one", "", "three\r", "last without an end"], "a line a message, an empty line is an empty value");
+    assert_eq!(values("t"), ["one", "", "three", "last without an end"], "a line a message, an empty line is an empty value");
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "from\na file\n").unwrap();
     let path = file.path().to_str().unwrap();

@@ -42,7 +42,7 @@ fn wrong_usage_is_2() {
         (&["put", "q", "--topic", "t"], "put"),
         (&["create", "r", "--partitions", "1"], "--ttl"),
         (&["create", "r", "--partitions", "one", "--ttl", "5"], "one"),
-        (&["create", "r", "--partitions", "1", "--ttl", "5m"], "5m"),
+        (&["create", "r", "--partitions", "1", "--ttl", "5mo"], "5mo"),
         (&["create", "r", "--partitions", "1", "--ttl", "0"], "ttl"),
         (&["create", "r", "--partitions", "0", "--ttl", "5"], "partitions"),
         (&["create", "r", "--partitions", "32768", "--ttl", "5"], "32767"),

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt;
 
 use clap::Args;
 use hqueue::{Position, SubscriberSpec};
@@ -30,7 +29,7 @@ pub(crate) struct AddSubscriber {
     #[arg(long = "topic", value_name = "T", value_parser = values::topic())]
     topics: Vec<OsString>,
     /// Only this partition; may be given several times.
-    #[arg(long = "partition", value_name = "N", value_parser = values::partition)]
+    #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = values::partition)]
     partitions: Vec<i16>,
     /// Where to begin.
     #[arg(long, value_name = "POSITION", default_value = "latest", allow_hyphen_values = true)]
@@ -54,7 +53,7 @@ impl AddSubscriber {
         let spec = SubscriberSpec {
             name: self.subscriber,
             addresses: self.addresses,
-            topics: self.topics.into_iter().map(|topic| topic.into_vec().into()).collect(),
+            topics: values::topic_filter(&self.topics),
             partitions: self.partitions,
             start: Some(self.from),
             options,

@@ -36,7 +36,8 @@ pub(crate) struct Broker {
 }
 
 fn zookeeper(text: &str) -> Result<ZooKeeperOptions, String> {
-    ZooKeeperOptions::parse(text).map_err(|error| error.to_string())
+    // The URL that clients use works here too.
+    ZooKeeperOptions::parse(text.strip_prefix("zk://").unwrap_or(text)).map_err(|error| error.to_string())
 }
 
 impl Broker {

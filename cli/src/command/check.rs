@@ -26,7 +26,7 @@ pub(crate) struct Check {
     #[arg(long, value_name = "N", value_parser = values::number::<u32>(1, 100_000, "of messages"))]
     batch: Option<u32>,
     /// Also send so many bytes in one call, in such messages of at most 1 MiB.
-    #[arg(long, value_name = "SIZE", value_parser = size)]
+    #[arg(long, value_name = "SIZE", value_parser = values::bytes::<usize>(1024, 16_000_000))]
     large: Option<usize>,
     /// Also leave a connection without calls for so long, and call again.
     #[arg(long, value_name = "D", value_parser = values::length(Duration::from_secs(1), Duration::from_secs(3600)))]
@@ -46,39 +46,6 @@ impl Check {
         match plan.run().await {
             Ok(found) => print_subscriber(format, &found),
             Err(stranger) => print_stranger(format, &plan.address, &stranger),
-        }
-    }
-}
-
-/// The limits of `--batch-bytes`.
-fn size(text: &str) -> Result<usize, String> {
-    const LEAST: usize = 1024;
-    const MOST: usize = 16_000_000;
-    let (digits, factor) = match (text.strip_suffix("KiB"), text.strip_suffix("MiB")) {
-        (Some(digits), _) => (digits, 1 << 10),
-        (_, Some(digits)) => (digits, 1 << 20),
-        _ => (text, 1),
-    };
-    let is_number = !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit());
-    let bytes = if is_number { digits.parse::<usize>().ok().and_then(|number| number.checked_mul(factor)) } else { None };
-    bytes
-        .filter(|bytes| (LEAST..=MOST).contains(bytes))
-        .ok_or_else(|| format!("it is a number of bytes from {LEAST} to {MOST}, or of KiB or MiB, such as 512KiB, 8MiB or 15MiB"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn sizes_have_units_and_limits() {
-        for (text, bytes) in [("1024", 1024), ("1KiB", 1024), ("8MiB", 8 << 20), ("15MiB", 15 << 20), ("16000000", 16_000_000)] {
-            assert_eq!(size(text), Ok(bytes));
-        }
-        for bad in
-            ["1023", "0", "", "MiB", "16MiB", "8M", "8 MiB", "-1MiB", "1.5MiB", "99999999999999999999MiB", "17592186044416MiB"]
-        {
-            assert!(size(bad).unwrap_err().contains("from 1024 to 16000000"), "{bad}");
         }
     }
 }

@@ -1,5 +1,7 @@
 //! `hqueue create`
 
+use std::time::Duration;
+
 use clap::{Args, ValueEnum};
 use hqueue::QueueSpec;
 
@@ -7,7 +9,13 @@ use super::key_value;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::say;
+use crate::progress;
 use crate::values::{self, UNLIMITED};
+
+/// How often a queue that is still being created is polled.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Without a terminal, progress is printed as one line per this many polls.
+const POLLS_PER_LINE: u64 = 5;
 
 /// Make a queue.
 #[derive(Args, Debug)]
@@ -18,14 +26,14 @@ pub(crate) struct Create {
     #[arg(long, value_name = "N", value_parser = values::number::<i32>(1, i16::MAX.into(), ""))]
     partitions: i32,
     /// How long a message is kept, in whole seconds.
-    #[arg(long, value_name = "SECONDS", value_parser = values::ttl)]
+    #[arg(long, value_name = "DURATION", value_parser = values::ttl)]
     ttl: i64,
     /// A setting of the original HQueue, or one that begins with hbase. It is kept and shown by describe.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = key_value)]
     settings: Vec<(String, String)>,
     /// Bytes of messages that the queue may have over all partitions; in a cluster each broker takes its share. Without it: as many as
     /// fit on the disk.
-    #[arg(long, value_name = "N", value_parser = values::number::<i64>(1, UNLIMITED, "of bytes"))]
+    #[arg(long, value_name = "SIZE", value_parser = values::bytes::<i64>(1, UNLIMITED))]
     max_bytes: Option<i64>,
     /// What becomes of a put for which there is no room then.
     #[arg(long, value_name = "POLICY", requires = "max_bytes", default_value = "reject")]
@@ -43,6 +51,7 @@ enum WhenFull {
     /// It is refused until messages expire or are truncated.
     Reject,
     /// The oldest messages go.
+    #[value(alias = "drop-oldest")]
     DropOldest,
 }
 
@@ -70,13 +79,42 @@ impl Create {
             ..QueueSpec::default()
         };
         for (key, value) in self.settings {
+ let (key, value) = (key.trim().to_owned(), value.trim().to_owned());
             if spec.configuration.contains_key(&key) {
                 return Err(Failure::Usage(format!("--set {key} is given twice")));
             }
             spec.configuration.insert(key, value);
         }
-        let notices = self.connection.open().await?.admin().create_queue(&spec).await?;
+        let admin = self.connection.open().await?.admin();
+        let notices = tokio::select! {
+            created = admin.create_queue(&spec) => created?,
+            Some(failure) = show_progress(&self.connection, &spec) => return Err(failure),
+        };
         notices.iter().for_each(|notice| say(format_args!("note: {notice}")));
         Ok(())
     }
+}
+
+/// Shows how many partitions have an owner. Returns a failure if the broker stops answering.
+async fn show_progress(connection: &Connection, spec: &QueueSpec) -> Option<Failure> {
+    tokio::time::sleep(POLL_INTERVAL).await;
+    // A second connection, because replies on the first one wait for `createQueue`.
+    let admin = connection.make().await.ok()?.admin();
+    let total = spec.partitions.unsigned_abs();
+    let bar = progress::messages(Some(total.into()), "partitions ready");
+    for poll in 1_u64.. {
+        match admin.locations(&spec.name).await {
+            Ok(owners) => bar.set_position(owners.iter().filter(|owner| !owner.is_empty()).count() as u64),
+            Err(error @ hqueue::Error::Unknown(_)) => {
+                return Some(Failure::failed(format!("{error}; to see whether the queue exists, run: hqueue status {}", spec.name)));
+            }
+            // The queue is not open yet.
+            Err(_) => bar.tick(),
+        }
+        if bar.is_hidden() && poll.is_multiple_of(POLLS_PER_LINE) {
+            say(format_args!("hqueue: {} of {total} partitions ready", bar.position()));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    None
 }

@@ -104,6 +104,10 @@ impl Command {
         }
     }
 
+    pub(crate) const fn is_broker(&self) -> bool {
+        matches!(self, Self::Standalone(_) | Self::Broker(_))
+    }
+
     /// It ends in order on SIGINT and SIGTERM by itself; others are just left.
     pub(crate) const fn handles_signals(&self) -> bool {
         matches!(self, Self::Subscribe(_))
@@ -149,6 +153,6 @@ impl Command {
 fn key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.to_owned(), value.to_owned())),
-        _ => Err("it is written KEY=VALUE".to_owned()),
+        _ => Err("expected KEY=VALUE".to_owned()),
     }
 }

@@ -17,8 +17,8 @@ use tokio_util::sync::CancellationToken;
 use super::key_value;
 use crate::connection::{Connection, Format};
 use crate::failure::Failure;
-use crate::input::read_lines;
-use crate::output::write_placed;
+use crate::input::{Mode, read_lines};
+use crate::output::{warn, write_placed};
 use crate::progress;
 use crate::shell::Session;
 use crate::values;
@@ -52,6 +52,9 @@ pub(crate) struct Put {
     /// Put all of the file, or of standard input, as one message.
     #[arg(long)]
     whole: bool,
+    /// Split the input at LF only and keep all other bytes, including CR and byte order marks.
+    #[arg(long)]
+    raw: bool,
     /// A value of a message, or - for the lines of standard input.
     #[arg(value_name = "VALUE")]
     values: Vec<OsString>,
@@ -87,7 +90,8 @@ impl Put {
         let failed = CancellationToken::new();
         let feeder = Feeder { producer: &producer, target, blank, sender, failed: failed.clone() };
         let printer = Printer { format: self.connection.format, bar: bar.clone(), failed };
-        let (fed, printed) = tokio::join!(feeder.feed(source, self.whole), printer.print(receiver));
+        let mode = if self.raw { Mode::Raw } else { Mode::Text };
+        let (fed, printed) = tokio::join!(feeder.feed(source, self.whole, mode), printer.print(receiver));
         bar.finish_and_clear();
         printed.and(fed)?;
         Ok(producer.close().await?)
@@ -95,10 +99,14 @@ impl Put {
 
     /// A message without its value.
     fn blank(&mut self) -> Result<NewMessage, Failure> {
+        values::check_literal(&self.topic, "a message has exactly one topic");
         let mut blank = NewMessage::new(std::mem::take(&mut self.topic).into_vec(), Bytes::new());
         for (name, value) in self.headers.drain(..) {
             if blank.headers.iter().any(|(known, _)| *known == name) {
                 return Err(Failure::Usage(format!("--header {name} is given twice")));
+            }
+            if name.trim() != name {
+                warn(format_args!("the whitespace in {name:?} is part of the header name"));
             }
             blank = blank.header(name, value);
         }
@@ -106,11 +114,11 @@ impl Put {
     }
 
     fn source(&mut self) -> Result<Source, Failure> {
-        if let Some(path) = &self.file {
+        if let Some(path) = self.file.as_deref().filter(|path| *path != Path::new("-")) {
             let (file, bytes) = open(path)?;
             return Ok(Source::Reader(Box::new(file), progress::bytes(Some(bytes))));
         }
-        if self.values == ["-"] && self.literal.is_empty() {
+        if self.file.is_some() || (self.values == ["-"] && self.literal.is_empty()) {
             if Session::current().is_some_and(|session| session.reads_commands()) {
                 return Err(Failure::Usage(
                     "standard input holds the shell's commands; lines of a file come with --file F".to_owned(),
@@ -155,7 +163,7 @@ struct Feeder<'a> {
 }
 
 impl Feeder<'_> {
-    async fn feed(self, source: Source, whole: bool) -> Result<(), Failure> {
+    async fn feed(self, source: Source, whole: bool, mode: Mode) -> Result<(), Failure> {
         match source {
             Source::Given(values) => {
                 for value in values {
@@ -164,10 +172,9 @@ impl Feeder<'_> {
             }
             Source::Reader(reader, _) if whole => self.put(read_whole(reader).await?).await?,
             Source::Reader(reader, bar) => {
-                let (mut lines, reading) = read_lines(reader, MAX_REQUEST_BYTES);
+                let (mut lines, reading) = read_lines(bar.wrap_read(reader), mode, MAX_REQUEST_BYTES);
                 while let Some(Some(some)) = self.failed.run_until_cancelled(lines.recv()).await {
                     for line in some.map_err(Failure::failed)? {
-                        bar.inc(line.len() as u64 + 1);
                         self.put(line).await?;
                     }
                 }

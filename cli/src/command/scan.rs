@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{self, BufWriter, IsTerminal, Write};
-use std::os::unix::ffi::OsStringExt;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
@@ -25,7 +24,7 @@ pub(crate) struct Scan {
     #[arg(value_parser = values::queue)]
     queue: String,
     /// Only this partition; may be given several times.
-    #[arg(long = "partition", value_name = "N", value_parser = values::partition)]
+    #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = values::partition)]
     partitions: Vec<i16>,
     /// Only messages of this topic; may be given several times.
     #[arg(long = "topic", value_name = "T", value_parser = values::topic())]
@@ -76,7 +75,7 @@ impl Scan {
 
     /// What to read of each partition.
     async fn scans(&self, hqueue: &HQueue) -> Result<BTreeMap<i16, hqueue::Scan>, Failure> {
-        let topics: Vec<_> = self.topics.iter().map(|topic| topic.clone().into_vec().into()).collect();
+        let topics: Vec<_> = values::topic_filter(&self.topics);
         // `latest` is where each partition ends at this moment.
         let last = if self.start == Position::Latest || self.stop == Some(Position::Latest) {
             let status = hqueue.admin().queue_status(&self.queue).await?;

@@ -19,7 +19,7 @@ pub(crate) struct Seek {
     #[arg(allow_hyphen_values = true)]
     position: Position,
     /// Only this partition; may be given several times.
-    #[arg(long = "partition", value_name = "N", value_parser = values::partition)]
+    #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = values::partition)]
     partitions: Vec<i16>,
     #[command(flatten)]
     connection: Connection,

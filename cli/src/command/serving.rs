@@ -18,10 +18,10 @@ pub(crate) struct Serving {
     #[arg(long, value_name = "DIR", default_value = "./hqueue-data")]
     data: PathBuf,
     /// Where clients reach it. Port 0 takes a free one.
-    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:9190", value_parser = values::listen)]
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9190", value_parser = values::listen)]
     listen: SocketAddr,
     /// Where /metrics and /healthz are served.
-    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:9191", value_parser = values::listen)]
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9191", value_parser = values::listen)]
     http: SocketAddr,
     /// Where messages are kept. All brokers that meet in one place keep them in the same store.
     #[arg(long, value_enum, default_value_t = Kept::Log, requires_if("hbase", "hbase"))]
@@ -36,12 +36,12 @@ pub(crate) struct Serving {
     #[arg(long, value_enum, default_value_t = Acknowledge::Sync)]
     durability: Acknowledge,
     /// The largest value of a message.
-    #[arg(long, value_name = "N", default_value_t = Options::default().max_message_bytes,
-          value_parser = values::number::<usize>(1, MESSAGE_BYTES_LIMIT as i128, "of bytes"))]
+    #[arg(long, value_name = "SIZE", default_value_t = Options::default().max_message_bytes,
+          value_parser = values::bytes::<usize>(1, MESSAGE_BYTES_LIMIT as i128))]
     max_message_bytes: usize,
     /// Recent messages that are kept in memory for all subscribers.
-    #[arg(long, value_name = "N", default_value_t = Options::default().tail_cache_bytes,
-          value_parser = values::number::<usize>(SMALLEST_TAIL_CACHE as i128, UNLIMITED, "of bytes"))]
+    #[arg(long, value_name = "SIZE", default_value_t = Options::default().tail_cache_bytes,
+          value_parser = values::bytes::<usize>(SMALLEST_TAIL_CACHE as i128, UNLIMITED))]
     tail_cache_bytes: usize,
 }
 
@@ -112,7 +112,7 @@ impl Serving {
             started = start => started.map_err(Failure::failed)?,
             // Nothing was promised to anybody yet: there is nothing to end in order.
             name = signals.next() => {
-                eprintln!("hqueue: {name} before the broker was up, ending");
+                say(format_args!("hqueue: {name} before the broker was up, exiting"));
                 return Ok(());
             }
         };

@@ -3,7 +3,6 @@
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::net::SocketAddr;
-use std::os::unix::ffi::OsStringExt;
 
 use clap::Args;
 use hqueue::{Listeners, Message, Position, Subscription};
@@ -30,13 +29,13 @@ pub(crate) struct Subscribe {
     #[arg(long = "topic", value_name = "T", value_parser = values::topic())]
     topics: Vec<OsString>,
     /// Only this partition; may be given several times.
-    #[arg(long = "partition", value_name = "N", value_parser = values::partition)]
+    #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = values::partition)]
     partitions: Vec<i16>,
     /// Where to begin, if the name is new.
     #[arg(long, value_name = "POSITION", default_value = "latest", allow_hyphen_values = true)]
     from: Position,
     /// Where to listen for the broker's calls [default: a free port of the address by which the broker is reached]
-    #[arg(long, value_name = "IP:PORT", value_parser = values::listen)]
+    #[arg(long, value_name = "HOST:PORT", value_parser = values::listen)]
     listen: Option<SocketAddr>,
     #[command(flatten)]
     connection: Connection,
@@ -47,7 +46,7 @@ impl Subscribe {
         let mut signals = Signals::new()?;
         let queue = self.connection.open().await?.queue(&self.queue)?;
         let mut wanted = Subscription::new(self.name).from(self.from);
-        wanted.topics = self.topics.into_iter().map(|topic| topic.into_vec().into()).collect();
+        wanted.topics = values::topic_filter(&self.topics);
         wanted.partitions = self.partitions.into_iter().map(|partition| (partition, None)).collect();
         let (sender, mut failed) = mpsc::channel(1);
         let listeners = Listeners::one(printer(self.connection.format, sender));

@@ -34,7 +34,12 @@ pub(crate) fn print_json(value: &impl Serialize) -> Result<(), Failure> {
     Ok(out.flush()?)
 }
 
-/// A line for people on standard error. If it cannot be written there is nobody to tell.
+/// Prints a line on standard error, ignoring write errors.
 pub(crate) fn say(line: impl Display) {
-    let _ = writeln!(io::stderr().lock(), "{line}");
+    let _ = crate::logging::stderr().write_all(format!("{line}\n").as_bytes());
+}
+
+/// Warns about input that is valid but probably not what was meant.
+pub(crate) fn warn(message: impl Display) {
+    say(format_args!("hqueue: warning: {message}"));
 }

@@ -4,10 +4,10 @@ use std::ffi::OsString;
 use std::ops::Range;
 
 use clap::{ArgAction, Command};
+use hqueue_protocol::text::{self, nearest};
 
 use super::error::LineError;
 use super::line::{Dictionary, Line, Words};
-use super::names::nearest;
 use super::scanner::Word;
 use crate::table::{self, Entry, Kind, Original};
 
@@ -121,18 +121,21 @@ impl Form<'_> {
         let name = flag_name(key);
         let at = key.at.start..value.at.end;
         if let Some(flag) = self.flags().find(|flag| flag.get_long() == Some(&name)) {
-            match (flag.get_action(), value.bytes.as_slice()) {
-                (ArgAction::SetTrue, b"true") => flags.push(Argument { text: format!("--{name}").into(), at }),
-                (ArgAction::SetTrue, b"false") => {}
+            match (flag.get_action(), text::keyword(&value.text(), &[("true", true), ("false", false)])) {
+                (ArgAction::SetTrue, Some(true)) => flags.push(Argument { text: format!("--{name}").into(), at }),
+                (ArgAction::SetTrue, Some(false)) => {}
                 (ArgAction::SetTrue, _) => return Err(LineError::new(value.at.clone(), format!("{name} can be true or false"))),
                 _ => flags.push(Argument::flag(&name, &value.bytes, at)),
             }
             return Ok(());
         }
-        let several = name.strip_suffix('s').and_then(|one| self.flags().find(|flag| flag.get_long() == Some(one)));
+        let several = self.flags().find(|flag| matches!(flag.get_long().and_then(|one| name.strip_prefix(one)), Some("s" | "es")));
         if let Some(one) = several.filter(|flag| matches!(flag.get_action(), ArgAction::Append)).and_then(clap::Arg::get_long) {
-            let parts = value.bytes.split(|b| *b == b',').filter(|_| !value.bytes.is_empty());
-            flags.extend(parts.map(|part| Argument::flag(one, part, at.clone())));
+            let items = list(&value.bytes);
+            if items.is_empty() && !value.bytes.is_empty() {
+                return Err(LineError::new(value.at.clone(), format!("the list of {name} has no items")));
+            }
+            flags.extend(items.into_iter().map(|part| Argument::flag(one, part, at.clone())));
             return Ok(());
         }
         let known = nearest(&name, self.flags().filter_map(clap::Arg::get_long)).unwrap_or_default();
@@ -163,6 +166,12 @@ pub(super) fn flags_of_dictionary<'a>(entry: &'a Entry, clap: &'a Command) -> im
 /// A key may be written as the flag is, or with underscores, large or small.
 pub(super) fn flag_name(key: &Word) -> String {
     key.text().to_ascii_lowercase().replace('_', "-")
+}
+
+/// The items of a comma-separated list, which need not be UTF-8.
+fn list(bytes: &[u8]) -> Vec<&[u8]> {
+    let trim = |item| std::str::from_utf8(item).map_or(<[u8]>::trim_ascii(item), |item| text::trim(item).as_bytes());
+    bytes.split(|byte| *byte == b',').map(trim).filter(|item| !item.is_empty()).collect()
 }
 
 fn is_switch(flag: &clap::Arg) -> bool {

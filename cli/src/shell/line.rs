@@ -28,7 +28,7 @@ pub(super) struct Dictionary {
     pub(super) at: Range<usize>,
 }
 
-/// Takes a line apart. Nothing stands on an empty one, or behind a `#` that begins it.
+/// Parses a line, ignoring a trailing comment. Returns `None` if the line is empty or only a comment.
 pub(super) fn parse(line: &str) -> Result<Option<Line>, LineError> {
     let mut scanner = Scanner::new(line);
     scanner.space()?;
@@ -60,7 +60,7 @@ fn command_name(scanner: &mut Scanner<'_>) -> Result<Word, LineError> {
 /// Looks at the first word, and at what follows it.
 pub(super) fn is_original(scanner: &Scanner<'_>) -> bool {
     let mut ahead = scanner.clone();
-    if ahead.peek() == Some('-') {
+    if ahead.peek() == Some('-') || ahead.at_comment() {
         return false;
     }
     if ahead.peek() != Some('{') && ahead.word(Bare::Original).is_err() {
@@ -73,7 +73,7 @@ pub(super) fn is_original(scanner: &Scanner<'_>) -> bool {
 
 fn plain(scanner: &mut Scanner<'_>) -> Result<Words, LineError> {
     let mut words = Vec::new();
-    while scanner.peek().is_some() {
+    while scanner.peek().is_some() && !scanner.at_comment() {
         words.push(scanner.word(Bare::Plain)?);
         if scanner.peek().is_some_and(|c| !is_space(c) && !c.is_whitespace()) {
             return Err(scanner.here("a space is missing between a quote and this"));
@@ -93,7 +93,7 @@ fn original(scanner: &mut Scanner<'_>) -> Result<Words, LineError> {
         }
         scanner.space()?;
         match scanner.peek() {
-            None => return Ok(Words::Original { words, dictionary: found }),
+            None | Some('#') => return Ok(Words::Original { words, dictionary: found }),
             Some(_) if found.is_some() => return Err(scanner.here("a dictionary stands at the end, and there is one at most")),
             Some(',') => scanner.bump(),
             Some(_) => return Err(scanner.here("a comma is missing before this")),
@@ -104,6 +104,9 @@ fn original(scanner: &mut Scanner<'_>) -> Result<Words, LineError> {
 
 /// A word that has to be there.
 fn value(scanner: &mut Scanner<'_>, missing: &str) -> Result<Word, LineError> {
+    if scanner.at_comment() {
+        return Err(scanner.here(missing));
+    }
     let word = scanner.word(Bare::Original)?;
     if word.at.is_empty() { Err(scanner.here(missing)) } else { Ok(word) }
 }

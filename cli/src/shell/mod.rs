@@ -9,7 +9,6 @@ mod error;
 mod history;
 mod interactive;
 mod line;
-mod names;
 mod parser;
 mod quotes;
 mod runner;

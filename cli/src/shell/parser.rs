@@ -4,14 +4,15 @@ use std::ops::Range;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, Command as Clap, FromArgMatches};
+use hqueue_protocol::text::{is_keyword, nearest};
 
 use super::arguments::{Argument, arguments};
 use super::error::LineError;
 use super::line::{self, Line, Words};
-use super::names::nearest;
 use super::scanner::Word;
 use crate::command::{Arguments, Command};
 use crate::connection::{Connection, Format};
+use crate::output::warn;
 use crate::table::{self, ENTRIES, Entry};
 
 /// What a line asks for.
@@ -53,6 +54,7 @@ impl Parser {
                 None => Ok(Input::Exit),
             },
             _ => {
+                warn_about_hashes(&line, text);
                 let arguments = arguments(entry, &self.clap, &line, text.len())?;
                 self.command(entry, &arguments, text.len()).map_err(|error| about_commas(error, &line))
             }
@@ -91,6 +93,14 @@ impl Parser {
     }
 }
 
+/// An unquoted `#word` is a value, as in `--topic #news`, but may have been meant as a comment.
+fn warn_about_hashes(line: &Line, text: &str) {
+    let typed = words(line).into_iter().filter_map(|word| text.get(word.at.clone())).find(|typed| typed.starts_with('#'));
+    if let Some(typed) = typed {
+        warn(format_args!("{typed} is read as a value; quote it, or put a space after # to start a comment"));
+    }
+}
+
 /// A line with some of its commas is read as a plain one, which it was hardly meant to be.
 fn about_commas(mut error: LineError, line: &Line) -> LineError {
     if matches!(&line.words, Words::Plain(words) if words.iter().any(|word| word.bytes.ends_with(b","))) {
@@ -124,11 +134,8 @@ fn inherit(arg: clap::Arg, connection: &Connection) -> clap::Arg {
 
 fn entry(name: &Word) -> Result<&'static Entry, LineError> {
     let text = name.text();
-    let known = match text.as_str() {
-        "quit" => Some("exit"),
-        other => Some(other),
-    };
-    match known.and_then(table::find) {
+    let wanted = if is_keyword(&text, "quit") { "exit" } else { &text };
+    match ENTRIES.iter().find(|entry| is_keyword(wanted, entry.name)) {
         Some(entry) if entry.in_shell() => Ok(entry),
         Some(entry) => {
             let message =

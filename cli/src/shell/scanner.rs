@@ -98,6 +98,11 @@ impl<'a> Scanner<'a> {
         }
     }
 
+    /// Whether a comment starts here: one or more `#` followed by whitespace or the end of the line.
+    pub(super) fn at_comment(&self) -> bool {
+        self.peek() == Some('#') && self.rest().trim_start_matches('#').chars().next().is_none_or(char::is_whitespace)
+    }
+
     /// The next word, if one begins here.
     pub(super) fn word(&mut self, bare: Bare) -> Result<Word, LineError> {
         match self.peek() {

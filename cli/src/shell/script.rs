@@ -6,7 +6,7 @@ use std::io;
 use super::error::LineError;
 use super::runner::{Ended, Runner};
 use crate::failure::Failure;
-use crate::input::read_lines;
+use crate::input::{Mode, read_lines};
 
 /// The largest value of a message, with every byte escaped, and room for the rest of the line.
 const MAX_LINE: usize = 20 * 1024 * 1024;
@@ -23,7 +23,7 @@ pub(super) async fn given(mut runner: Runner, lines: &[String]) -> Result<(), Fa
 }
 
 pub(super) async fn standard_input(mut runner: Runner) -> Result<(), Failure> {
-    let (mut lines, reading) = read_lines(io::stdin(), MAX_LINE);
+    let (mut lines, reading) = read_lines(io::stdin(), Mode::Text, MAX_LINE);
     let mut number = 0_usize;
     'read: loop {
         let some = tokio::select! {
@@ -33,12 +33,9 @@ pub(super) async fn standard_input(mut runner: Runner) -> Result<(), Failure> {
         let Some(some) = some else { break };
         for line in some.map_err(|error| Failure::failed(format_args!("line {}: {error}", number + 1)))? {
             number += 1;
-            // A mark that some editors put in front of a file, and the other half of line ends from elsewhere.
-            let line = if number == 1 { line.strip_prefix(b"\xef\xbb\xbf".as_slice()).unwrap_or(&line) } else { &line };
-            let line = line.strip_suffix(b"\r").unwrap_or(line);
-            let ended = match std::str::from_utf8(line) {
+            let ended = match std::str::from_utf8(&line) {
                 Ok(line) => runner.run(line).await,
-                Err(error) => Ended::Failed(not_text(line, error.valid_up_to())),
+                Err(error) => Ended::Failed(not_text(&line, error.valid_up_to())),
             };
             if !goes_on(ended, format_args!("line {number}"))? {
                 break 'read;

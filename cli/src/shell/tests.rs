@@ -85,6 +85,31 @@ fn odd_values_are_kept_as_they_are() {
 }
 
 #[test]
+fn common_spellings_mean_the_same_command() {
+    let parser = parser();
+    for (typed, canonical) in [
+        ("put q --topic t a # it's {a, comment", "put q --topic t a"),
+        ("put q --topic t a#b '#' \t## note", "put q --topic t 'a#b' '#'"),
+        ("put q --topic #news v", "put q --topic '#news' v"),
+        ("put 'q', 't', 'a' #note", "put q --topic t a"),
+        ("scan 'q', {'limit' => 1} # note", "scan q --limit 1"),
+        ("LIST --format JSON # , note", "list --format json"),
+        ("add-subscriber 'q', 's', {'topics' => 'a, b,'}", "add_subscriber q s --topic a --topic b"),
+        ("add_subscriber 'q', 's', {'addresses' => 'a:1, b:2'}", "add_subscriber q s --address 'a:1, b:2'"),
+        ("seek q s NOW --partition '1, 2'", "seek q s latest --partition 1 --partition 2"),
+        (
+            "create 'q', 1, 7d, {MAX_BYTES => '10 MiB', WHEN_FULL => Drop-Oldest, KEEP_UNREAD => TRUE}",
+            "create q --partitions 1 --ttl 604800 --max-bytes 10485760 --when-full drop_oldest --keep-unread",
+        ),
+    ] {
+        assert_eq!(command(parser, typed), command(parser, canonical), "{typed}");
+    }
+    for line in ["put 'q', 't', #", "add_subscriber 'q', 's', {'topics' => ' , '}"] {
+        assert!(parser.parse(line).is_err(), "{line}");
+    }
+}
+
+#[test]
 fn dictionaries_are_flags() {
     let parser = parser();
     for (original, plain) in [

@@ -8,9 +8,17 @@ use clap::{Command, CommandFactory};
 use super::{ENTRIES, Entry, Group, Scope, find};
 use crate::command::Arguments;
 
+/// All commands, accepting keywords in any letter case and `add-subscriber` for `add_subscriber`.
+fn commands() -> Command {
+    Arguments::command().mut_subcommands(|command| {
+        let alias = command.get_name().contains('_').then(|| command.get_name().replace('_', "-"));
+        command.aliases(alias).mut_args(|arg| if arg.get_action().takes_values() { arg.ignore_case(true) } else { arg })
+    })
+}
+
 /// The command line.
 pub(crate) fn command_line() -> Command {
-    let plain = Arguments::command();
+    let plain = commands();
     let template = format!(
         "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{}\nOptions:\n{{options}}{{after-help}}",
         overview(&plain, Entry::on_command_line)
@@ -26,7 +34,7 @@ pub(crate) fn command_line() -> Command {
 
 /// The same commands as lines of the shell.
 pub(crate) fn in_shell() -> Command {
-    let shell = Arguments::command().multicall(true).disable_help_subcommand(true);
+    let shell = commands().multicall(true).disable_help_subcommand(true);
     shell.mut_subcommands(|command| match find(command.get_name()) {
         Some(entry) => {
             let template = template_of_shell(entry);

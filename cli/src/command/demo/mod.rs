@@ -20,7 +20,7 @@ use hqueue_protocol::limits::MAX_REQUEST_BYTES;
 use self::line::{Line, Watched};
 use self::times::Times;
 use crate::failure::Failure;
-use crate::input::read_lines;
+use crate::input::{Mode, read_lines};
 use crate::output::{escaped, say};
 use crate::signals::Signals;
 
@@ -41,7 +41,7 @@ pub(crate) struct Demo {
 impl Demo {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let mut signals = Signals::new()?;
-        let file = match &self.file {
+        let file = match self.file.as_deref().filter(|path| path.as_os_str() != "-") {
             Some(path) => Some(File::open(path).map_err(|error| Failure::failed(format!("{}: {error}", path.display())))?),
             None => None,
         };
@@ -109,7 +109,7 @@ struct Stage {
 impl Stage {
     /// Puts every line and shows it when it was pushed, in order.
     async fn show(&mut self, source: impl Read + Send + 'static, signals: &mut Signals) -> Result<Ended, Failure> {
-        let (mut lines, reading) = read_lines(source, MAX_REQUEST_BYTES);
+        let (mut lines, reading) = read_lines(source, Mode::Text, MAX_REQUEST_BYTES);
         let mut waiting: VecDeque<Bytes> = VecDeque::new();
         let mut under_way = FuturesOrdered::new();
         let mut at_end = false;
