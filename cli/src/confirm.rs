@@ -9,7 +9,7 @@ use crate::failure::Failure;
 /// The flag of commands that destroy.
 #[derive(Args, Debug)]
 pub(crate) struct Confirm {
-    /// Do not ask. Needed where there is no terminal to ask on.
+    /// Skip the confirmation prompt. Required without a terminal.
     #[arg(long)]
     yes: bool,
 }
@@ -21,10 +21,10 @@ impl Confirm {
             return Ok(());
         }
         if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
-            return Err(Failure::Usage(format!("this {what}; say --yes if that is meant")));
+            return Err(Failure::Usage(format!("this {what}; pass --yes to confirm")));
         }
         let mut err = io::stderr().lock();
-        write!(err, "This {what}.\nGo on? Type yes: ")?;
+        write!(err, "This {what}.\nContinue? Type yes: ")?;
         err.flush()?;
         let mut answer = String::new();
         io::stdin().lock().read_line(&mut answer).map_err(Failure::failed)?;

@@ -14,14 +14,14 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
 /// Which broker, and how its answers are shown.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Connection {
-    /// The broker, or several of which the first that answers is used: hqueue://HOST:PORT[,HOST:PORT]. Or the ZooKeeper where the brokers
-    /// meet: zk://HOST:PORT[,HOST:PORT][/ROOT], the root is /hqueue unless given.
+    /// Brokers to try in order, as [hqueue://]HOST:PORT[,HOST:PORT], or the cluster's ZooKeeper, as
+    /// zk://HOST:PORT[,HOST:PORT][/ROOT]. The default root is /hqueue.
     #[arg(long, value_name = "URL", env = "HQUEUE_CONNECT", default_value = "hqueue://127.0.0.1:9190")]
     pub(crate) connect: String,
-    /// USER:PASSWORD for ZooKeeper (digest), with zk:// if the brokers have one. Better given by the variable than here.
+    /// ZooKeeper digest credentials for zk://, if the brokers use them. Prefer the environment variable.
     #[arg(long, value_name = "USER:PASSWORD", env = "HQUEUE_ZOOKEEPER_AUTH", hide_env_values = true, value_parser = user_and_password)]
     pub(crate) zookeeper_auth: Option<UserAndPassword>,
-    /// How data is printed.
+    /// Output format.
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t = Format::Text)]
     pub(crate) format: Format,
 }
@@ -39,9 +39,9 @@ impl std::fmt::Debug for UserAndPassword {
 /// How data stands on standard output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// For people, and for tools that work line by line.
+    /// Tables and tab-separated lines.
     Text,
-    /// One object, or one a line.
+    /// One JSON object, or one per line.
     Json,
 }
 
@@ -72,6 +72,6 @@ impl Connection {
 pub(crate) fn user_and_password(text: &str) -> Result<UserAndPassword, String> {
     match text.split_once(':') {
         Some((user, password)) if !user.is_empty() => Ok(UserAndPassword(user.to_owned(), password.to_owned())),
-        _ => Err("it is written USER:PASSWORD".to_owned()),
+        _ => Err("expected USER:PASSWORD".to_owned()),
     }
 }

@@ -14,24 +14,24 @@ use crate::values;
 
 /// Add a subscriber to a queue.
 ///
-/// With --address the broker calls these endpoints until the subscriber is deleted. Without, it keeps a place for the subscriber and
-/// waits for an endpoint to register.
+/// With --address, the broker pushes to these endpoints until the subscriber is deleted. Without it, the broker keeps the
+/// checkpoints and waits for an endpoint to register.
 #[derive(Args, Debug)]
 pub(crate) struct AddSubscriber {
     #[arg(value_parser = values::queue)]
     queue: String,
     #[arg(value_parser = values::subscriber)]
     subscriber: String,
-    /// Where HQueueSubscriberService is served; each partition is sent to one of several.
+    /// Endpoints that serve HQueueSubscriberService. Partitions are divided among them.
     #[arg(long = "address", value_name = "HOST:PORT[,HOST:PORT]", value_delimiter = ',', value_parser = values::address)]
     addresses: Vec<String>,
-    /// Only messages of this topic; may be given several times.
+    /// Only messages with exactly this topic. Can be repeated.
     #[arg(long = "topic", value_name = "T", value_parser = values::topic())]
     topics: Vec<OsString>,
-    /// Only this partition; may be given several times.
+    /// Only these partitions. Can be repeated or comma-separated.
     #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = values::partition)]
     partitions: Vec<i16>,
-    /// Where to begin.
+    /// Start position.
     #[arg(long, value_name = "POSITION", default_value = "latest", allow_hyphen_values = true)]
     from: Position,
     #[command(flatten)]

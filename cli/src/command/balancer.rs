@@ -9,10 +9,10 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::print_json;
 
-/// Switch the balancer on or off, or show whether it is on, where messages are in HBase.
+/// Turn the balancer on or off, or show its state (HBase store only).
 ///
-/// On, all queues are spread evenly over the brokers whenever one comes or goes. Off, new queues and what brokers had that are gone are given
-/// away, and nothing else moves.
+/// When on, it spreads all queues evenly whenever a broker joins or leaves. When off, it assigns only new queues and the
+/// partitions of brokers that have left.
 #[derive(Args, Debug)]
 pub(crate) struct Balancer {
     what: What,

@@ -11,24 +11,24 @@ use crate::connection::{UserAndPassword, user_and_password};
 use crate::failure::Failure;
 use crate::values;
 
-/// Run one broker of several, which meet in ZooKeeper.
+/// Run a broker in a cluster coordinated by ZooKeeper.
 ///
-/// Partitions are given to the brokers that are there when a queue is made. Messages are kept by the broker that has the partition, in its
-/// data folder: while it is away its partitions are offline. With --store hbase they are in HBase, and partitions go to other brokers when
-/// one comes or goes. SIGTERM and SIGINT stop it in order; a second one ends it at once.
+/// A queue's partitions are assigned to the brokers that are running when it is created. Each broker stores its partitions in its
+/// data directory, so they are offline while it is down. With --store hbase, messages are stored in HBase and partitions move
+/// when a broker joins or leaves. SIGTERM or SIGINT starts a graceful shutdown; a second signal exits immediately.
 #[derive(Args, Debug)]
 pub(crate) struct Broker {
-    /// Where ZooKeeper is, and below which node everything stands: HOST:PORT[,HOST:PORT][/ROOT]. The root is made if it is not there.
+    /// ZooKeeper servers and root znode: HOST:PORT[,HOST:PORT][/ROOT]. The root is created if it does not exist.
     #[arg(long, value_name = "HOSTS[/ROOT]", value_parser = zookeeper)]
     zookeeper: ZooKeeperOptions,
-    /// How long ZooKeeper keeps a session that it does not hear of. Within this time a broker that is cut off stops acting; for so long
-    /// the others wait for one that died. 3 s or more; ZooKeeper may shorten or lengthen it.
+    /// ZooKeeper session timeout, at least 3s. A disconnected broker stops serving within this time, and the others wait this
+    /// long for a broker that died. ZooKeeper may adjust it.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = values::length(MIN_SESSION_TIMEOUT, MAX_SESSION_TIMEOUT))]
     session_timeout: Duration,
-    /// USER:PASSWORD for ZooKeeper (digest); nodes that are made then belong to that user. Better given by the variable than here.
+    /// ZooKeeper digest credentials. New znodes belong to this user. Prefer the environment variable.
     #[arg(long, value_name = "USER:PASSWORD", env = "HQUEUE_ZOOKEEPER_AUTH", hide_env_values = true, value_parser = user_and_password)]
     zookeeper_auth: Option<UserAndPassword>,
-    /// The address that clients and other brokers are told, if they do not reach it where it listens.
+    /// The address given to clients and other brokers, if it differs from the listen address.
     #[arg(long, value_name = "HOST:PORT", value_parser = values::address)]
     advertise: Option<String>,
     #[command(flatten)]

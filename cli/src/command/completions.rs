@@ -8,10 +8,10 @@ use clap_complete::{Shell, generate};
 use crate::failure::Failure;
 use crate::table;
 
-/// Print what makes bash, zsh or fish complete commands and flags.
+/// Print a completion script for bash, zsh or fish.
 ///
-/// bash: source <(hqueue completions bash), in ~/.bashrc. zsh: hqueue completions zsh > _hqueue, in a folder of $fpath.
-/// fish: hqueue completions fish > ~/.config/fish/completions/hqueue.fish.
+/// bash: add source <(hqueue completions bash) to ~/.bashrc. zsh: run hqueue completions zsh > _hqueue in a directory of $fpath.
+/// fish: run hqueue completions fish > ~/.config/fish/completions/hqueue.fish.
 #[derive(Args, Debug)]
 pub(crate) struct Completions {
     #[arg(value_enum)]

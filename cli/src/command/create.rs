@@ -17,28 +17,27 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Without a terminal, progress is printed as one line per this many polls.
 const POLLS_PER_LINE: u64 = 5;
 
-/// Make a queue.
+/// Create a queue.
 #[derive(Args, Debug)]
 pub(crate) struct Create {
     #[arg(value_parser = values::new_queue)]
     queue: String,
-    /// 1 to 32767.
+    /// Number of partitions, 1 to 32767.
     #[arg(long, value_name = "N", value_parser = values::number::<i32>(1, i16::MAX.into(), ""))]
     partitions: i32,
-    /// How long a message is kept, in whole seconds.
+    /// How long messages are retained, such as 7d or 1h30m. A plain number means seconds.
     #[arg(long, value_name = "DURATION", value_parser = values::ttl)]
     ttl: i64,
-    /// A setting of the original HQueue, or one that begins with hbase. It is kept and shown by describe.
+    /// A setting of the original HQueue, or any key that starts with "hbase.". It is stored and shown by describe.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = key_value)]
     settings: Vec<(String, String)>,
-    /// Bytes of messages that the queue may have over all partitions; in a cluster each broker takes its share. Without it: as many as
-    /// fit on the disk.
+    /// Size limit over all partitions, such as 10GB; in a cluster each broker enforces its share. Unlimited by default.
     #[arg(long, value_name = "SIZE", value_parser = values::bytes::<i64>(1, UNLIMITED))]
     max_bytes: Option<i64>,
-    /// What becomes of a put for which there is no room then.
+    /// What a put does when the queue has reached --max-bytes.
     #[arg(long, value_name = "POLICY", requires = "max_bytes", default_value = "reject")]
     when_full: WhenFull,
-    /// With drop_oldest: what a subscription has not consumed is not dropped before its time; puts are refused instead.
+    /// With drop_oldest: reject puts rather than drop messages that a subscriber has not consumed.
     #[arg(long, requires = "max_bytes")]
     keep_unread: bool,
     #[command(flatten)]
@@ -48,9 +47,9 @@ pub(crate) struct Create {
 #[derive(Clone, Copy, Debug, ValueEnum)]
 #[value(rename_all = "snake_case")]
 enum WhenFull {
-    /// It is refused until messages expire or are truncated.
+    /// Reject puts until messages expire or are truncated.
     Reject,
-    /// The oldest messages go.
+    /// Delete the oldest messages.
     #[value(alias = "drop-oldest")]
     DropOldest,
 }
@@ -67,7 +66,7 @@ impl From<WhenFull> for hqueue::WhenFull {
 impl Create {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         if self.keep_unread && matches!(self.when_full, WhenFull::Reject) {
-            return Err(Failure::Usage("--keep-unread goes with --when-full drop_oldest".to_owned()));
+            return Err(Failure::Usage("--keep-unread requires --when-full drop_oldest".to_owned()));
         }
         let mut spec = QueueSpec {
             name: self.queue,

@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use crate::shell::Session;
 use crate::values;
 
-/// Remove a subscriber, and with it how far it came.
+/// Delete a subscriber and its checkpoints.
 #[derive(Args, Debug)]
 pub(crate) struct DeleteSubscriber {
     #[arg(value_parser = values::queue)]
@@ -25,12 +25,12 @@ pub(crate) struct DeleteSubscriber {
 impl DeleteSubscriber {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let Self { queue, subscriber, .. } = &self;
-        self.confirm.ask(&format!("removes subscriber {subscriber} of queue {queue}, and with it how far it came"))?;
+        self.confirm.ask(&format!("removes subscriber {subscriber} of queue {queue} and its checkpoints"))?;
         let admin = self.connection.open().await?.admin();
         let Err(error) = admin.delete_subscriber(queue, subscriber).await else { return Ok(()) };
         if error.code() == Some(ErrorCode::NotFound) && has(&admin, subscriber, queue).await {
             return Err(Failure::failed(format!(
-                "{error}; the words are swapped, the queue comes first: {}",
+                "{error}; the arguments are swapped, put the queue first: {}",
                 right(subscriber, queue)
             )));
         }

@@ -7,7 +7,7 @@ use crate::failure::Failure;
 use crate::output::{print_description, say};
 use crate::values;
 
-/// Show how a queue was made, and its state.
+/// Show a queue's settings and state.
 #[derive(Args, Debug)]
 pub(crate) struct Describe {
     #[arg(value_parser = values::queue)]

@@ -6,7 +6,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
 
-/// Refuse puts to a queue and hold its pushes; scans go on.
+/// Disable a queue: reject puts and suspend delivery. Scans still work.
 #[derive(Args, Debug)]
 pub(crate) struct Disable {
     #[arg(value_parser = values::queue)]

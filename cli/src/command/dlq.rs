@@ -15,10 +15,10 @@ use crate::values;
 /// Read at once.
 const BATCH: usize = 500;
 
-/// Show the messages that a subscriber could not consume, push them to it again, or remove them.
+/// List, redrive or delete a subscriber's dead letters.
 ///
-/// `list` prints, oldest first: PARTITION, ID, ATTEMPTS, LAST ERROR, TOPIC, VALUE. `redrive` pushes dead letters to their subscriber and
-/// removes those that it accepts. `drop` removes them for good.
+/// `list` prints PARTITION, ID, ATTEMPTS, LAST ERROR, TOPIC and VALUE, oldest first. `redrive` delivers dead letters to their
+/// subscriber again and removes those that it accepts. `drop` deletes them permanently.
 #[derive(Args, Debug)]
 pub(crate) struct Dlq {
     #[arg(value_enum)]
@@ -27,7 +27,7 @@ pub(crate) struct Dlq {
     queue: String,
     #[arg(value_parser = values::subscriber)]
     subscriber: String,
-    /// For redrive and drop: only these, by the ids that the list shows; without any: all.
+    /// For redrive and drop: the ids to act on, as shown by list. All by default.
     ids: Vec<MessageId>,
     #[command(flatten)]
     confirm: Confirm,
@@ -39,9 +39,9 @@ pub(crate) struct Dlq {
 enum Action {
     /// Print them, oldest first.
     List,
-    /// Push them to their subscriber again; those that it accepts leave the list.
+    /// Deliver them again, and remove those that the subscriber accepts.
     Redrive,
-    /// Remove them for good.
+    /// Delete them permanently.
     Drop,
 }
 
@@ -49,7 +49,7 @@ impl Dlq {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         match self.action {
             Action::List if !self.ids.is_empty() => {
-                Err(Failure::Usage("list shows all dead letters, it takes no ids".to_owned()))
+                Err(Failure::Usage("list shows all dead letters and takes no ids".to_owned()))
             }
             Action::List => self.list().await,
             Action::Redrive => self.redrive().await,
@@ -98,7 +98,7 @@ impl Dlq {
     }
 
     async fn redrive(self) -> Result<(), Failure> {
-        self.confirm.ask(&format!("pushes {} to it again", self.what()))?;
+        self.confirm.ask(&format!("redelivers {}", self.what()))?;
         let hqueue = self.connection.open().await?;
         let ids = self.resolved(&hqueue).await?;
         let admin = hqueue.admin();

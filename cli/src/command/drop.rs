@@ -7,7 +7,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
 
-/// Remove a disabled queue with its messages and subscribers.
+/// Delete a disabled queue with its messages and subscribers.
 #[derive(Args, Debug)]
 pub(crate) struct Drop {
     #[arg(value_parser = values::queue)]

@@ -6,7 +6,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
 
-/// Take puts to a queue and push its messages again.
+/// Enable a queue: accept puts and resume delivery.
 #[derive(Args, Debug)]
 pub(crate) struct Enable {
     #[arg(value_parser = values::queue)]

@@ -8,18 +8,19 @@ use crate::failure::Failure;
 use crate::output::print_explanation;
 use crate::values;
 
-/// Tell what became of one message, for each subscriber.
+/// Show the delivery status of one message for each subscriber.
 ///
-/// It was delivered (when, where, at which attempt), is in a call, waits (for what), is not wanted, has expired, is a dead letter, or lies below
-/// the checkpoint. Details are known of the last 10,000 calls of the partition's broker since its start.
+/// A message can be delivered (when, where and on which attempt), in flight, waiting (and why), filtered out, expired,
+/// dead-lettered, or before the checkpoint. Details are available for the last 10,000 calls that the partition's broker has made
+/// since it started.
 #[derive(Args, Debug)]
 pub(crate) struct Explain {
     #[arg(value_parser = values::queue)]
     queue: String,
-    /// The number of the partition.
+    /// The partition number.
     #[arg(value_parser = values::partition)]
     partition: i16,
-    /// The message's id, as put and scan print it.
+    /// The message id, as printed by put and scan.
     id: MessageId,
     /// Only for this subscriber.
     #[arg(long, value_name = "NAME", value_parser = values::subscriber)]

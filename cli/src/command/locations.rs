@@ -10,10 +10,10 @@ use crate::failure::Failure;
 use crate::output::{print_json, whose};
 use crate::values;
 
-/// Show which broker owns each partition of a queue, in their order.
+/// Show which broker owns each partition of a queue.
 ///
-/// A partition that nobody serves now stands as offline, with the name of the broker that has it. Where messages are in HBase, the region
-/// server that has them stands behind the broker.
+/// A partition that is not being served is shown as offline, with the name of its broker. With the HBase store, the region server
+/// is shown after the broker.
 #[derive(Args, Debug)]
 pub(crate) struct Locations {
     #[arg(value_parser = values::queue)]

@@ -39,8 +39,8 @@ use crate::shell::Shell;
 
 /// HQueue: a persistent message queue that pushes.
 ///
-/// Data goes to standard output, everything else to standard error. Exit codes: 0 done; 1 refused by a broker, or failed; 2 wrong usage: a word
-/// that no broker had to be asked about, such as an unknown flag, a name or a value outside its limits, a missing --yes.
+/// Data goes to standard output, everything else to standard error. Exit codes: 0 success; 1 rejected by a broker, or failed; 2
+/// usage error, such as an unknown flag, an invalid name or value, or a missing --yes.
 #[derive(Debug, Parser)]
 #[command(name = "hqueue", bin_name = "hqueue", version, after_help = AFTER_HELP, max_term_width = 120)]
 pub(crate) struct Arguments {
@@ -49,10 +49,12 @@ pub(crate) struct Arguments {
 }
 
 const AFTER_HELP: &str =
-    "Positions, for --from, --start and --stop: a message's id (1700000000000:12), milliseconds since 1970, a time \
-(2026-03-29T02:30:00Z), -10m, earliest, latest.
+    "Positions (--from, --start, --stop, seek): a message id (1700000000000:12), milliseconds since 1970, a time \
+(2026-03-29T02:30:00Z), a time ago (-10m), earliest, latest or now.
 
-HQUEUE_CONNECT names the broker or its ZooKeeper (as --connect does), HQUEUE_LOG what is logged (such as debug), HQUEUE_LOG_FORMAT how (text or json).";
+Durations: 500ms, 1.5s, 1h30m, 7d. Sizes: 4096, 10MB (powers of 1000), 10MiB (powers of 1024).
+
+Environment: HQUEUE_CONNECT (the default for --connect), HQUEUE_LOG (log filter, such as debug), HQUEUE_LOG_FORMAT (text or json).";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {

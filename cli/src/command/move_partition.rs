@@ -6,17 +6,17 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
 
-/// Give a partition to another broker, where messages are in HBase.
+/// Move a partition to another broker (HBase store only).
 ///
-/// What is under way in the partition ends first, so that nothing is pushed twice; returns when the other broker owns it. It stays there until
-/// a broker comes or goes: then the balancer spreads all queues evenly, unless it is off.
+/// Calls in flight finish first, so nothing is delivered twice. The command returns when the other broker owns the partition. It
+/// stays there until a broker joins or leaves and the balancer, if it is on, rebalances all queues.
 #[derive(Args, Debug)]
 pub(crate) struct Move {
     #[arg(value_parser = values::queue)]
     queue: String,
     #[arg(value_parser = values::partition)]
     partition: i16,
-    /// Its name, or HOST:PORT, as `hqueue status` shows them.
+    /// The broker's name or HOST:PORT, as shown by `hqueue status`.
     broker: String,
     #[command(flatten)]
     connection: Connection,

@@ -6,7 +6,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
 
-/// Pause a subscriber: no more calls until it is resumed; those under way end.
+/// Pause delivery to a subscriber. Calls in flight finish.
 #[derive(Args, Debug)]
 pub(crate) struct Pause {
     #[arg(value_parser = values::queue)]

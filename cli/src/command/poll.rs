@@ -17,27 +17,27 @@ const LONGEST_WAIT: Duration = Duration::from_secs(365 * 86_400);
 /// So many commits are under way at once.
 const COMMITS: usize = 32;
 
-/// Fetch messages once, print them, and commit how far it came.
+/// Fetch one batch of messages, print it and commit the position.
 ///
-/// The position is kept by the broker under the name: the next poll goes on there. Each partition gets its share. If partitions could not
-/// be read, because their broker is away, what came of the others is printed and committed, and the exit code is 1.
+/// The broker stores the position under the subscriber name, and the next poll continues from there. Each partition gets a share
+/// of the batch. If some partitions are unavailable, messages from the others are printed and committed, and the exit code is 1.
 #[derive(Args, Debug)]
 pub(crate) struct Poll {
     #[arg(value_parser = values::queue)]
     queue: String,
-    /// The name under which the position is kept; it is added to the queue's subscribers if it is new.
+    /// The subscriber that stores the position. It is created if it does not exist.
     #[arg(long, value_name = "S", value_parser = values::subscriber)]
     name: String,
-    /// Print so many messages at most, of all partitions together.
+    /// Maximum number of messages, over all partitions.
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = values::number::<u32>(1, 100_000, ""))]
     max: u32,
-    /// Where to begin, if the name is new.
+    /// Start position for a new subscriber.
     #[arg(long, value_name = "POSITION", default_value = "latest", allow_hyphen_values = true)]
     from: Position,
-    /// Leave the position where it is: the next poll prints the same again.
+    /// Do not commit, so the next poll returns the same messages.
     #[arg(long)]
     no_commit: bool,
-    /// If there is nothing, wait so long for the first message of any partition.
+    /// If no message is available, wait up to this long for one.
     #[arg(long, value_name = "D", value_parser = values::length(Duration::ZERO, LONGEST_WAIT))]
     wait: Option<Duration>,
     #[command(flatten)]

@@ -26,39 +26,40 @@ use crate::values;
 /// Messages that were handed over and whose line was not printed yet.
 const WAITING: usize = 20_000;
 
-/// Put messages; print the partition and the id of each, in order.
+/// Put messages, and print the partition and id of each in input order.
 ///
-/// Values stand on the command line, or are the lines of a file (--file) or of standard input (-). An empty line is an empty value.
-/// Values that begin with a dash stand behind --.
+/// Values come from the arguments, or from the lines of a file (--file) or of standard input (-). Lines may end with LF, CRLF or
+/// CR. Byte order marks are removed, and UTF-16 with a byte order mark is converted to UTF-8. An empty line is an empty value.
+/// Put values that start with a dash after --.
 #[derive(Args, Debug)]
 pub(crate) struct Put {
     #[arg(value_parser = values::queue)]
     queue: String,
-    /// 1 to 255 bytes.
+    /// The topic, 1 to 255 bytes.
     #[arg(long, value_name = "T", value_parser = values::topic())]
     topic: OsString,
     /// Put into this partition [default: a random one]
     #[arg(long, value_name = "N", value_parser = values::partition)]
     partition: Option<i16>,
-    /// Put into the partition of this key: messages of one key stay in order.
+    /// Choose the partition by this key, so messages with the same key stay in order.
     #[arg(long, value_name = "K", conflicts_with = "partition")]
     key: Option<OsString>,
-    /// A header of every message; may be given several times.
+    /// Add a header to every message. Can be repeated.
     #[arg(long = "header", value_name = "K=V", value_parser = key_value)]
     headers: Vec<(String, String)>,
-    /// Put each line of this file.
+    /// Put each line of this file, or of standard input if F is -.
     #[arg(long, value_name = "F", conflicts_with_all = ["values", "literal"])]
     file: Option<PathBuf>,
-    /// Put all of the file, or of standard input, as one message.
+    /// Put the whole input as one message, byte for byte.
     #[arg(long)]
     whole: bool,
     /// Split the input at LF only and keep all other bytes, including CR and byte order marks.
     #[arg(long)]
     raw: bool,
-    /// A value of a message, or - for the lines of standard input.
+    /// A message value, or - to read lines from standard input.
     #[arg(value_name = "VALUE")]
     values: Vec<OsString>,
-    /// Values, whatever they begin with.
+    /// Values that may start with a dash.
     #[arg(last = true, value_name = "VALUE")]
     literal: Vec<OsString>,
     #[command(flatten)]
@@ -121,17 +122,17 @@ impl Put {
         if self.file.is_some() || (self.values == ["-"] && self.literal.is_empty()) {
             if Session::current().is_some_and(|session| session.reads_commands()) {
                 return Err(Failure::Usage(
-                    "standard input holds the shell's commands; lines of a file come with --file F".to_owned(),
+                    "standard input holds the shell's commands; use --file F to put the lines of a file".to_owned(),
                 ));
             }
             let bar = if io::stdin().is_terminal() { ProgressBar::hidden() } else { progress::bytes(None) };
             return Ok(Source::Reader(Box::new(io::stdin()), bar));
         }
         if self.whole {
-            return Err(Failure::Usage("--whole goes with --file or -".to_owned()));
+            return Err(Failure::Usage("--whole requires --file or -".to_owned()));
         }
         if self.values.iter().any(|value| value == "-") {
-            return Err(Failure::Usage("- (standard input) stands alone; a value that is a dash stands behind --".to_owned()));
+            return Err(Failure::Usage("- (standard input) cannot be combined with other values; put a literal dash after --".to_owned()));
         }
         let values: Vec<Bytes> =
             self.values.drain(..).chain(self.literal.drain(..)).map(|value| value.into_vec().into()).collect();
@@ -147,7 +148,7 @@ fn open(path: &Path) -> Result<(File, u64), Failure> {
     let file = File::open(path).map_err(failed)?;
     let metadata = file.metadata().map_err(failed)?;
     if metadata.is_dir() {
-        return Err(Failure::failed(format!("{} is a folder", path.display())));
+        return Err(Failure::failed(format!("{} is a directory", path.display())));
     }
     Ok((file, metadata.len()))
 }
@@ -242,7 +243,7 @@ impl Printer {
             None => Ok(()),
             Some((_, error)) if number == 1 => Err(error.into()),
             Some((first, error)) => {
-                let unknown = if error.may_have_been_carried_out() { "are not known to be put" } else { "were not put" };
+                let unknown = if error.may_have_been_carried_out() { "may not have been put" } else { "were not put" };
                 Err(Failure::failed(format!("message {first}: {error}\n{lost} of the first {number} messages {unknown}")))
             }
         }

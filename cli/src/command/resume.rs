@@ -6,7 +6,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
 
-/// Resume a subscriber. A message that blocks is tried again from 0 attempts.
+/// Resume delivery to a subscriber, and retry a blocking message from attempt 0.
 #[derive(Args, Debug)]
 pub(crate) struct Resume {
     #[arg(value_parser = values::queue)]

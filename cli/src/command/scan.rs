@@ -23,19 +23,19 @@ const BATCH: usize = 1000;
 pub(crate) struct Scan {
     #[arg(value_parser = values::queue)]
     queue: String,
-    /// Only this partition; may be given several times.
+    /// Only these partitions. Can be repeated or comma-separated.
     #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = values::partition)]
     partitions: Vec<i16>,
-    /// Only messages of this topic; may be given several times.
+    /// Only messages with exactly this topic. Can be repeated.
     #[arg(long = "topic", value_name = "T", value_parser = values::topic())]
     topics: Vec<OsString>,
-    /// The first position wanted, inclusive.
+    /// Start position, inclusive.
     #[arg(long, value_name = "POSITION", default_value = "earliest", allow_hyphen_values = true)]
     start: Position,
-    /// The first position no longer wanted.
+    /// Stop position, exclusive.
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
     stop: Option<Position>,
-    /// Print so many messages at most, of all partitions together.
+    /// Maximum number of messages, over all partitions.
     #[arg(long, value_name = "N", value_parser = values::number::<usize>(0, UNLIMITED, ""))]
     limit: Option<usize>,
     #[command(flatten)]

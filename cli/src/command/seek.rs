@@ -7,9 +7,9 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
 
-/// Move a subscriber, forward or back: its next message is the first at or behind the position.
+/// Move a subscriber forward or back to the first message at or after a position.
 ///
-/// Works while the subscriber is served. A call under way does not move it any more.
+/// Works during delivery. Calls that are already in flight no longer move the checkpoint.
 #[derive(Args, Debug)]
 pub(crate) struct Seek {
     #[arg(value_parser = values::queue)]
@@ -18,7 +18,7 @@ pub(crate) struct Seek {
     subscriber: String,
     #[arg(allow_hyphen_values = true)]
     position: Position,
-    /// Only this partition; may be given several times.
+    /// Only these partitions. Can be repeated or comma-separated.
     #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = values::partition)]
     partitions: Vec<i16>,
     #[command(flatten)]

@@ -14,32 +14,32 @@ use crate::values::{self, UNLIMITED};
 /// The flags of every broker.
 #[derive(Args, Debug)]
 pub(crate) struct Serving {
-    /// The folder that holds everything it keeps. One broker at a time uses it.
+    /// The data directory. Only one broker can use it at a time.
     #[arg(long, value_name = "DIR", default_value = "./hqueue-data")]
     data: PathBuf,
-    /// Where clients reach it. Port 0 takes a free one.
+    /// Address for client connections. Port 0 picks a free port.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9190", value_parser = values::listen)]
     listen: SocketAddr,
-    /// Where /metrics and /healthz are served.
+    /// Address for /metrics, /healthz and /readyz.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9191", value_parser = values::listen)]
     http: SocketAddr,
-    /// Where messages are kept. All brokers that meet in one place keep them in the same store.
+    /// Where messages are stored. All brokers of a cluster must use the same store.
     #[arg(long, value_enum, default_value_t = Kept::Log, requires_if("hbase", "hbase"))]
     store: Kept,
-    /// With --store hbase: Thrift2 gateways of HBase, HOST:PORT[,HOST:PORT]. Calls go to all of them in turn, past those that fail.
+    /// With --store hbase: Thrift2 gateways, as HOST:PORT[,HOST:PORT]. Calls rotate among them and skip those that fail.
     #[arg(long, value_name = "GATEWAYS", value_parser = gateways)]
     hbase: Option<Gateways>,
-    /// With --store hbase: the namespace of HBase in which queues are tables. It is made if it is not there.
+    /// With --store hbase: the namespace for the queues' tables. It is created if it does not exist.
     #[arg(long, value_name = "NAME", default_value = "default", value_parser = namespace)]
     hbase_namespace: String,
-    /// When a put is acknowledged, in the log. In HBase: when HBase has acknowledged it.
+    /// When the log store acknowledges a put. The HBase store always waits for HBase.
     #[arg(long, value_enum, default_value_t = Acknowledge::Sync)]
     durability: Acknowledge,
-    /// The largest value of a message.
+    /// Maximum size of a message value.
     #[arg(long, value_name = "SIZE", default_value_t = Options::default().max_message_bytes,
           value_parser = values::bytes::<usize>(1, MESSAGE_BYTES_LIMIT as i128))]
     max_message_bytes: usize,
-    /// Recent messages that are kept in memory for all subscribers.
+    /// Size of the cache of recent messages that all subscribers share.
     #[arg(long, value_name = "SIZE", default_value_t = Options::default().tail_cache_bytes,
           value_parser = values::bytes::<usize>(SMALLEST_TAIL_CACHE as i128, UNLIMITED))]
     tail_cache_bytes: usize,
@@ -47,17 +47,17 @@ pub(crate) struct Serving {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Acknowledge {
-    /// When it is synced to the disk: survives a power cut.
+    /// After syncing to disk. Survives a power failure.
     Sync,
-    /// When it is written; synced every 100 ms: survives a crash of the broker.
+    /// After writing, with a sync every 100 ms. Survives a broker crash.
     Async,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Kept {
-    /// In the data folder of the broker that has the partition.
+    /// In the data directory of the partition's owner.
     Log,
-    /// In HBase: any broker can have any partition.
+    /// In HBase, so any broker can own any partition.
     Hbase,
 }
 
@@ -73,14 +73,14 @@ fn namespace(text: &str) -> Result<String, String> {
     if is_name && text != "hbase" && text != "hqueue" {
         return Ok(text.to_owned());
     }
-    Err("a namespace is 1 to 128 of A-Z, a-z, 0-9 and _, and neither hbase nor hqueue".to_owned())
+    Err("a namespace has 1 to 128 characters from A-Z, a-z, 0-9 and _, and cannot be hbase or hqueue".to_owned())
 }
 
 impl Serving {
     fn kept(&self) -> Result<Store, Failure> {
         match (&self.store, &self.hbase) {
             (Kept::Log, None) => Ok(Store::Log),
-            (Kept::Log, Some(_)) => Err(Failure::Usage("--hbase goes with --store hbase".to_owned())),
+            (Kept::Log, Some(_)) => Err(Failure::Usage("--hbase requires --store hbase".to_owned())),
             (Kept::Hbase, gateways) => {
                 let addresses = gateways.as_ref().map(|Gateways(addresses)| addresses.clone()).unwrap_or_default();
                 let namespace = self.hbase_namespace.clone();

@@ -7,10 +7,10 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
 
-/// Change options of a subscriber while it is served; those that are not named keep their values.
+/// Change a subscriber's options without interrupting delivery.
 ///
-/// All are checked before anything is changed. Calls under way end by the old options, the next ones go by the new ones; where it stands, and
-/// how often it has tried, stays. The defaults below are those of add_subscriber.
+/// Options that are not given keep their values, and all are validated before anything changes. Calls in flight finish with the
+/// old options. Checkpoints and attempt counts are kept. The defaults shown below are those of add_subscriber.
 #[derive(Args, Debug)]
 pub(crate) struct SetSubscriber {
     #[arg(value_parser = values::queue)]
@@ -27,7 +27,7 @@ impl SetSubscriber {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let options = self.options.given();
         if options.is_empty() {
-            return Err(Failure::usage("nothing is to be changed: name at least one option, such as --batch-messages 10"));
+            return Err(Failure::usage("nothing to change: give at least one option, such as --batch-messages 10"));
         }
         Ok(self.connection.open().await?.admin().set_subscriber(&self.queue, &self.subscriber, &options).await?)
     }

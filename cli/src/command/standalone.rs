@@ -6,9 +6,9 @@ use hqueue_broker::Coordination;
 use super::serving::Serving;
 use crate::failure::Failure;
 
-/// Run a broker that keeps everything in one folder and needs nobody else.
+/// Run a single broker that stores everything in one directory.
 ///
-/// SIGTERM and SIGINT stop it in order; a second one ends it at once.
+/// SIGTERM or SIGINT starts a graceful shutdown; a second signal exits immediately.
 #[derive(Args, Debug)]
 pub(crate) struct Standalone {
     #[command(flatten)]

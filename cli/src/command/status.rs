@@ -14,8 +14,9 @@ const AT_ONCE: usize = 16;
 
 /// Show brokers and queues, or the partitions and subscriptions of one queue.
 ///
-/// What is wrong stands at the end: partitions that are offline; subscribers that are blocked, failing, broken, trying again or without an
-/// endpoint while messages wait, with the last error; dead letters. DEAD-LETTERED counts from the start of the brokers.
+/// Problems are listed at the end: partitions that are offline or reject puts; subscribers that are blocked, failing, broken,
+/// retrying or have a backlog but no endpoint, with their last error; blocked keys; dead letters; and warnings. DEAD-LETTERED
+/// counts since the brokers started.
 #[derive(Args, Debug)]
 pub(crate) struct Status {
     #[arg(value_parser = values::queue)]

@@ -14,10 +14,10 @@ use crate::output::write_message;
 use crate::signals::Signals;
 use crate::values;
 
-/// Be a subscriber: print messages as they are pushed.
+/// Subscribe to a queue and print messages as they are pushed.
 ///
-/// What is printed is consumed. SIGTERM and SIGINT end it: the call in hand is finished, then it unregisters. How far it came is kept under
-/// its name.
+/// A message is acknowledged once it is printed. On SIGTERM or SIGINT the command finishes the current call and unregisters. The
+/// checkpoints are kept under the subscriber name.
 #[derive(Args, Debug)]
 pub(crate) struct Subscribe {
     #[arg(value_parser = values::queue)]
@@ -25,16 +25,16 @@ pub(crate) struct Subscribe {
     /// The subscriber's name. Processes with the same name share the messages.
     #[arg(long, value_name = "S", value_parser = values::subscriber)]
     name: String,
-    /// Only messages of this topic; may be given several times.
+    /// Only messages with exactly this topic. Can be repeated.
     #[arg(long = "topic", value_name = "T", value_parser = values::topic())]
     topics: Vec<OsString>,
-    /// Only this partition; may be given several times.
+    /// Only these partitions. Can be repeated or comma-separated.
     #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = values::partition)]
     partitions: Vec<i16>,
-    /// Where to begin, if the name is new.
+    /// Start position for a new subscriber.
     #[arg(long, value_name = "POSITION", default_value = "latest", allow_hyphen_values = true)]
     from: Position,
-    /// Where to listen for the broker's calls [default: a free port of the address by which the broker is reached]
+    /// Address for the broker's calls [default: a free port on the interface that reaches the broker]
     #[arg(long, value_name = "HOST:PORT", value_parser = values::listen)]
     listen: Option<SocketAddr>,
     #[command(flatten)]

@@ -86,7 +86,7 @@ pub(super) fn of_state(s: &SubscriptionStatus) -> Option<String> {
         "blocked" => format!("blocked by a message after {} attempts, {lag} messages wait; resume tries it again", s.attempts),
         "failing" => format!("failing at everything, attempt {}, {lag} messages wait", s.attempts),
         "retrying" => format!("retrying, attempt {}, {lag} messages wait", s.attempts),
-        "broken" => "broken: its registration cannot be read".to_owned(),
+        "broken" => "broken: its registration or checkpoint is missing or invalid".to_owned(),
         "waiting" if lag > 0 => return Some(format!("no endpoint, {lag} messages wait")),
         _ => return None,
     };
@@ -127,7 +127,7 @@ report
             ("blocked", "blocked by a message after 16 attempts, 7 messages wait"),
             ("failing", "failing at everything, attempt 16, 7 messages wait"),
             ("retrying", "retrying, attempt 16, 7 messages wait"),
-            ("broken", "broken: its registration cannot be read"),
+            ("broken", "broken: its registration or checkpoint is missing or invalid"),
         ] {
             let lines = of_subscribers(&[subscriber(state, Some("not\ntoday"))], " of queue q");
             assert!(lines[0].starts_with(&format!("subscriber s of queue q: {says}")), "{lines:?}");

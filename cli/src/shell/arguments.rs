@@ -77,7 +77,7 @@ impl Form<'_> {
     fn words(&self, words: &[Word], end: usize) -> Result<(Vec<Argument>, Vec<Argument>), LineError> {
         let wanted = self.original.words;
         if let Some(extra) = words.get(wanted.len()) {
-            return Err(LineError::new(extra.at.clone(), format!("this is one too many: {}", self.signature())));
+            return Err(LineError::new(extra.at.clone(), format!("too many arguments: {}", self.signature())));
         }
         if let Some(missing) = wanted.get(words.len()).filter(|word| !word.optional) {
             return Err(LineError::new(end..end, format!("{} is missing: {}", missing.name, self.signature())));
@@ -99,12 +99,12 @@ impl Form<'_> {
 
     fn dictionary(&self, dictionary: &Dictionary) -> Result<Vec<Argument>, LineError> {
         if self.original.dictionary == table::Dictionary::None {
-            return Err(LineError::new(dictionary.at.clone(), format!("it takes no dictionary: {}", self.signature())));
+            return Err(LineError::new(dictionary.at.clone(), format!("this command takes no dictionary: {}", self.signature())));
         }
         let mut flags = Vec::new();
         for (n, (key, value)) in dictionary.pairs.iter().enumerate() {
             if dictionary.pairs.iter().take(n).any(|(before, _)| before.bytes == key.bytes) {
-                return Err(LineError::new(key.at.clone(), format!("the key {} is there twice", key.text())));
+                return Err(LineError::new(key.at.clone(), format!("the key {} is given twice", key.text())));
             }
             // A setting, unless it is one of the command's own flags.
             if self.original.dictionary == table::Dictionary::Settings && !self.is_flag(key) {
@@ -124,7 +124,7 @@ impl Form<'_> {
             match (flag.get_action(), text::keyword(&value.text(), &[("true", true), ("false", false)])) {
                 (ArgAction::SetTrue, Some(true)) => flags.push(Argument { text: format!("--{name}").into(), at }),
                 (ArgAction::SetTrue, Some(false)) => {}
-                (ArgAction::SetTrue, _) => return Err(LineError::new(value.at.clone(), format!("{name} can be true or false"))),
+                (ArgAction::SetTrue, _) => return Err(LineError::new(value.at.clone(), format!("{name} must be true or false"))),
                 _ => flags.push(Argument::flag(&name, &value.bytes, at)),
             }
             return Ok(());
@@ -139,7 +139,7 @@ impl Form<'_> {
             return Ok(());
         }
         let known = nearest(&name, self.flags().filter_map(clap::Arg::get_long)).unwrap_or_default();
-        Err(LineError::new(key.at.clone(), format!("there is no key {}; the nearest known one is {known}", key.text())))
+        Err(LineError::new(key.at.clone(), format!("unknown key {}; did you mean {known}?", key.text())))
     }
 
     fn is_flag(&self, key: &Word) -> bool {
@@ -180,7 +180,7 @@ fn is_switch(flag: &clap::Arg) -> bool {
 
 fn setting(key: &Word, value: &Word) -> Result<Argument, LineError> {
     if key.bytes.is_empty() || key.bytes.contains(&b'=') {
-        return Err(LineError::new(key.at.clone(), "a key is not empty and holds no ="));
+        return Err(LineError::new(key.at.clone(), "a key cannot be empty or contain ="));
     }
     let pair = [key.bytes.as_slice(), b"=", value.bytes.as_slice()].concat();
     Ok(Argument::flag(SETTINGS, &pair, key.at.start..value.at.end))

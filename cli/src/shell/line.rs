@@ -41,18 +41,18 @@ pub(super) fn parse(line: &str) -> Result<Option<Line>, LineError> {
     Ok(Some(Line { name, words }))
 }
 
-const BEHIND_A_NAME: &str = "a space is missing behind the name of the command";
+const SPACE_AFTER_NAME: &str = "a space is missing after the command name";
 
 fn command_name(scanner: &mut Scanner<'_>) -> Result<Word, LineError> {
     if scanner.peek().is_some_and(is_quote) {
-        return Err(scanner.here("a line begins with the name of a command, which stands without quotes"));
+        return Err(scanner.here("a line must start with a command name, without quotes"));
     }
     let name = scanner.word(Bare::Original).map_err(|error| match scanner.peek() {
-        Some(c) if is_quote(c) => scanner.here(BEHIND_A_NAME),
+        Some(c) if is_quote(c) => scanner.here(SPACE_AFTER_NAME),
         _ => error,
     })?;
     match scanner.peek() {
-        Some(c) if !is_space(c) => Err(scanner.here(BEHIND_A_NAME)),
+        Some(c) if !is_space(c) => Err(scanner.here(SPACE_AFTER_NAME)),
         _ => Ok(name),
     }
 }
@@ -76,7 +76,7 @@ fn plain(scanner: &mut Scanner<'_>) -> Result<Words, LineError> {
     while scanner.peek().is_some() && !scanner.at_comment() {
         words.push(scanner.word(Bare::Plain)?);
         if scanner.peek().is_some_and(|c| !is_space(c) && !c.is_whitespace()) {
-            return Err(scanner.here("a space is missing between a quote and this"));
+            return Err(scanner.here("a space is missing after the closing quote"));
         }
         scanner.space()?;
     }
@@ -89,12 +89,12 @@ fn original(scanner: &mut Scanner<'_>) -> Result<Words, LineError> {
         if scanner.peek() == Some('{') {
             found = Some(dictionary(scanner)?);
         } else {
-            words.push(value(scanner, "a word is missing here")?);
+            words.push(value(scanner, "an argument is missing here")?);
         }
         scanner.space()?;
         match scanner.peek() {
             None | Some('#') => return Ok(Words::Original { words, dictionary: found }),
-            Some(_) if found.is_some() => return Err(scanner.here("a dictionary stands at the end, and there is one at most")),
+            Some(_) if found.is_some() => return Err(scanner.here("only one dictionary is allowed, at the end of the line")),
             Some(',') => scanner.bump(),
             Some(_) => return Err(scanner.here("a comma is missing before this")),
         };
@@ -124,7 +124,7 @@ fn dictionary(scanner: &mut Scanner<'_>) -> Result<Dictionary, LineError> {
         let key = value(scanner, "a key is missing here")?;
         scanner.space()?;
         if !scanner.take("=>") {
-            return Err(scanner.here(format!("behind the key {} stands => and its value", key.text())));
+            return Err(scanner.here(format!("expected => and a value after the key {}", key.text())));
         }
         scanner.space()?;
         let its_value = value(scanner, "a value is missing here")?;

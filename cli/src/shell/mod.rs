@@ -29,14 +29,15 @@ use self::runner::Runner;
 use crate::connection::Connection;
 use crate::failure::Failure;
 
-/// Run commands, a line each: typed, from standard input, or given with -e.
+/// Run commands interactively, from standard input, or with -e.
 ///
-/// Typed lines have history and completion (TAB), and are kept in $XDG_STATE_HOME/hqueue/history (~/.local/state/hqueue/history), but for
-/// those with a password. ^C leaves a line, or a command that runs; ^D leaves the shell. Commands that destroy do not ask. The first
-/// command of a script that fails ends it, with exit code 1 and the number of its line. "help" lists the commands.
+/// The interactive shell has TAB completion and keeps a history in $XDG_STATE_HOME/hqueue/history
+/// (~/.local/state/hqueue/history), except for lines with a password. ^C cancels the current line or command; ^D exits.
+/// Destructive commands do not ask for confirmation. A script stops at the first failing command, reports its line number and
+/// exits with code 1. "help" lists the commands.
 #[derive(Args, Debug)]
 pub(crate) struct Shell {
-    /// Run this line; may be given several times.
+    /// Run this command. Can be repeated.
     #[arg(short = 'e', long = "execute", value_name = "COMMAND", allow_hyphen_values = true)]
     commands: Vec<String>,
     #[command(flatten)]

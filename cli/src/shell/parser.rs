@@ -50,7 +50,7 @@ impl Parser {
         match entry.name {
             "help" => self.help(&line),
             "exit" => match words(&line).first() {
-                Some(word) => Err(LineError::new(word.at.clone(), "exit stands alone")),
+                Some(word) => Err(LineError::new(word.at.clone(), "exit takes no arguments")),
                 None => Ok(Input::Exit),
             },
             _ => {
@@ -104,17 +104,17 @@ fn warn_about_hashes(line: &Line, text: &str) {
 /// A line with some of its commas is read as a plain one, which it was hardly meant to be.
 fn about_commas(mut error: LineError, line: &Line) -> LineError {
     if matches!(&line.words, Words::Plain(words) if words.iter().any(|word| word.bytes.ends_with(b","))) {
-        error.message.push_str("; in a line with commas, one stands behind every word but the last");
+        error.message.push_str("; if you use commas, put one between all arguments");
     }
     error
 }
 
 const HOW_LINES_ARE_WRITTEN: &str = "
-A line is written in the original's form, or as on the command line:
+Use the syntax of the original HQueue shell, or that of the command line:
   create 'q1', 32, 86400, {'hbase.hqueue.partitionsPerRegion' => '4'}
   create q1 --partitions 32 --ttl 86400 --set hbase.hqueue.partitionsPerRegion=4
-Quotes may be straight or curly. In double quotes there are escapes, those that scan prints: \\n \\t \\r \\\\ \\xff \\u{200b}.
-A line that begins with # is a comment. help COMMAND shows more of one command.
+Quotes may be straight or curly. Double quotes support the escapes that scan prints: \\n \\t \\r \\\\ \\xff \\u{200b}.
+An unquoted # starts a comment if it begins the line or has spaces around it. help COMMAND shows details.
 ";
 
 /// Defaults of a line's flags.
@@ -139,13 +139,13 @@ fn entry(name: &Word) -> Result<&'static Entry, LineError> {
         Some(entry) if entry.in_shell() => Ok(entry),
         Some(entry) => {
             let message =
-                format!("{} is no command of the shell; on the command line it is hqueue {}", entry.name, entry.example);
+                format!("{} is not available in the shell; on the command line, run hqueue {}", entry.name, entry.example);
             Err(LineError::new(name.at.clone(), message))
         }
         None => {
             let names = ENTRIES.iter().filter(|entry| entry.in_shell()).map(|entry| entry.name);
             let nearest = nearest(&text, names).unwrap_or_default();
-            Err(LineError::new(name.at.clone(), format!("there is no command {text}; the nearest known one is {nearest}")))
+            Err(LineError::new(name.at.clone(), format!("unknown command {text}; did you mean {nearest}?")))
         }
     }
 }

@@ -92,7 +92,7 @@ impl<'a> Scanner<'a> {
         }
         match self.peek() {
             Some(c) if c.is_whitespace() => {
-                Err(self.here(format!("{} is no space here: write a plain one, or put it in quotes", name(c))))
+                Err(self.here(format!("{} does not separate arguments: use a plain space, or put it in quotes", name(c))))
             }
             _ => Ok(()),
         }
@@ -138,7 +138,7 @@ impl<'a> Scanner<'a> {
                 let byte =
                     self.rest().get(..2).and_then(|hex| u8::from_str_radix(hex, 16).ok().filter(|_| !hex.starts_with('+')));
                 let Some(byte) = byte else {
-                    return Err(LineError::new(from..self.at, "behind \\x stand two hexadecimal digits"));
+                    return Err(LineError::new(from..self.at, "expected two hexadecimal digits after \\x"));
                 };
                 self.at += 2;
                 bytes.push(byte);
@@ -147,7 +147,7 @@ impl<'a> Scanner<'a> {
                 let number = self.rest().strip_prefix('{').and_then(|rest| rest.split_once('}')).map(|(hex, _)| hex);
                 let c = number.and_then(|hex| u32::from_str_radix(hex, 16).ok().filter(|_| !hex.starts_with('+')));
                 let (Some(hex), Some(c)) = (number, c.and_then(char::from_u32)) else {
-                    return Err(LineError::new(from..self.at, "\\u is written \\u{200b}, with the number of a character"));
+                    return Err(LineError::new(from..self.at, "expected a Unicode code point after \\u, such as \\u{200b}"));
                 };
                 self.at += hex.len() + 2;
                 push(bytes, Some(c));
@@ -157,7 +157,7 @@ impl<'a> Scanner<'a> {
                 let known = r#"\\ \" \n \t \r \0 \xff \u{200b}"#;
                 return Err(LineError::new(
                     from..self.at,
-                    format!("there is no escape \\{c}; those in double quotes are {known}"),
+                    format!("unknown escape \\{c}; double quotes support {known}"),
                 ));
             }
             // The quote is not closed, which is said next.
@@ -185,7 +185,7 @@ impl<'a> Scanner<'a> {
                 }
                 '\\' => return Err(self.here("a backslash outside quotes: put the whole word in quotes")),
                 '\u{2010}'..='\u{2015}' | '\u{2212}' if bytes.is_empty() => {
-                    return Err(self.here(format!("{} is no hyphen: write -, or put the word in quotes", name(c))));
+                    return Err(self.here(format!("{} is not a hyphen: write -, or put the word in quotes", name(c))));
                 }
                 c if c.is_whitespace() || c.is_control() => {
                     return Err(self.here(format!("{} outside quotes: put the whole word in quotes", name(c))));

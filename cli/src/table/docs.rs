@@ -9,19 +9,26 @@ use super::{ENTRIES, Entry, Group, Scope, command_line};
 
 const HEAD: &str = "# Commands
 
-Made from `cli/src/table/` and the commands' own descriptions by `HQUEUE_WRITE_DOCS=1 cargo test -p hqueue-cli docs`; a test keeps it fresh.
+Generated from the help texts by `HQUEUE_WRITE_DOCS=1 cargo test -p hqueue-cli docs`.
 
-Every command stands on the command line (`hqueue list`) and, but for those that are marked, as a line of `hqueue shell`. There it is written
-as on the command line, without `hqueue`, or in the form of the original HQueue: words with commas between them, and a dictionary at the end.
-Text stands in straight or curly quotes. Where the dictionary holds flags, `'topics' => 'a,b'` is `--topic a --topic b`.
+Every command works on the command line (`hqueue list`) and, unless noted, in `hqueue shell`. The shell accepts the command-line syntax without
+`hqueue`, and the syntax of the original HQueue: comma-separated arguments with an optional dictionary at the end. Quotes may be straight or
+curly. In a dictionary of flags, `'topics' => 'a, b'` means `--topic a --topic b`. An unquoted `#` starts a comment if it begins the line or has
+spaces around it.
 
-Exit codes:
+| Value | Examples | Notes |
+|---|---|---|
+| Duration | `500ms`, `1.5s`, `1h30m`, `7d`, `2 weeks` | A day is 24 hours. Months and years are rejected, and so is the ambiguous `1M`. |
+| Size | `4096`, `1GB`, `10 MiB` | `kB`, `MB` and `GB` are powers of 1000; `KiB`, `MiB` and `GiB` are powers of 1024. The `B` is optional. |
+| Position | `earliest`, `latest`, `now`, `-10m`, `2026-03-29T02:30:00Z`, `1700000000000`, `1700000000000:12` | A number is milliseconds since 1970. A time needs a date and a zone. |
+| Keyword | `json`, `drop-oldest` | Letter case is ignored. |
+| Topic | `orders` | Always literal: `--topic a,b` and `--topic '*'` each name one topic, and print a warning. |
 
-| | |
+| Exit code | Meaning |
 |---|---|
-| 0 | done |
-| 1 | refused by a broker (there is no such queue, it exists, it is disabled, a partition is offline), or failed (no broker there, a file that cannot be read); also for a line of `hqueue shell`, whatever is wrong with it |
-| 2 | wrong usage, seen before a broker was asked: an unknown command or flag, a flag that is missing or given twice, a name or a value outside its limits, flags that do not go together, a missing `--yes` |
+| 0 | Success |
+| 1 | Rejected by a broker (the queue is missing, exists or is disabled; a partition is offline), or failed (no broker, unreadable file). Also any error in a line of `hqueue shell`. |
+| 2 | Usage error, found without contacting a broker: an unknown command or flag, a missing or repeated flag, an invalid name or value, conflicting flags, a missing `--yes` |
 
 ";
 

@@ -28,13 +28,13 @@ const QUEUE: &str = "demo";
 /// Lines that are put and not pushed yet.
 const UNDER_WAY: usize = 16;
 
-/// See it work: a broker, a queue and a subscriber in one process.
+/// Run a broker, a queue and a subscriber in one process.
 ///
-/// Each line of FILE, or each that you type, is put into a queue, stored durably and pushed to the subscriber; it is shown with its partition,
-/// its id and the time from put to push. Everything is in a temporary folder and gone afterwards.
+/// Each line of FILE, or each line that you type, is put into a queue, stored durably and pushed to the subscriber. It is printed
+/// with its partition, id and end-to-end latency. Data is stored in a temporary directory that is removed on exit.
 #[derive(Args, Debug)]
 pub(crate) struct Demo {
-    /// Put the lines of this file [default: those of standard input]
+    /// Put the lines of this file [default: standard input]
     file: Option<PathBuf>,
 }
 
