@@ -7,6 +7,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use bytes::BufMut;
 use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::net::TcpStream;
 
@@ -17,6 +18,7 @@ use super::reply;
 use super::request::{Cut, Head, Input, Request};
 use super::service::{Call, Hurry, Reply};
 use super::shared::Shared;
+use super::throttle::Allowance;
 use super::watch::{NEVER, Watch};
 use crate::pieces::Pieces;
 use crate::wire::Foreign;
@@ -44,9 +46,12 @@ pub(super) struct Connection {
     pipeline: Pipeline,
     output: Pieces,
     share: Share,
+    allowance: Allowance,
     phase: Phase,
     /// The peer sends nothing more.
     peer_ended: bool,
+    /// The peer has forwarded a call.
+    is_broker: bool,
     /// The request, or on a new connection the first byte, that is awaited.
     arriving: Option<Pace>,
     /// Replies that wait for the peer to read them.
@@ -92,6 +97,7 @@ impl Connection {
             input: Input::new(shared.options.max_request_bytes),
             pipeline: Pipeline::new(limits),
             share: Share::new(shared.budget.clone()),
+            allowance: Allowance::new(shared.throttle.clone()),
             shared,
             watch,
             socket,
@@ -100,6 +106,7 @@ impl Connection {
             output: Pieces::default(),
             phase: Phase::Serving,
             peer_ended: false,
+is_broker: false,
             arriving: Some(Pace::begin(now)),
             leaving: None,
             quiet_since: now,
@@ -138,7 +145,8 @@ impl Connection {
             first = false;
             self.collect(now)?;
             let written = self.write(cx, now)?;
-            if !(read || begun || written) {
+            let unthrottled = self.update_allowance();
+            if !(read || begun || written || unthrottled) {
                 break;
             }
         }
@@ -152,15 +160,40 @@ impl Connection {
         self.phase == Phase::Serving && !self.peer_ended && self.parked.is_none() && self.output.len() < OUTPUT_HIGH
     }
 
+    /// Tells the throttle what this connection holds. Returns true if reading may be possible again.
+    fn update_allowance(&mut self) -> bool {
+        if !self.takes_input() {
+            self.allowance.stop_waiting();
+        }
+        let parked = self.parked.as_ref().map_or(0, |request| request.args.len());
+        self.allowance.update(self.input.buffer.len(), self.pipeline.bytes() + parked)
+    }
+
+    /// How many bytes the throttle lets this connection read.
+    fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<usize> {
+        // Brokers whose memory is full of puts for each other would deadlock if forwarded calls had to wait.
+        if self.is_broker {
+            return Poll::Ready(usize::MAX);
+        }
+        let room = self.allowance.poll_room(cx);
+        if room.is_pending() && self.input.head().is_some_and(|head| head.is_forwarded()) {
+            self.allowance.stop_waiting();
+            return Poll::Ready(usize::MAX);
+        }
+        room
+    }
+
     /// Reads once; true if something came.
     fn read(&mut self, cx: &mut Context<'_>, now: u64) -> Result<bool, End> {
         // Memory is taken only when there is something to put into it: an idle connection has no buffer.
         if self.socket.poll_read_ready(cx)?.is_pending() {
+            self.allowance.stop_waiting();
             self.input.release();
             return Ok(false);
         }
+        let Poll::Ready(room) = self.poll_room(cx) else { return Ok(false) };
         self.input.buffer.reserve(self.input.room());
-        let Poll::Ready(read) = pin!(self.socket.read_buf(&mut self.input.buffer)).poll(cx) else {
+        let Poll::Ready(read) = pin!(self.socket.read_buf(&mut (&mut self.input.buffer).limit(room))).poll(cx) else {
             self.input.release();
             return Ok(false);
         };
@@ -200,6 +233,8 @@ impl Connection {
                 },
             };
             self.arriving = None;
+            self.allowance.request_complete();
+            self.is_broker |= request.head.is_forwarded();
             let overlaps = self.shared.service.overlaps(&request.head.method);
             if !self.pipeline.may_begin(overlaps, request.args.len()) {
                 self.parked = Some(request);
@@ -324,7 +359,7 @@ impl Connection {
         let leaving = self.leaving.map(|pace| (pace.deadline(self.shared.reply_pace), End::Late("it does not read its replies")));
         let arriving = self.arriving.map(|pace| {
             let silent = self.input.buffer.is_empty();
-            let end = if silent { End::Idle } else { End::Late("its request did not arrive whole in time") };
+            let end = if silent { End::Idle } else if self.allowance.is_waiting() { End::Late("its request waited too long for memory") } else { End::Late("its request did not arrive whole in time") };
             (pace.deadline(self.shared.request_pace), end)
         });
         let first = leaving.into_iter().chain(arriving).min_by_key(|(deadline, _)| *deadline);

@@ -16,6 +16,7 @@ use super::log_gate::LogGate;
 use super::options::{BadServerOption, ServerOptions};
 use super::service::Service;
 use super::shared::Shared;
+use super::throttle::RequestThrottle;
 
 /// Waits after an accept that failed: doubling between these.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
@@ -37,8 +38,13 @@ pub struct Stopped {
 impl Server {
     /// Refuses options that are outside their limits.
     pub fn new(options: ServerOptions, service: Arc<dyn Service>) -> Result<Self, BadServerOption> {
+        Self::with_throttle(options, service, RequestThrottle::new(usize::MAX))
+    }
+
+    /// Like [`new`](Self::new), but delays large requests while the throttle is at its limit.
+    pub fn with_throttle(options: ServerOptions, service: Arc<dyn Service>, throttle: Arc<RequestThrottle>) -> Result<Self, BadServerOption> {
         options.check()?;
-        Ok(Self { shared: Arc::new(Shared::new(options, service)) })
+        Ok(Self { shared: Arc::new(Shared::new(options, service, throttle)) })
     }
 
     /// To be read at any time, also after the end.

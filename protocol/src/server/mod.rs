@@ -21,6 +21,7 @@ mod reply;
 mod request;
 mod service;
 mod shared;
+mod throttle;
 mod watch;
 
 pub use budget::FREE_BYTES;
@@ -28,3 +29,4 @@ pub use counters::ServerCounters;
 pub use listen::{Server, Stopped};
 pub use options::{BadServerOption, ServerOptions};
 pub use service::{Call, Hurry, Reply, ReplyFuture, Service};
+pub use throttle::RequestThrottle;

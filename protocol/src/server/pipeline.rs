@@ -62,6 +62,11 @@ impl Pipeline {
         self.calls.is_empty()
     }
 
+    /// Bytes of the arguments of unanswered calls.
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
     /// A method that does not overlap begins when every earlier reply is ready, and nothing begins before its own reply is.
     pub(super) fn may_begin(&self, overlaps: bool, bytes: usize) -> bool {
         if self.waiting == 0 {

@@ -16,6 +16,13 @@ pub(super) struct Head {
     pub(super) oneway: bool,
 }
 
+impl Head {
+    /// Whether another broker sent this call on behalf of a client.
+    pub(super) fn is_forwarded(&self) -> bool {
+        self.method.starts_with(crate::rpc::OWNER_PREFIX.as_bytes())
+    }
+}
+
 /// A request, whole and well-formed.
 #[derive(Debug)]
 pub(super) struct Request {

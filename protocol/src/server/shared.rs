@@ -10,6 +10,7 @@ use super::log_gate::LogGate;
 use super::options::ServerOptions;
 use super::pace::PaceLimits;
 use super::service::Service;
+use super::throttle::RequestThrottle;
 use super::watch::Clock;
 use crate::wire::Foreign;
 
@@ -18,6 +19,7 @@ pub(super) struct Shared {
     pub(super) service: Arc<dyn Service>,
     pub(super) counters: Arc<ServerCounters>,
     pub(super) budget: Arc<Budget>,
+    pub(super) throttle: Arc<RequestThrottle>,
     pub(super) clock: Clock,
     pub(super) request_pace: PaceLimits,
     pub(super) reply_pace: PaceLimits,
@@ -36,11 +38,12 @@ struct Logs {
 }
 
 impl Shared {
-    pub(super) fn new(options: ServerOptions, service: Arc<dyn Service>) -> Self {
+    pub(super) fn new(options: ServerOptions, service: Arc<dyn Service>, throttle: Arc<RequestThrottle>) -> Self {
         Self {
             service,
             counters: Arc::default(),
             budget: Budget::new(options.max_buffered_bytes),
+throttle,
             clock: Clock::start(),
             request_pace: PaceLimits::new(options.request_stall, options.transfer_time, options.min_rate),
             reply_pace: PaceLimits::new(options.write_stall, options.transfer_time, options.min_rate),

@@ -1,0 +1,183 @@
+//! Backpressure on requests: while too many bytes are arriving or being processed, connections stop reading.
+//!
+//! Partly received requests can use up the limit by themselves, so one connection at a time, in arrival order, may exceed it to
+//! complete one request. Every connection may always hold [`FREE_BYTES`], which keeps small calls flowing.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll, ready};
+
+use futures_util::future::BoxFuture;
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+
+use super::budget::FREE_BYTES;
+
+/// Bytes per read on the overdraft. Small, so that little of the following request is read with it.
+const OVERDRAFT_READ_BYTES: usize = 64 << 10;
+
+/// Limits the bytes of requests that a server has read and not yet answered, over all connections.
+#[derive(Debug)]
+pub struct RequestThrottle {
+    limit: usize,
+    used: AtomicUsize,
+    below_limit: Notify,
+    overdraft: Arc<Semaphore>,
+}
+
+impl RequestThrottle {
+    /// The limit can be exceeded by about one request, and by requests that other brokers forward.
+    #[must_use]
+    pub fn new(limit: usize) -> Arc<Self> {
+        Arc::new(Self { limit, used: AtomicUsize::new(0), below_limit: Notify::new(), overdraft: Arc::new(Semaphore::new(1)) })
+    }
+
+    /// Bytes in use, not counting the first [`FREE_BYTES`] of each connection.
+    #[must_use]
+    pub fn used(&self) -> usize {
+        self.used.load(Ordering::SeqCst)
+    }
+
+    fn release(&self, bytes: usize) {
+        let before = self.used.fetch_sub(bytes, Ordering::SeqCst);
+        if before >= self.limit && before - bytes < self.limit {
+            self.below_limit.notify_waiters();
+        }
+    }
+
+    /// Waits for the overdraft, or returns `None` once usage has been below the limit.
+    async fn wait(self: Arc<Self>) -> Option<OwnedSemaphorePermit> {
+        let below_limit = self.below_limit.notified();
+        if self.used() < self.limit {
+            return None;
+        }
+        tokio::select! {
+            permit = Arc::clone(&self.overdraft).acquire_owned() => permit.ok(),
+            () = below_limit => None,
+        }
+    }
+}
+
+/// One connection's use of the throttle.
+pub(super) struct Allowance {
+    throttle: Arc<RequestThrottle>,
+    held: usize,
+    state: State,
+}
+
+enum State {
+    Normal,
+    Waiting(BoxFuture<'static, Option<OwnedSemaphorePermit>>),
+    /// Holds the overdraft until the request has arrived (`complete`) and has been answered.
+    Overdrawn { _permit: OwnedSemaphorePermit, complete: bool },
+}
+
+impl Allowance {
+    pub(super) fn new(throttle: Arc<RequestThrottle>) -> Self {
+        Self { throttle, held: 0, state: State::Normal }
+    }
+
+    /// How many bytes the connection may read now.
+    pub(super) fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<usize> {
+        loop {
+            let room = self.throttle.limit.saturating_sub(self.throttle.used());
+            if room > 0 || self.held < FREE_BYTES {
+                self.stop_waiting();
+                return Poll::Ready(room.saturating_add(FREE_BYTES.saturating_sub(self.held)));
+            }
+            self.state = match &mut self.state {
+                State::Normal => State::Waiting(Box::pin(Arc::clone(&self.throttle).wait())),
+                State::Waiting(wait) => {
+                    ready!(wait.as_mut().poll(cx)).map_or(State::Normal, |_permit| State::Overdrawn { _permit, complete: false })
+                }
+                State::Overdrawn { complete: false, .. } => return Poll::Ready(OVERDRAFT_READ_BYTES),
+                // The reply wakes the connection.
+                State::Overdrawn { complete: true, .. } => return Poll::Pending,
+            };
+        }
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        matches!(self.state, State::Waiting(_))
+    }
+
+    /// Leaves the queue for the overdraft. Required when the connection stops calling [`poll_room`](Self::poll_room).
+    pub(super) fn stop_waiting(&mut self) {
+        if self.is_waiting() {
+            self.state = State::Normal;
+        }
+    }
+
+    pub(super) fn request_complete(&mut self) {
+        if let State::Overdrawn { complete, .. } = &mut self.state {
+            *complete = true;
+        }
+    }
+
+    /// Records the bytes of the connection's incomplete request and of its unanswered ones. Returns true if it may be able to read again.
+    pub(super) fn update(&mut self, arriving: usize, unanswered: usize) -> bool {
+        let held = arriving + unanswered;
+        let had = std::mem::replace(&mut self.held, held);
+        let (before, after) = (had.saturating_sub(FREE_BYTES), held.saturating_sub(FREE_BYTES));
+        if after > before {
+            self.throttle.used.fetch_add(after - before, Ordering::SeqCst);
+        } else if after < before {
+            self.throttle.release(before - after);
+        }
+        let was_throttled = !matches!(self.state, State::Normal);
+        if let State::Overdrawn { complete, .. } = self.state
+            && (held < FREE_BYTES || (complete && (unanswered < FREE_BYTES || self.throttle.used() < self.throttle.limit)))
+        {
+            self.state = State::Normal;
+            return true;
+        }
+        was_throttled && held < had
+    }
+}
+
+impl Drop for Allowance {
+    fn drop(&mut self) {
+        self.update(0, 0);
+    }
+}
+
+impl fmt::Debug for Allowance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Allowance").field("held", &self.held).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::task::Waker;
+
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn room(allowance: &mut Allowance) -> Poll<usize> {
+        allowance.poll_room(&mut Context::from_waker(Waker::noop()))
+    }
+
+    #[test]
+    fn over_the_limit_large_requests_complete_one_at_a_time() {
+        let throttle = RequestThrottle::new(MIB);
+        let [mut first, mut second, mut third, mut small] = [(); 4].map(|()| Allowance::new(Arc::clone(&throttle)));
+        for large in [&mut first, &mut second, &mut third] {
+            large.update(MIB, 0);
+        }
+        assert!(room(&mut first).is_ready() && room(&mut second).is_pending() && room(&mut third).is_pending());
+        assert_eq!(room(&mut small), Poll::Ready(FREE_BYTES));
+
+        first.request_complete();
+        first.update(0, 2 * MIB);
+        assert!(room(&mut first).is_pending() && room(&mut second).is_pending(), "the request is still in memory");
+        assert!(first.update(0, 0));
+        assert!(room(&mut third).is_pending() && room(&mut second).is_ready());
+
+        drop(second);
+        assert!(room(&mut third).is_ready());
+        drop(third);
+        assert_eq!(throttle.used(), 0);
+    }
+}
