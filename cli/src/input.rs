@@ -27,7 +27,11 @@ pub(crate) enum Mode {
 type Batch = io::Result<Vec<Bytes>>;
 
 /// Reads lines on a blocking thread until the input ends, an error occurs or the receiver is dropped.
-pub(crate) fn read_lines(source: impl Read + Send + 'static, mode: Mode, max_line: usize) -> (mpsc::Receiver<Batch>, JoinHandle<()>) {
+pub(crate) fn read_lines(
+    source: impl Read + Send + 'static,
+    mode: Mode,
+    max_line: usize,
+) -> (mpsc::Receiver<Batch>, JoinHandle<()>) {
     let (sender, receiver) = mpsc::channel(READ_AHEAD);
     let task = tokio::task::spawn_blocking(move || {
         if let Err(error) = send_lines(source, mode, max_line, &sender) {
@@ -83,7 +87,7 @@ fn decode(mut source: impl Read + 'static) -> io::Result<Box<dyn Read>> {
         }
         _ => false,
     };
-    let input = Cursor::new(head).chain(source);
+    let input = Read::chain(Cursor::new(head), source);
     Ok(if is_utf16 { Box::new(DecodeReaderBytesBuilder::new().build(input)) } else { Box::new(input) })
 }
 

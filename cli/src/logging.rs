@@ -67,7 +67,8 @@ fn variable(name: &str, default: &str) -> String {
 }
 
 fn filter(value: &str) -> Result<EnvFilter, Failure> {
-    let directives: Vec<&str> = text::list(value).map(|word| text::keyword(word, &[("warning", "warn")]).unwrap_or(word)).collect();
+    let directives: Vec<&str> =
+        text::list(value).map(|word| text::keyword(word, &[("warning", "warn")]).unwrap_or(word)).collect();
     // `EnvFilter` takes a misspelled level for a module name, which silences everything else, errors included.
     if let [word] = directives[..]
         && word != "hqueue"

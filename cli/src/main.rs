@@ -26,8 +26,8 @@ fn main() -> ExitCode {
     let matches = table::command_line().get_matches_from(table::help_words(std::env::args_os()));
     let Arguments { command } = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     if command.is_broker() {
- logging::start_queue();
-}
+        logging::start_queue();
+    }
     let ended = logging::start(command.default_log()).and_then(|()| {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(Failure::from)?;
         let ended = runtime.block_on(command.run());

@@ -32,7 +32,8 @@ where
 {
     move |text| {
         let space = if kind.is_empty() { "" } else { " " };
-        within(trim(text).parse().ok(), least, most).ok_or_else(|| format!("expected a whole number{space}{kind}{}", limits(least, most)))
+        within(trim(text).parse().ok(), least, most)
+            .ok_or_else(|| format!("expected a whole number{space}{kind}{}", limits(least, most)))
     }
 }
 
@@ -137,9 +138,7 @@ mod tests {
     fn numbers_are_whole_and_within_limits() {
         let bytes = number::<u32>(1024, 16_000_000, "of bytes");
         assert_eq!((bytes("1024"), bytes("16000000")), (Ok(1024), Ok(16_000_000)));
-        for bad in
-            ["1023", "16000001", "1M", "1k", "1.5", "", "-1", "1_024", "99999999999999999999999999999999999999999", "٣"]
-        {
+        for bad in ["1023", "16000001", "1M", "1k", "1.5", "", "-1", "1_024", "99999999999999999999999999999999999999999", "٣"] {
             let error = bytes(bad).unwrap_err();
             assert!(error.contains("number of bytes from 1024 to 16000000"), "{bad}: {error}");
         }

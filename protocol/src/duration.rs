@@ -101,7 +101,21 @@ mod tests {
 
     #[test]
     fn invalid_and_ambiguous_durations_are_rejected() {
-        for bad in ["", "5", "s", "-5s", "+5s", "5s ago", "1M", "1mo", "P1M", "1y", "1,500s", "500us", "1:30", "1h30",
+        for bad in [
+            "",
+            "5",
+            "s",
+            "-5s",
+            "+5s",
+            "5s ago",
+            "1M",
+            "1mo",
+            "P1M",
+            "1y",
+            "1,500s",
+            "500us",
+            "1:30",
+            "1h30",
             "99999999999999999999s",
             "9999999999999999d",
             "５s",

@@ -292,8 +292,7 @@ mod tests {
 
     #[test]
     fn refusals_repeat_the_word() {
-        for text in ["", "newest", "10m", "-10", "-m", "--5s", "1:2:3", "2026-13-01T00:00:00Z", "2026-02-30", "-1:5"]
-        {
+        for text in ["", "newest", "10m", "-10", "-m", "--5s", "1:2:3", "2026-13-01T00:00:00Z", "2026-02-30", "-1:5"] {
             let error = parse(text).unwrap_err().to_string();
             assert!(error.contains(&format!("{text:?}")), "{error}");
         }

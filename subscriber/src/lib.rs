@@ -171,8 +171,9 @@ pub use hqueue_protocol::id::{BadMessageId, MessageId};
 pub use hqueue_protocol::position::{BadPosition, Position};
 
 pub use self::admin::{
-    Admin, BrokerStatus, CallDetails, ClusterReport, PartitionReport, QueueReport, SubscriptionReport, ClusterStatus, Explanation, MessageStanding, PartitionStatus, QueueDescription, QueueSpec,
-    QueueStatus, QueueSummary, Redriven, SubscriberSpec, SubscriptionStatus, WhenFull,
+    Admin, BrokerStatus, CallDetails, ClusterReport, ClusterStatus, Explanation, MessageStanding, PartitionReport,
+    PartitionStatus, QueueDescription, QueueReport, QueueSpec, QueueStatus, QueueSummary, Redriven, SubscriberSpec,
+    SubscriptionReport, SubscriptionStatus, WhenFull,
 };
 pub use self::dead_letter::{DeadLetter, DeadLetters};
 pub use self::error::{Error, ErrorCode};

@@ -87,7 +87,7 @@ mod tests {
     fn everything_else_is_refused_by_name() {
         for (url, says) in [
             ("127.0.0.1", "hqueue://host:port"),
-("a:2181/hqueue", "zk://host:port"),
+            ("a:2181/hqueue", "zk://host:port"),
             ("http://x:1", "\"http\""),
             ("hqueue://", "\"\""),
             ("hqueue://a", "\"a\""),

@@ -185,7 +185,7 @@ fn help_has_every_command_and_explains_each() {
         assert!(help.text().contains("Example:\n  ") && help.text().contains("Usage:"), "{help}");
         assert_eq!(no_broker(&format!("{command} --help")).text(), help.text());
     }
-    no_broker("help craete").refused(1, &["nearest known one is create"]);
+    no_broker("help craete").refused(1, &["did you mean create"]);
 }
 
 /// The shell keeps one connection, and makes it anew when the broker was away.
@@ -340,7 +340,7 @@ fn a_person_at_a_terminal_has_completion_and_history() {
     terminal.types("list --zookeeper-auth me:secret\r");
     terminal.screen.shows("enabled");
     terminal.types("craete 'q'\r");
-    terminal.screen.shows("nearest known one is create");
+    terminal.screen.shows("did you mean create");
     terminal.types("locations 'only_one'\r");
     terminal.screen.shows("2 127.0.0.1");
     terminal.types(CTRL_D);

@@ -78,7 +78,7 @@ impl Create {
             ..QueueSpec::default()
         };
         for (key, value) in self.settings {
- let (key, value) = (key.trim().to_owned(), value.trim().to_owned());
+            let (key, value) = (key.trim().to_owned(), value.trim().to_owned());
             if spec.configuration.contains_key(&key) {
                 return Err(Failure::Usage(format!("--set {key} is given twice")));
             }
@@ -105,7 +105,10 @@ async fn show_progress(connection: &Connection, spec: &QueueSpec) -> Option<Fail
         match admin.locations(&spec.name).await {
             Ok(owners) => bar.set_position(owners.iter().filter(|owner| !owner.is_empty()).count() as u64),
             Err(error @ hqueue::Error::Unknown(_)) => {
-                return Some(Failure::failed(format!("{error}; to see whether the queue exists, run: hqueue status {}", spec.name)));
+                return Some(Failure::failed(format!(
+                    "{error}; to see whether the queue exists, run: hqueue status {}",
+                    spec.name
+                )));
             }
             // The queue is not open yet.
             Err(_) => bar.tick(),

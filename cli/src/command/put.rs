@@ -132,7 +132,9 @@ impl Put {
             return Err(Failure::Usage("--whole requires --file or -".to_owned()));
         }
         if self.values.iter().any(|value| value == "-") {
-            return Err(Failure::Usage("- (standard input) cannot be combined with other values; put a literal dash after --".to_owned()));
+            return Err(Failure::Usage(
+                "- (standard input) cannot be combined with other values; put a literal dash after --".to_owned(),
+            ));
         }
         let values: Vec<Bytes> =
             self.values.drain(..).chain(self.literal.drain(..)).map(|value| value.into_vec().into()).collect();

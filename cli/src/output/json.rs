@@ -164,7 +164,7 @@ impl<'a> From<&'a ClusterReport> for Cluster<'a> {
             brokers: status.brokers.iter().map(Broker::from).collect(),
             queues: status.queues.iter().map(Summary::from).collect(),
             trouble: status.trouble.as_deref(),
-warnings,
+            warnings,
         }
     }
 }
@@ -191,7 +191,7 @@ impl<'a> From<&'a QueueReport> for Status<'a> {
             state: &queue.state,
             partitions: queue.partitions.iter().map(Partition::from).collect(),
             subscriptions: queue.subscriptions.iter().map(Subscription::from).collect(),
-warnings: &queue.warnings,
+            warnings: &queue.warnings,
         }
     }
 }
@@ -206,7 +206,7 @@ impl<'a> From<&'a PartitionReport> for Partition<'a> {
             last_id: partition.last_id.map(|id| id.to_string()),
             messages: partition.messages,
             bytes: partition.bytes,
-reason: reason.as_deref(),
+            reason: reason.as_deref(),
         }
     }
 }
@@ -219,7 +219,7 @@ impl<'a> From<&'a [SubscriptionReport]> for Subscribers<'a> {
 
 impl<'a> From<&'a SubscriptionReport> for Subscription<'a> {
     fn from(report: &'a SubscriptionReport) -> Self {
-let s = &report.status;
+        let s = &report.status;
         Self {
             name: &s.name,
             state: &s.state,
@@ -241,9 +241,9 @@ let s = &report.status;
                 .iter()
                 .map(|(partition, id)| Checkpoint { partition: *partition, id: id.to_string() })
                 .collect(),
-connections: report.connections,
-blocked_keys: report.blocked_keys.iter().map(|key| escaped(key).into_owned()).collect(),
-warnings: &report.warnings,
+            connections: report.connections,
+            blocked_keys: report.blocked_keys.iter().map(|key| escaped(key).into_owned()).collect(),
+            warnings: &report.warnings,
         }
     }
 }
@@ -257,7 +257,7 @@ mod tests {
     #[test]
     fn a_subscription_has_every_field() {
         let mut report = SubscriptionReport::default();
-report.status = SubscriptionStatus {
+        report.status = SubscriptionStatus {
             name: "s".to_owned(),
             topics: vec![b"a\xff".to_vec().into()],
             lag_exact: true,

@@ -60,7 +60,7 @@ pub(crate) fn print_cluster_json(status: &ClusterReport) -> Result<(), Failure> 
 
 /// `status` without a queue.
 pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &[Subscribers]) -> Result<(), Failure> {
-let status = &report.status;
+    let status = &report.status;
     let mut out = io::stdout().lock();
     if let Some(trouble) = &status.trouble {
         say(format_args!("hqueue: {}", escaped(trouble.as_bytes())));
@@ -75,7 +75,7 @@ let status = &report.status;
     brokers.write(&mut out)?;
     let mut queues = Table::new(&["QUEUE", ">PARTITIONS", ">OFFLINE", ">SUBSCRIPTIONS", ">IN TROUBLE", ">LAG", ">DEAD-LETTERED"]);
     let mut lines = trouble::of_cluster(status);
-lines.extend(trouble::of_warnings(&report.warnings));
+    lines.extend(trouble::of_warnings(&report.warnings));
     for q in &status.queues {
         let [partitions, offline, subscriptions] = [q.partitions, q.offline, q.subscriptions].map(|n| n.to_string());
         let known = subscribers.iter().find(|(queue, _)| *queue == q.name).map(|(_, known)| known);
@@ -150,7 +150,7 @@ fn write_subscriptions(
         ">FAILED",
         ">EXPIRED",
         ">DEAD-LETTERED",
-">CONNECTIONS",
+        ">CONNECTIONS",
     ]);
     for SubscriptionReport { status: s, connections, .. } in subscriptions {
         let topics: Vec<_> = s.topics.iter().map(|topic| escaped(topic)).collect();
@@ -167,7 +167,7 @@ fn write_subscriptions(
             s.failed.to_string(),
             s.expired_messages.to_string(),
             s.dead_lettered.to_string(),
-connections.map_or_else(|| "-".to_owned(), |count| count.to_string()),
+            connections.map_or_else(|| "-".to_owned(), |count| count.to_string()),
         ]);
     }
     table.write(out)?;

@@ -57,7 +57,8 @@ pub(super) fn of_subscribers(subscribers: &[SubscriptionReport], place: &str) ->
 }
 
 fn problems(report: &SubscriptionReport) -> impl Iterator<Item = String> {
-    let keys: Vec<_> = report.blocked_keys.iter().map(|key| if key.is_empty() { "(no key)".into() } else { escaped(key) }).collect();
+    let keys: Vec<_> =
+        report.blocked_keys.iter().map(|key| if key.is_empty() { "(no key)".into() } else { escaped(key) }).collect();
     let blocked = (!keys.is_empty()).then(|| format!("blocked keys: {}", keys.join(", ")));
     of_state(&report.status).into_iter().chain(blocked).chain(of_warnings(&report.warnings))
 }
@@ -108,8 +109,8 @@ mod tests {
     use super::*;
 
     fn subscriber(state: &str, error: Option<&str>) -> SubscriptionReport {
-let mut report = SubscriptionReport::default();
-report.status = SubscriptionStatus {
+        let mut report = SubscriptionReport::default();
+        report.status = SubscriptionStatus {
             name: "s".to_owned(),
             state: state.to_owned(),
             lag_messages: 7,
@@ -118,7 +119,7 @@ report.status = SubscriptionStatus {
             last_error_time: error.map(|_| "2026-03-29T02:30:00Z".to_owned()),
             ..SubscriptionStatus::default()
         };
-report
+        report
     }
 
     #[test]
@@ -139,17 +140,17 @@ report
             assert!(of_subscribers(&[subscriber(state, Some("old"))], "").is_empty());
         }
         let mut idle = subscriber("waiting", None);
-idle.status.lag_messages = 0;
+        idle.status.lag_messages = 0;
         assert!(!is_in_trouble(&idle));
     }
 
     #[test]
     fn what_is_offline_stands_with_its_broker() {
         let partition = |partition, owner: &str, state: &str| {
-let mut report = PartitionReport::default();
-(report.status.partition, report.status.owner, report.status.state) = (partition, owner.to_owned(), state.to_owned());
-report
-};
+            let mut report = PartitionReport::default();
+            (report.status.partition, report.status.owner, report.status.state) = (partition, owner.to_owned(), state.to_owned());
+            report
+        };
         let all = [("a", "offline"), ("a", "offline"), ("b", "online"), ("", "offline"), ("a", "offline")];
         let mut all: Vec<_> = (0..).zip(all).map(|(n, (owner, state))| partition(n, owner, state)).collect();
         let lines = of_partitions(&all);

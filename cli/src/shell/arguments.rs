@@ -129,7 +129,8 @@ impl Form<'_> {
             }
             return Ok(());
         }
-        let several = self.flags().find(|flag| matches!(flag.get_long().and_then(|one| name.strip_prefix(one)), Some("s" | "es")));
+        let several =
+            self.flags().find(|flag| matches!(flag.get_long().and_then(|one| name.strip_prefix(one)), Some("s" | "es")));
         if let Some(one) = several.filter(|flag| matches!(flag.get_action(), ArgAction::Append)).and_then(clap::Arg::get_long) {
             let items = list(&value.bytes);
             if items.is_empty() && !value.bytes.is_empty() {

@@ -155,10 +155,7 @@ impl<'a> Scanner<'a> {
             Some(c) if c == '\\' || is_quote(c) => push(bytes, Some(c)),
             Some(c) => {
                 let known = r#"\\ \" \n \t \r \0 \xff \u{200b}"#;
-                return Err(LineError::new(
-                    from..self.at,
-                    format!("unknown escape \\{c}; double quotes support {known}"),
-                ));
+                return Err(LineError::new(from..self.at, format!("unknown escape \\{c}; double quotes support {known}")));
             }
             // The quote is not closed, which is said next.
             None => {}

@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "tests fail by panicking")]
 
 mod administration;
+mod input;
 mod long_runs;
 mod puts_and_scans;
 mod support;

@@ -11,7 +11,7 @@ fn wrong_usage_is_named() {
         (&["put", "q"], "--topic"),
         (&["put", "q", "--topic", "t"], "--file F"),
         (&["put", "q", "--topic", "t", "--topic", "u", "v"], "--topic"),
-        (&["put", "q", "--topic", "t", "v", "-"], "stands alone"),
+        (&["put", "q", "--topic", "t", "v", "-"], "cannot be combined"),
         (&["put", "q", "--topic", "t", "--whole", "v"], "--whole"),
         (&["put", "q", "--topic", "t", "--file", "f", "v"], "--file"),
         (&["put", "q", "--topic", "t", "--partition", "1", "--key", "k", "v"], "--key"),
@@ -23,10 +23,10 @@ fn wrong_usage_is_named() {
         (&["create", "q", "--partitions", "32768", "--ttl", "60"], "32767"),
         (&["create", "q", "--partitions", "1", "--ttl", "0"], "--ttl"),
         (&["create", "q", "--partitions", "1", "--ttl", "1.5"], "1.5"),
-        (&["create", "q", "--partitions", "1", "--ttl", "1d"], "1d is 86400"),
+        (&["create", "q", "--partitions", "1", "--ttl", "1M"], "1h30m or 7d"),
         (&["create", "q", "--partitions", "1", "--ttl", "day"], "number of seconds, 1 or more"),
         (&["create", "q", "--partitions", "x", "--ttl", "1"], "from 1 to 32767"),
-        (&["create", "q", "--partitions", "1", "--ttl", "1", "--max-bytes", "1G"], "number of bytes, 1 or more"),
+        (&["create", "q", "--partitions", "1", "--ttl", "1", "--max-bytes", "1,5G"], "number of bytes, 1 or more"),
         (&["create", "a b", "--partitions", "1", "--ttl", "1"], "A-Z a-z 0-9 _ . -"),
         (&["create", "q.dlq", "--partitions", "1", "--ttl", "1"], ".dlq"),
         (&["create", "q", "--partitions", "1", "--partitions", "2", "--ttl", "1"], "--partitions"),
@@ -39,6 +39,7 @@ fn wrong_usage_is_named() {
         (&["subscribe", "q", "--name", "s", "--from", "14:05"], "2026-03-29T14:05Z"),
         (&["add_subscriber", "q", "s", "--from", "14:05"], "2026-03-29T14:05Z"),
         (&["seek", "q", "s", "14:05"], "2026-03-29T14:05Z"),
+        (&["seek", "q", "s", "202612242306"], "2026-12-24T23:06:00Z"),
         (&["scan", "q", "--limit", "many"], "0 or more"),
         (&["scan", "q", "--partition", "x"], "from 0 to 32766"),
         (&["scan", "a b"], "A-Z a-z 0-9 _ . -"),
@@ -51,7 +52,7 @@ fn wrong_usage_is_named() {
         (&["pause", "q", "owner"], "owner"),
         (&["subscribe", "q"], "--name"),
         (&["subscribe", "q", "--name", "s", "--listen", "x"], "127.0.0.1:9190"),
-        (&["standalone", "--http", "localhost:80"], "IP:PORT"),
+        (&["standalone", "--http", "localhost"], "HOST:PORT"),
         (&["broker", "--zookeeper", "a", "--advertise", "a"], "from 1 to 65535"),
         (&["broker", "--zookeeper", "a", "--session-timeout", "2s"], "from 3s to 1h"),
         (&["broker", "--zookeeper", "a", "--session-timeout", "2h"], "from 3s to 1h"),
@@ -59,7 +60,7 @@ fn wrong_usage_is_named() {
         (&["add_subscriber", "q", "s", "--address", "a:1,b:0"], "from 1 to 65535"),
         (&["add_subscriber", "q", "s", "--call-timeout", "1ms"], "from 100ms to 1h: a whole number and ms, s, m, h or d"),
         (&["add_subscriber", "q", "s", "--batch-bytes", "1"], "from 1024 to 16000000"),
-        (&["add_subscriber", "q", "s", "--batch-bytes", "1M"], "from 1024 to 16000000"),
+        (&["add_subscriber", "q", "s", "--batch-bytes", "1G"], "from 1024 to 16000000"),
         (&["add_subscriber", "q", "s", "--batch-messages", "0"], "from 1 to 100000"),
         (&["add_subscriber", "q", "s", "--max-attempts", "many"], "from 1 to 1000000"),
         (&["add_subscriber", "q", "s", "--max-dead-in-a-row", "0"], "from 1 to 1000000"),
@@ -67,7 +68,7 @@ fn wrong_usage_is_named() {
         (&["add_subscriber", "q", "s", "--window-bytes", "0"], "from 1024 to 1073741824"),
         (&["add_subscriber", "q", "s", "--linger", "6s"], "from 0ms to 5s"),
         (&["add_subscriber", "q", "s", "--rate-messages", "1k"], "from 0 to 4294967295"),
-        (&["add_subscriber", "q", "s", "--rate-bytes", "1k"], "from 0 to 4294967295"),
+        (&["add_subscriber", "q", "s", "--rate-bytes", "5G"], "from 0 to 4294967295"),
         (&["add_subscriber", "q", "s", "--calls", "17"], "from 1 to 16"),
         (&["add_subscriber", "q", "s", "--max-span", "0"], "from 1 to 1000000"),
         (&["add_subscriber", "q", "s", "--retry-max", "500ms"], "retry-min (1s) is longer than retry-max (500ms)"),
@@ -86,7 +87,7 @@ fn wrong_usage_is_named() {
         (&["list", "--connect", "zk:///hqueue"], "no ZooKeeper host"),
         (&["list", "--connect", "http://127.0.0.1:2181"], "\"http\""),
         (&["completions", "powershell"], "powershell"),
-        (&["list", "--connect", "127.0.0.1:9190"], "hqueue://"),
+        (&["list", "--connect", "127.0.0.1"], "hqueue://"),
         (&["standalone", "--listen", "nowhere"], "nowhere"),
     ] {
         let done = run(&mut hqueue(words), b"");
@@ -156,5 +157,5 @@ fn help_goes_into_the_actions_of_a_command() {
 #[test]
 fn the_help_says_what_exit_codes_mean() {
     let help = run(&mut hqueue(&["--help"]), b"").out.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(help.contains("0 done; 1 refused by a broker, or failed; 2 wrong usage"), "{help}");
+    assert!(help.contains("0 success; 1 rejected by a broker, or failed; 2 usage error"), "{help}");
 }

@@ -67,7 +67,8 @@ impl ZooKeeperOptions {
             return Err(ZooKeeperOptionsError::NoHost);
         }
         if root.split_once(',').is_some_and(|(_, rest)| rest.contains([':', '/', '.']) || !hosts.contains(':')) {
-            let why = "give the root once, after the last host, as in zk1:2181,zk2:2181/hqueue (write %2C for a comma in the root)";
+            let why =
+                "give the root once, after the last host, as in zk1:2181,zk2:2181/hqueue (write %2C for a comma in the root)";
             return Err(ZooKeeperOptionsError::Root { root: root.to_owned(), why });
         }
         let hosts = hosts.split(',').map(|host| with_port(host.trim())).collect::<Result<_, _>>()?;

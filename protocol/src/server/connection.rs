@@ -106,7 +106,7 @@ impl Connection {
             output: Pieces::default(),
             phase: Phase::Serving,
             peer_ended: false,
-is_broker: false,
+            is_broker: false,
             arriving: Some(Pace::begin(now)),
             leaving: None,
             quiet_since: now,
@@ -359,7 +359,13 @@ is_broker: false,
         let leaving = self.leaving.map(|pace| (pace.deadline(self.shared.reply_pace), End::Late("it does not read its replies")));
         let arriving = self.arriving.map(|pace| {
             let silent = self.input.buffer.is_empty();
-            let end = if silent { End::Idle } else if self.allowance.is_waiting() { End::Late("its request waited too long for memory") } else { End::Late("its request did not arrive whole in time") };
+            let end = if silent {
+                End::Idle
+            } else if self.allowance.is_waiting() {
+                End::Late("its request waited too long for memory")
+            } else {
+                End::Late("its request did not arrive whole in time")
+            };
             (pace.deadline(self.shared.request_pace), end)
         });
         let first = leaving.into_iter().chain(arriving).min_by_key(|(deadline, _)| *deadline);

@@ -42,7 +42,11 @@ impl Server {
     }
 
     /// Like [`new`](Self::new), but delays large requests while the throttle is at its limit.
-    pub fn with_throttle(options: ServerOptions, service: Arc<dyn Service>, throttle: Arc<RequestThrottle>) -> Result<Self, BadServerOption> {
+    pub fn with_throttle(
+        options: ServerOptions,
+        service: Arc<dyn Service>,
+        throttle: Arc<RequestThrottle>,
+    ) -> Result<Self, BadServerOption> {
         options.check()?;
         Ok(Self { shared: Arc::new(Shared::new(options, service, throttle)) })
     }

@@ -19,7 +19,7 @@ pub(super) struct Head {
 impl Head {
     /// Whether another broker sent this call on behalf of a client.
     pub(super) fn is_forwarded(&self) -> bool {
-        self.method.starts_with(crate::rpc::OWNER_PREFIX.as_bytes())
+        self.method.starts_with(b"owner:")
     }
 }
 

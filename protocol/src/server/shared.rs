@@ -43,7 +43,7 @@ impl Shared {
             service,
             counters: Arc::default(),
             budget: Budget::new(options.max_buffered_bytes),
-throttle,
+            throttle,
             clock: Clock::start(),
             request_pace: PaceLimits::new(options.request_stall, options.transfer_time, options.min_rate),
             reply_pace: PaceLimits::new(options.write_stall, options.transfer_time, options.min_rate),

@@ -69,7 +69,10 @@ enum State {
     Normal,
     Waiting(BoxFuture<'static, Option<OwnedSemaphorePermit>>),
     /// Holds the overdraft until the request has arrived (`complete`) and has been answered.
-    Overdrawn { _permit: OwnedSemaphorePermit, complete: bool },
+    Overdrawn {
+        _permit: OwnedSemaphorePermit,
+        complete: bool,
+    },
 }
 
 impl Allowance {

@@ -1,9 +1,7 @@
 //! How things stand.
 
 use bytes::Bytes;
-use hqueue_protocol::generated::{
-    TBrokerStatus, TClusterStatus, TPartitionStatus, TQueueSummary, TSubscriptionStatus,
-};
+use hqueue_protocol::generated::{TBrokerStatus, TClusterStatus, TPartitionStatus, TQueueSummary, TSubscriptionStatus};
 use hqueue_protocol::id::MessageId;
 
 use super::text;
