@@ -1,6 +1,7 @@
 //! HQueue's contract on the wire.
 
 pub mod client;
+pub mod dial;
 pub mod duration;
 pub mod endpoint;
 pub mod generated;

@@ -16,6 +16,8 @@ use tokio::task::JoinHandle;
 
 use super::frame::{self, Arrived};
 use super::{ClientError, MAX_OUTSTANDING};
+use crate::dial::{Dialer, Lease};
+use crate::rpc::{Method, Renew, Subscribe};
 
 /// Arguments up to this size are copied next to their header so that several calls leave in one write; larger ones are not copied.
 const COPIED_ARGS: usize = 16 * 1024;
@@ -38,6 +40,7 @@ struct Request {
 
 /// A call that was written, or is being written.
 struct Outstanding {
+    method: &'static str,
     sequence: i32,
     reply: ReplySender,
     /// Given back when the reply is there, also if nobody waits for it any more.
@@ -49,6 +52,9 @@ struct Outstanding {
 pub(super) struct Connection {
     address: String,
     local: SocketAddr,
+    lease: Lease,
+    /// Set once it has carried the id of a scanner or a registration, which only this broker knows.
+    is_pinned: AtomicBool,
     requests: mpsc::Sender<Request>,
     permits: Arc<Semaphore>,
     given_up: Arc<Notify>,
@@ -57,16 +63,26 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) async fn open(address: &str, max_reply: usize) -> io::Result<Self> {
-        let stream = TcpStream::connect(address).await?;
-        stream.set_nodelay(true)?;
+    pub(super) async fn open(dialer: &Dialer, timeout: Duration, max_reply: usize) -> io::Result<Self> {
+        let (stream, lease) = dialer.connect(timeout).await?;
+        let address = dialer.name();
         let local = stream.local_addr()?;
         let (requests, receiver) = mpsc::channel(MAX_OUTSTANDING);
         let given_up = Arc::new(Notify::new());
         let task = Task { address: address.to_owned(), max_reply, outstanding: Mutex::default() };
         let task = tokio::spawn(task.run(stream, receiver, Arc::clone(&given_up)));
         let permits = Arc::new(Semaphore::new(MAX_OUTSTANDING));
-        Ok(Self { address: address.to_owned(), local, requests, permits, given_up, is_given_up: AtomicBool::new(false), task })
+        Ok(Self {
+            address: address.to_owned(),
+            local,
+            lease,
+            is_pinned: AtomicBool::new(false),
+            requests,
+            permits,
+            given_up,
+            is_given_up: AtomicBool::new(false),
+            task,
+        })
     }
 
     pub(super) fn address(&self) -> &str {
@@ -82,15 +98,25 @@ impl Connection {
         self.requests.is_closed() || self.is_given_up.load(Ordering::Relaxed)
     }
 
+    /// Whether to replace it now. Never with a call in flight, which a call on the new connection could overtake.
+    pub(super) fn is_expired(&self) -> bool {
+        self.permits.available_permits() == MAX_OUTSTANDING
+            && if self.is_pinned.load(Ordering::Relaxed) { self.lease.is_unlisted() } else { self.lease.is_expired() }
+    }
+
     /// Ends the connection, because a call had no reply in time: every call that waits on it fails. Returns that call's error.
     pub(super) fn timed_out(&self, after: Duration) -> ClientError {
         self.is_given_up.store(true, Ordering::Relaxed);
+        self.lease.report_failure();
         self.given_up.notify_one();
         ClientError::Timeout { address: self.address.clone(), after }
     }
 
     /// Queues a call behind those that were started before. Calls leave in the order in which this returned.
     pub(super) async fn start(&self, method: &'static str, args: Bytes) -> Result<ReplyReceiver, ClientError> {
+        if method.contains("Scanner") || method.ends_with(Subscribe::NAME) || method.ends_with(Renew::NAME) {
+            self.is_pinned.store(true, Ordering::Relaxed);
+        }
         let permit = Arc::clone(&self.permits).acquire_owned().await.map_err(|_| self.unsent())?;
         let (reply, receiver) = oneshot::channel();
         self.requests.send(Request { method, args, reply, permit }).await.map_err(|_| self.unsent())?;
@@ -164,7 +190,7 @@ impl Task {
             let mut next = Some(first);
             while let Some(Request { method, args, reply, permit }) = next {
                 sequence = sequence.wrapping_add(1);
-                self.lock().push_back(Outstanding { sequence, reply, _permit: permit });
+                self.lock().push_back(Outstanding { method, sequence, reply, _permit: permit });
                 frame::put_call_header(&mut out, method, sequence, args.len());
                 if args.len() <= COPIED_ARGS {
                     out.extend_from_slice(&args);
@@ -224,6 +250,12 @@ impl Task {
         let call = self.lock().pop_front().ok_or("a reply came that no call waits for")?;
         if call.sequence != reply.sequence {
             let reason = format!("the reply to call {} came in place of that to {}", reply.sequence, call.sequence);
+            self.lock().push_front(call);
+            return Err(reason);
+        }
+        if !reply.is_exception && reply.method != call.method {
+            let reason =
+                format!("wrong method name {:?} in the reply to {}", String::from_utf8_lossy(&reply.method), call.method);
             self.lock().push_front(call);
             return Err(reason);
         }

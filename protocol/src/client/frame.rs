@@ -56,6 +56,7 @@ pub(super) fn take_frame(arrived: &mut BytesMut, max: usize) -> Arrived {
 /// A reply that was taken apart.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ReplyFrame {
+    pub method: Bytes,
     pub sequence: i32,
     pub is_exception: bool,
     /// The struct, complete, of allowed depth and nothing behind it.
@@ -80,7 +81,7 @@ pub(super) fn read_reply(frame: &Bytes) -> Result<ReplyFrame, FrameError> {
         b if b == VERSION | 3 => true,
         other => return Err(FrameError::NoReply(other)),
     };
-    binary::read_bytes(frame, &mut at)?;
+    let method = frame.slice_ref(binary::read_bytes(frame, &mut at)?);
     let sequence = binary::read_i32(frame, &mut at)?;
     let body = frame.slice(at..);
     let mut end = 0;
@@ -88,7 +89,7 @@ pub(super) fn read_reply(frame: &Bytes) -> Result<ReplyFrame, FrameError> {
     if end < body.len() {
         return Err(FrameError::Behind(body.len() - end));
     }
-    Ok(ReplyFrame { sequence, is_exception, body })
+    Ok(ReplyFrame { method, sequence, is_exception, body })
 }
 
 /// The text of a `TApplicationException`.
@@ -140,7 +141,10 @@ mod tests {
 
     #[test]
     fn replies_are_checked_to_their_end() {
-        assert_eq!(read_reply(&reply(2, &[0])), Ok(ReplyFrame { sequence: 9, is_exception: false, body: vec![0].into() }));
+        assert_eq!(
+            read_reply(&reply(2, &[0])),
+            Ok(ReplyFrame { method: "m".into(), sequence: 9, is_exception: false, body: vec![0].into() })
+        );
         assert!(read_reply(&reply(3, &[0])).is_ok_and(|r| r.is_exception));
         assert_eq!(read_reply(&reply(2, &[0, 0])), Err(FrameError::Behind(1)));
         assert_eq!(read_reply(&reply(2, &[])), Err(FrameError::Wire(WireError::Truncated)));

@@ -1,5 +1,6 @@
 //! The client: one connection at a time to one of several addresses.
 
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,11 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::Mutex;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::ClientError;
 use super::addresses::{Addresses, ChangingAddresses};
 use super::connection::{Connection, ReplyReceiver};
+use crate::dial::{DialOptions, Dialer};
 use crate::rpc::Method;
 use crate::wire::Protocol;
 
@@ -70,6 +72,7 @@ impl PendingCall {
 #[derive(Debug)]
 struct Shared {
     addresses: Addresses,
+    dial: DialOptions,
     connect_timeout: Duration,
     max_reply_bytes: usize,
     slot: Mutex<Slot>,
@@ -85,27 +88,33 @@ struct Slot {
     /// It was left: tried last.
     left: bool,
     last_failure: Option<ClientError>,
+    dialers: HashMap<String, Dialer>,
 }
 
 impl RpcClient {
     /// Connects to nothing yet.
     #[must_use]
     pub fn new(options: ClientOptions) -> Self {
-        let addresses = Addresses::Fixed(options.addresses.clone());
-        Self::of(addresses, &options)
+        Self::with_dial_options(&options, DialOptions::default())
+    }
+
+    /// Like [`RpcClient::new`], with another resolver or connection age.
+    #[must_use]
+    pub fn with_dial_options(options: &ClientOptions, dial: DialOptions) -> Self {
+        Self::of(Addresses::Fixed(options.addresses.clone()), options, dial)
     }
 
     /// The same, with addresses that change; those of the options do not count. A call that finds none waits for one as long as it may
     /// take to connect. A connection to a broker that is not among them any more takes no new calls, unless none is left.
     #[must_use]
     pub fn following(addresses: ChangingAddresses, options: &ClientOptions) -> Self {
-        Self::of(Addresses::Changing(addresses), options)
+        Self::of(Addresses::Changing(addresses), options, DialOptions::default())
     }
 
-    fn of(addresses: Addresses, options: &ClientOptions) -> Self {
+    fn of(addresses: Addresses, options: &ClientOptions, dial: DialOptions) -> Self {
         let ClientOptions { connect_timeout, call_timeout, max_reply_bytes, .. } = *options;
         let (slot, failures) = (Mutex::default(), AtomicU64::new(0));
-        Self { shared: Arc::new(Shared { addresses, connect_timeout, max_reply_bytes, slot, failures }), call_timeout }
+        Self { shared: Arc::new(Shared { addresses, dial, connect_timeout, max_reply_bytes, slot, failures }), call_timeout }
     }
 
     /// The same connection with another time for a call.
@@ -197,7 +206,9 @@ impl RpcClient {
     async fn connection(&self) -> Result<Arc<Connection>, ClientError> {
         let failures = self.shared.failures.load(Ordering::Acquire);
         let mut slot = self.shared.slot.lock().await;
-        let usable = |c: &&Arc<Connection>| !c.is_broken() && self.shared.addresses.has(c.address());
+        // Another holder of the connection may be about to start a call on it.
+        let expired = |c: &Arc<Connection>| Arc::strong_count(c) == 1 && c.is_expired();
+        let usable = |c: &&Arc<Connection>| !c.is_broken() && !expired(c) && self.shared.addresses.has(c.address());
         if let Some(connection) = slot.connection.as_ref().filter(usable) {
             return Ok(Arc::clone(connection));
         }
@@ -208,7 +219,7 @@ impl RpcClient {
         }
         // Calls that wait for replies keep it open.
         slot.connection = None;
-        match self.connect(slot.preferred.as_deref(), slot.left).await {
+        match self.connect(&mut slot).await {
             Ok(connection) => {
                 let connection = Arc::new(connection);
                 slot.preferred = Some(connection.address().to_owned());
@@ -225,22 +236,23 @@ impl RpcClient {
     }
 
     /// Tries the addresses in turn, from the preferred one on, or from the one behind it. Each may use its share of the time that is left.
-    async fn connect(&self, preferred: Option<&str>, behind: bool) -> Result<Connection, ClientError> {
-        let Shared { addresses, connect_timeout, max_reply_bytes, .. } = &*self.shared;
+    async fn connect(&self, slot: &mut Slot) -> Result<Connection, ClientError> {
+        let Shared { addresses, dial, connect_timeout, max_reply_bytes, .. } = &*self.shared;
         let deadline = Instant::now() + *connect_timeout;
         let mut reasons = Vec::new();
         let mut list = addresses.to_try(deadline).await;
-        if let Some(first) = list.iter().position(|address| Some(address.as_str()) == preferred) {
-            let begin = (first + usize::from(behind)) % list.len();
+        if let Some(first) = list.iter().position(|address| Some(address) == slot.preferred.as_ref()) {
+            let begin = (first + usize::from(slot.left)) % list.len();
             list.rotate_left(begin);
         }
+        slot.dialers.retain(|address, _| list.contains(address));
         for (tried, address) in list.iter().enumerate() {
             let left = u32::try_from(list.len() - tried).unwrap_or(u32::MAX);
             let share = deadline.saturating_duration_since(Instant::now()) / left;
-            match timeout(share, Connection::open(address, *max_reply_bytes)).await {
-                Ok(Ok(connection)) => return Ok(connection),
-                Ok(Err(error)) => reasons.push(error.to_string()),
-                Err(_) => reasons.push(format!("timeout after {share:?}")),
+            let dialer = slot.dialers.entry(address.clone()).or_insert_with(|| Dialer::new(address, dial.clone()));
+            match Connection::open(dialer, share, *max_reply_bytes).await {
+                Ok(connection) => return Ok(connection),
+                Err(error) => reasons.push(error.to_string()),
             }
         }
         reasons.dedup();

@@ -43,8 +43,12 @@ impl Server {
     }
 
     async fn answer(&mut self, sequence: i32, kind: u8, body: &[u8]) {
-        let mut frame = vec![0x80, 1, 0, kind, 0, 0, 0, 5];
-        frame.extend(b"renew");
+        self.answer_as(Renew::NAME, sequence, kind, body).await;
+    }
+
+    async fn answer_as(&mut self, method: &str, sequence: i32, kind: u8, body: &[u8]) {
+        let mut frame = vec![0x80, 1, 0, kind, 0, 0, 0, method.len().try_into().unwrap()];
+        frame.extend(method.as_bytes());
         frame.extend(sequence.to_be_bytes());
         frame.extend(body);
         self.0.write_u32(frame.len().try_into().unwrap()).await.unwrap();
@@ -299,7 +303,7 @@ async fn exceptions_and_wrong_results_are_told_apart_and_the_connection_lives_on
         server.answer(sequence, 3, b"\x08\0\x02\0\0\0\x01\0").await;
         let length = server.0.read_u32().await.unwrap();
         server.0.read_exact(&mut vec![0; length as usize]).await.unwrap();
-        server.answer(2, 2, &[0]).await;
+        server.answer_as(GetQueueLocations::NAME, 2, 2, &[0]).await;
     };
     let calls = async {
         let exception = client.call::<Renew>(&renew(1)).await.unwrap_err();
@@ -322,9 +326,24 @@ async fn large_calls_and_replies_arrive_whole() {
         let mut frame = vec![0; length];
         server.0.read_exact(&mut frame).await.unwrap();
         let name = GetQueueLocations::decode_args(Protocol::Binary, &frame[29..]).unwrap().queue_name;
-        server.answer(1, 2, &GetQueueLocations::encode_result(Protocol::Binary, &Ok(vec![name]))).await;
+        server
+            .answer_as(GetQueueLocations::NAME, 1, 2, &GetQueueLocations::encode_result(Protocol::Binary, &Ok(vec![name])))
+            .await;
     };
     let args = GetQueueLocationsArgs { queue_name: long.clone().into_bytes() };
     let (result, ()) = tokio::join!(client.call::<GetQueueLocations>(&args), server);
     assert_eq!(result.unwrap(), [long.into_bytes()]);
+}
+
+#[tokio::test]
+async fn a_reply_with_the_wrong_method_name_is_not_a_result() {
+    let (listener, address) = listen().await;
+    let (client, args) = (client(&[&address]), renew(1));
+    let server = async {
+        let mut server = Server::accept(&listener).await;
+        let (sequence, _) = server.read_renew().await;
+        server.answer_as("ping", sequence, 2, &[0]).await;
+    };
+    let (result, ()) = tokio::join!(client.call::<Renew>(&args), server);
+    assert!(result.unwrap_err().to_string().contains(r#"wrong method name "ping""#));
 }

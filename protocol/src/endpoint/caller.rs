@@ -2,17 +2,19 @@
 
 use std::fmt;
 use std::io;
-use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::connect::connect;
 use super::connection::{Broken, Connection, IdleEnd};
 use super::error::CallError;
 use super::memory::{DIALECTS, EndpointMemory};
 use super::options::EndpointOptions;
+use super::payload::Payload;
 use super::reply::Answer;
+use crate::dial::Lease;
 use crate::pieces::Pieces;
 use crate::stored::{StoredSlice, consume_call};
 use crate::wire::{Dialect, Protocol, Transport, WireError};
@@ -30,19 +32,26 @@ pub struct EndpointCaller {
     idle: Option<Connection>,
     sequence: i32,
     connections: u64,
+    last_call_was_empty: bool,
 }
 
 impl EndpointCaller {
     /// Connects with the first call. The memory is shared by all callers of one endpoint.
     #[must_use]
     pub fn new(options: EndpointOptions, memory: Arc<EndpointMemory>) -> Self {
-        Self { options, memory, idle: None, sequence: 0, connections: 0 }
+        Self { options, memory, idle: None, sequence: 0, connections: 0, last_call_was_empty: false }
     }
 
     /// How many connections were made so far.
     #[must_use]
     pub const fn connections(&self) -> u64 {
         self.connections
+    }
+
+    /// Whether the next call can reuse a connection. Closes one that has ended or expired.
+    pub fn is_connected(&mut self) -> bool {
+        self.idle = self.usable().filter(|connection| !connection.lease.is_expired());
+        self.idle.is_some()
     }
 
     /// Waits until the connection of the last call cannot be used again, because the endpoint closed it or sent what nobody asked for, and
@@ -62,8 +71,25 @@ impl EndpointCaller {
     /// to be found out, `connect_timeout` and `detect_timeout` for each that is tried before. What is returned is not checked against
     /// the number of messages.
     ///
+    /// A connection whose [lease](crate::dial::Lease) has expired is replaced first, and the new one is probed with an empty call.
+    ///
     /// Not cancel-safe: a call that was dropped half-way leaves a connection that must be closed, and is.
     pub async fn consume(&mut self, batch: &[StoredSlice]) -> Result<i32, CallError> {
+        self.call(Payload::Borrowed(batch)).await
+    }
+
+    /// Like [`consume`](Self::consume), but does not keep the messages in memory while it waits for the reply. Sets `written` once
+    /// the request is sent. The owner may then free the batch; a call that would have to be sent again fails as [`CallError::Closed`].
+    pub async fn consume_shared(&mut self, batch: &Weak<Vec<StoredSlice>>, written: &AtomicBool) -> Result<i32, CallError> {
+        self.call(Payload::Shared { slices: batch, written }).await
+    }
+
+    async fn call(&mut self, batch: Payload<'_>) -> Result<i32, CallError> {
+        self.last_call_was_empty = batch.is_empty();
+        let expired = self.idle.take_if(|connection| connection.lease.is_expired()).map(|connection| connection.dialect);
+        if let Some(dialect) = expired.filter(|_| !batch.is_empty()) {
+            self.reconnect(dialect).await?;
+        }
         let Some(connection) = self.usable() else { return self.call_anew(batch).await };
         let was_idle = connection.idle_for() >= IDLE_CLOSE;
         let dialect = connection.dialect;
@@ -80,6 +106,51 @@ impl EndpointCaller {
         }
     }
 
+    /// The text of `error`, which the last call returned, with a hint if an explicit transport or protocol is a likely cause.
+    ///
+    /// The other dialects are not tried to confirm it, because some servers exit when they receive one.
+    #[must_use]
+    pub fn describe(&self, error: &CallError) -> String {
+        let is_suspect = match error {
+            CallError::Closed { .. } | CallError::Reset { .. } | CallError::BadReply { .. } => {
+                self.last_call_was_empty || !self.memory.has_answered()
+            }
+            CallError::Undetected { silent: false, .. } => true,
+            CallError::Timeout { .. } | CallError::Undetected { .. } => !self.memory.has_answered(),
+            _ => false,
+        };
+        let flags = self.options.dialect_flags();
+        if !is_suspect || flags.is_empty() {
+            return error.to_string();
+        }
+        let (flags, address) = (flags.join(" or "), &self.options.address);
+        format!("{error}; {flags} may not match the server: `hqueue check {address}` shows what it uses")
+    }
+
+    /// Replaces an expired connection. A server with a fixed pool may have given the freed slot to someone else, so no messages are
+    /// sent until the new connection has answered. Every failure is therefore a failure to connect.
+    async fn reconnect(&mut self, dialect: Dialect) -> Result<(), CallError> {
+        let mut connection = self.connect(dialect, None).await?;
+        let sequence = self.next_sequence();
+        let probe = self.encode(dialect, sequence, &[])?;
+        let within = if self.memory.hosts() > 1 { self.options.connect_timeout } else { self.options.call_timeout };
+        let reason = match timeout(within, connection.call(probe, sequence, None)).await {
+            Ok(Ok(_)) => {
+                self.idle = Some(connection);
+                return Ok(());
+            }
+            Ok(Err(Broken::Ended { error, .. })) => ended(error.as_ref()),
+            Ok(Err(Broken::BadReply(reason))) => reason,
+            Err(_) => format!("no answer within {within:?} (timeout)"),
+        };
+        connection.lease.report_failure();
+        self.memory.doubt(dialect);
+        Err(CallError::Connect {
+            address: self.options.address.clone(),
+            reason: format!("a new connection was not served: {reason}"),
+        })
+    }
+
     /// The connection of the last call, if it can be used again.
     fn usable(&mut self) -> Option<Connection> {
         let connection = self.idle.take()?;
@@ -88,9 +159,9 @@ impl EndpointCaller {
     }
 
     /// Calls over a connection that is made for it.
-    async fn call_anew(&mut self, batch: &[StoredSlice]) -> Result<i32, CallError> {
+    async fn call_anew(&mut self, batch: Payload<'_>) -> Result<i32, CallError> {
         let connection = match self.known_dialect() {
-            Some(dialect) => self.connect(dialect).await?,
+            Some(dialect) => self.connect(dialect, None).await?,
             None => {
                 let (connection, answer) = self.detect().await?;
                 let dialect = connection.dialect;
@@ -116,16 +187,18 @@ impl EndpointCaller {
     /// Finds out by empty calls, each over a connection of its own, which dialect is answered; an exception is an answer too.
     async fn detect(&mut self) -> Result<(Connection, Answer), CallError> {
         let (mut tried, mut reasons, mut silent) = (Vec::new(), Vec::new(), false);
+        // All dialects are tried on the same host, even if the name has several.
+        let mut host = None;
         for dialect in self.memory.order() {
             if !self.options.allows(dialect) {
                 continue;
             }
-            let connected = self.connect(dialect).await;
+            let connected = self.connect(dialect, host.take()).await;
             let mut connection = connected.inspect_err(|_| self.memory.went_away(&tried))?;
             let sequence = self.next_sequence();
             let call = self.encode(dialect, sequence, &[])?;
             let within = self.options.detect_timeout;
-            let why = match timeout(within, connection.call(call, sequence)).await {
+            let why = match timeout(within, connection.call(call, sequence, None)).await {
                 Ok(Ok(answer)) => {
                     self.memory.works(dialect);
                     return Ok((connection, answer));
@@ -137,38 +210,44 @@ impl EndpointCaller {
                     format!("no answer within {within:?}")
                 }
             };
+            host = Some(connection.lease);
             tried.push(dialect);
             reasons.push(format!("{}: {why}", Name(dialect)));
         }
+        host.inspect(Lease::report_failure);
         self.memory.stayed();
         Err(CallError::Undetected { address: self.options.address.clone(), tried: reasons.join("; "), silent })
     }
 
-    async fn connect(&mut self, dialect: Dialect) -> Result<Connection, CallError> {
+    async fn connect(&mut self, dialect: Dialect, host: Option<Lease>) -> Result<Connection, CallError> {
         let address = &self.options.address;
-        let connected = connect(address, self.options.connect_timeout).await;
-        let stream = connected.map_err(|reason| CallError::Connect { address: address.clone(), reason })?;
+        let connected = match host {
+            Some(lease) => lease.redial(self.options.connect_timeout).await,
+            None => self.memory.dialer(address).connect(self.options.connect_timeout).await,
+        };
+        let (stream, lease) =
+            connected.map_err(|error| CallError::Connect { address: address.clone(), reason: error.to_string() })?;
         self.connections = self.connections.saturating_add(1);
-        Ok(Connection::new(stream, dialect))
+        Ok(Connection::new(stream, lease, dialect))
     }
 
     /// One call over a connection, which is kept for the next one if it was answered. Otherwise, or when this is dropped half-way,
     /// it is closed: a late reply must not answer a later call.
-    async fn call_over(
-        &mut self,
-        mut connection: Connection,
-        batch: &[StoredSlice],
-    ) -> Result<Result<Answer, Broken>, CallError> {
+    async fn call_over(&mut self, mut connection: Connection, batch: Payload<'_>) -> Result<Result<Answer, Broken>, CallError> {
         let sequence = self.next_sequence();
-        let call = self.encode(connection.dialect, sequence, batch)?;
+        let freed = || CallError::Closed { address: self.options.address.clone(), reason: ended(None) };
+        let call = batch.with_slices(|slices| self.encode(connection.dialect, sequence, slices)).ok_or_else(freed)??;
         let within = self.options.call_timeout;
-        let Ok(called) = timeout(within, connection.call(call, sequence)).await else {
+        let Ok(called) = timeout(within, connection.call(call, sequence, batch.written())).await else {
+            connection.lease.report_failure();
             self.memory.doubt(connection.dialect);
             return Err(CallError::Timeout { address: self.options.address.clone(), after: within });
         };
         if called.is_ok() {
             self.memory.works(connection.dialect);
             self.idle = Some(connection);
+        } else if batch.is_empty() {
+            connection.lease.report_failure();
         }
         Ok(called)
     }

@@ -3,6 +3,7 @@
 use std::future::poll_fn;
 use std::io;
 use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -11,6 +12,7 @@ use tokio::net::TcpStream;
 use tokio::time::Instant;
 
 use super::reply::{Answer, ReplyReader};
+use crate::dial::Lease;
 use crate::pieces::Pieces;
 use crate::wire::Dialect;
 
@@ -20,6 +22,7 @@ const REPLY_BYTES: usize = 512;
 #[derive(Debug)]
 pub(super) struct Connection {
     stream: TcpStream,
+    pub(super) lease: Lease,
     pub(super) dialect: Dialect,
     received: BytesMut,
     /// When the last call on it ended.
@@ -49,8 +52,8 @@ pub(super) enum Broken {
 }
 
 impl Connection {
-    pub(super) fn new(stream: TcpStream, dialect: Dialect) -> Self {
-        Self { stream, dialect, received: BytesMut::new(), used: Instant::now() }
+    pub(super) fn new(stream: TcpStream, lease: Lease, dialect: Dialect) -> Self {
+        Self { stream, lease, dialect, received: BytesMut::new(), used: Instant::now() }
     }
 
     pub(super) fn idle_for(&self) -> Duration {
@@ -76,13 +79,15 @@ impl Connection {
     }
 
     /// Sends a call and waits for its reply. Not cancel-safe: afterwards the connection can only be closed.
-    pub(super) async fn call(&mut self, mut call: Pieces, sequence: i32) -> Result<Answer, Broken> {
+    pub(super) async fn call(&mut self, mut call: Pieces, sequence: i32, written: Option<&AtomicBool>) -> Result<Answer, Broken> {
         let size = call.len();
         while !call.is_empty() {
             let written = poll_fn(|cx| call.poll_write(Pin::new(&mut self.stream), cx)).await;
             let sent = size - call.len();
             written.map_err(|error| Broken::Ended { error: Some(error), sent, size, replied: false })?;
         }
+        drop(call);
+        written.inspect(|written| written.store(true, Ordering::Release));
         let mut reader = ReplyReader::new(self.dialect, sequence);
         loop {
             self.received.reserve(REPLY_BYTES);

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use crate::dial::{DialOptions, Dialer};
 use crate::wire::{Dialect, Protocol, Transport};
 
 /// In the order in which they are tried: what stock servers speak most comes first.
@@ -24,11 +25,35 @@ pub struct EndpointMemory {
     order: Mutex<Vec<Dialect>>,
     /// It leaves idle connections without closing them, as PHP's servers do.
     leaves_idle: AtomicBool,
+    /// Shared, so that the connections are spread over the addresses of the endpoint's name.
+    dialer: Mutex<Option<Dialer>>,
 }
 
 const DOUBT: u8 = 0x80;
 
 impl EndpointMemory {
+    /// Uses `dialer` instead of a default one to connect to the address that it was created for.
+    #[must_use]
+    pub fn with_dialer(dialer: Dialer) -> Self {
+        Self { dialer: Mutex::new(Some(dialer)), ..Self::default() }
+    }
+
+    /// How many hosts the endpoint's name last resolved to; 0 before the first call.
+    #[must_use]
+    pub fn hosts(&self) -> usize {
+        self.dialer.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map_or(0, Dialer::hosts)
+    }
+
+    pub(super) fn dialer(&self, address: &str) -> Dialer {
+        let mut dialer = self.dialer.lock().unwrap_or_else(PoisonError::into_inner);
+        dialer.take_if(|dialer| dialer.name() != address);
+        dialer.get_or_insert_with(|| Dialer::new(address, DialOptions::default())).clone()
+    }
+
+    pub(super) fn has_answered(&self) -> bool {
+        self.found.load(Ordering::Relaxed) != 0
+    }
+
     /// The dialect that works.
     #[must_use]
     pub fn dialect(&self) -> Option<Dialect> {

@@ -7,11 +7,11 @@
 //! ```
 
 mod caller;
-mod connect;
 mod connection;
 mod error;
 mod memory;
 mod options;
+mod payload;
 mod reply;
 
 pub use caller::EndpointCaller;

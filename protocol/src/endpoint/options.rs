@@ -35,6 +35,19 @@ impl EndpointOptions {
         }
     }
 
+    /// The transport and protocol that were set explicitly, as command-line flags.
+    pub(super) fn dialect_flags(&self) -> Vec<&'static str> {
+        let transport = self.transport.map(|transport| match transport {
+            Transport::Buffered => "--transport buffered",
+            Transport::Framed => "--transport framed",
+        });
+        let protocol = self.protocol.map(|protocol| match protocol {
+            Protocol::Binary => "--protocol binary",
+            Protocol::Compact => "--protocol compact",
+        });
+        transport.into_iter().chain(protocol).collect()
+    }
+
     pub(super) fn allows(&self, dialect: Dialect) -> bool {
         self.transport.is_none_or(|transport| transport == dialect.transport)
             && self.protocol.is_none_or(|protocol| protocol == dialect.protocol)

@@ -1,5 +1,6 @@
 //! Reads replies of `consumeMessages`. Whoever sends them is not trusted.
 
+use crate::rpc::{ConsumeMessages, Method};
 use crate::wire::binary::Binary;
 use crate::wire::compact::Compact;
 use crate::wire::{
@@ -65,6 +66,9 @@ impl ReplyReader {
         };
         let fields = fields.map_err(|error| error.to_string())?;
         match header.message_type {
+            MessageType::Reply if header.method != ConsumeMessages::NAME.as_bytes() => {
+                Err(format!("wrong method name {:?}", String::from_utf8_lossy(header.method)))
+            }
             MessageType::Reply => Ok(fields.into_result()),
             MessageType::Exception => Ok(Answer::Exception(fields.into_exception())),
             MessageType::Call | MessageType::Oneway => Err("it is a call".to_owned()),

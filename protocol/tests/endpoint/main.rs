@@ -4,6 +4,7 @@
 mod closes;
 mod deadlines;
 mod dialects;
+mod dialing;
 mod habits;
 mod replies;
 mod support;

@@ -1,0 +1,212 @@
+//! Resolves a name and connects to one of its addresses.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use parking_lot::Mutex;
+use tokio::net::TcpStream;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::options::DialOptions;
+use super::targets::Targets;
+
+/// If an address does not respond within this time, the next one is tried in parallel.
+const STAGGER: Duration = Duration::from_millis(250);
+
+/// Opens connections to one `host:port` and spreads them over its addresses. Clones share their state.
+#[derive(Clone, Debug)]
+pub struct Dialer {
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    name: String,
+    /// Set if the name is an IP address, which needs no resolver.
+    literal: Option<SocketAddr>,
+    options: DialOptions,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    targets: Targets,
+    resolved_at: Instant,
+    lookup_failed: bool,
+    /// At most one background lookup, aborted with the dialer.
+    lookup: JoinSet<()>,
+}
+
+impl State {
+    fn record(&mut self, resolved: io::Result<Vec<SocketAddr>>) -> io::Result<()> {
+        self.resolved_at = Instant::now();
+        self.lookup_failed = resolved.is_err();
+        self.targets.update(resolved?);
+        Ok(())
+    }
+}
+
+impl Dialer {
+    #[must_use]
+    pub fn new(name: impl Into<String>, options: DialOptions) -> Self {
+        let name = name.into();
+        let state =
+            State { targets: Targets::default(), resolved_at: Instant::now(), lookup_failed: false, lookup: JoinSet::new() };
+        Self { shared: Arc::new(Shared { literal: name.parse().ok(), name, options, state: Mutex::new(state) }) }
+    }
+
+    /// `host:port`, as given.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.shared.name
+    }
+
+    /// How many hosts the name last resolved to; 0 before the first lookup.
+    #[must_use]
+    pub fn hosts(&self) -> usize {
+        self.shared.state.lock().targets.hosts()
+    }
+
+    /// Resolves the name and connects, both within `timeout`. Keep the lease as long as the stream. Cancel-safe.
+    pub async fn connect(&self, timeout: Duration) -> io::Result<(TcpStream, Lease)> {
+        let deadline = Instant::now() + timeout;
+        let resolved = match self.shared.literal {
+            Some(address) => Ok(vec![address]),
+            None => match timeout_at(deadline, self.shared.options.resolver.resolve(self.name())).await {
+                Ok(found) => found.map_err(|error| io::Error::new(error.kind(), format!("cannot resolve the name: {error}"))),
+                Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "cannot resolve the name in time (timeout)")),
+            },
+        };
+        self.shared.state.lock().record(resolved)?;
+        let connected = timeout_at(deadline, self.connect_to_any()).await;
+        connected.map_err(|_| timed_out(timeout))?
+    }
+
+    async fn connect_to_any(&self) -> io::Result<(TcpStream, Lease)> {
+        let (mut tried, mut attempts) = (Vec::new(), FuturesUnordered::new());
+        let mut last_error = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+        loop {
+            match self.lease(&tried) {
+                Some(lease) => {
+                    // The previous address has failed or is slow.
+                    if let Some(previous) = tried.last() {
+                        self.avoid(*previous);
+                    }
+                    tried.push(lease.address);
+                    attempts.push(async move { open(lease.address).await.map(|stream| (stream, lease)) });
+                }
+                None if attempts.is_empty() => return Err(last_error),
+                None => {}
+            }
+            tokio::select! {
+                Some(attempt) = attempts.next() => match attempt {
+                    Ok(connected) => return Ok(connected),
+                    Err(error) => last_error = error,
+                },
+                () = sleep(STAGGER) => {}
+            }
+        }
+    }
+
+    fn lease(&self, tried: &[SocketAddr]) -> Option<Lease> {
+        let opened = Instant::now();
+        let address = self.shared.state.lock().targets.acquire(tried, opened)?;
+        let max_age = self.shared.options.max_age.mul_f64(0.8 + 0.2 * fastrand::f64());
+        Some(Lease { dialer: self.clone(), address, opened, max_age })
+    }
+
+    fn avoid(&self, address: SocketAddr) {
+        self.shared.state.lock().targets.avoid(address, Instant::now() + self.shared.options.failure_backoff);
+    }
+
+    /// Starts a lookup if one is due. It runs in the background, so a slow resolver delays no call.
+    fn refresh(&self, state: &mut State) {
+        if state.resolved_at.elapsed() < self.shared.options.refresh_interval {
+            return;
+        }
+        state.lookup.try_join_next();
+        if state.lookup.is_empty() {
+            let (name, resolver) = (self.shared.name.clone(), Arc::clone(&self.shared.options.resolver));
+            let shared = Arc::downgrade(&self.shared);
+            state.lookup.spawn(async move {
+                let resolved = resolver.resolve(&name).await;
+                if let Some(Err(error)) = shared.upgrade().map(|shared| shared.state.lock().record(resolved)) {
+                    tracing::debug!(name, %error, "cannot resolve the name; keeping its open connections");
+                }
+            });
+        }
+    }
+}
+
+fn timed_out(timeout: Duration) -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, format!("no connection within {timeout:?} (timeout)"))
+}
+
+async fn open(address: SocketAddr) -> io::Result<TcpStream> {
+    let refused = || io::Error::new(io::ErrorKind::ConnectionRefused, "connection refused");
+    match TcpStream::connect(address).await {
+        // A socket connects to itself if nobody listens on the port and the system picks that port for our end.
+        Ok(stream) if stream.local_addr().ok() == stream.peer_addr().ok() => Err(refused()),
+        Ok(stream) => stream.set_nodelay(true).map(|()| stream),
+        Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => Err(refused()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Counts one connection against its address, and says when to replace it. Must be used inside a Tokio runtime.
+#[derive(Debug)]
+pub struct Lease {
+    dialer: Dialer,
+    address: SocketAddr,
+    opened: Instant,
+    max_age: Duration,
+}
+
+impl Lease {
+    /// Whether to replace the connection before its next call. Never while the name does not resolve: there would be no replacement.
+    #[must_use]
+    pub fn is_expired(&self) -> bool {
+        let (shared, age) = (&self.dialer.shared, self.opened.elapsed());
+        if shared.literal.is_some() {
+            return age >= self.max_age;
+        }
+        if self.is_unlisted() {
+            return true;
+        }
+        let state = shared.state.lock();
+        let should_move = age >= shared.options.refresh_interval && state.targets.should_move(self.address, Instant::now());
+        !state.lookup_failed && (should_move || age >= self.max_age)
+    }
+
+    /// Whether the name no longer resolves to this connection's address.
+    #[must_use]
+    pub fn is_unlisted(&self) -> bool {
+        if self.dialer.shared.literal.is_some() {
+            return false;
+        }
+        let mut state = self.dialer.shared.state.lock();
+        self.dialer.refresh(&mut state);
+        !state.targets.is_listed(self.address)
+    }
+
+    /// Connects to the same address again, after the lease's connection was closed.
+    pub(crate) async fn redial(self, timeout: Duration) -> io::Result<(TcpStream, Self)> {
+        let stream = tokio::time::timeout(timeout, open(self.address)).await.map_err(|_| timed_out(timeout))??;
+        Ok((stream, self))
+    }
+
+    /// Reports that the peer accepted the connection but did not serve it. New connections prefer other addresses for a while.
+    pub fn report_failure(&self) {
+        self.dialer.avoid(self.address);
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.dialer.shared.state.lock().targets.release(self.address);
+    }
+}

@@ -1,0 +1,50 @@
+//! Settings of a dialer, and its source of addresses.
+
+use std::fmt::Debug;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+
+/// Turns `host:port` into addresses.
+pub trait Resolver: Debug + Send + Sync {
+    /// All addresses of the name, the preferred IP version first.
+    fn resolve<'a>(&'a self, name: &'a str) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>>;
+}
+
+/// The operating system's resolver.
+#[derive(Clone, Copy, Debug)]
+pub struct SystemResolver;
+
+impl Resolver for SystemResolver {
+    fn resolve<'a>(&'a self, name: &'a str) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
+        Box::pin(async move { Ok(tokio::net::lookup_host(name).await?.collect()) })
+    }
+}
+
+/// Settings of a [`Dialer`](super::Dialer).
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct DialOptions {
+    /// Default: [`SystemResolver`].
+    pub resolver: Arc<dyn Resolver>,
+    /// How often a name in use is resolved, and how long a connection stays before it moves to a less used address. Default 5 s.
+    pub refresh_interval: Duration,
+    /// A connection is replaced after 80 to 100% of this time. Default 60 s.
+    pub max_age: Duration,
+    /// How long an address that failed is tried last. Default 30 s.
+    pub failure_backoff: Duration,
+}
+
+impl Default for DialOptions {
+    fn default() -> Self {
+        Self {
+            resolver: Arc::new(SystemResolver),
+            refresh_interval: Duration::from_secs(5),
+            max_age: Duration::from_secs(60),
+            failure_backoff: Duration::from_secs(30),
+        }
+    }
+}
