@@ -29,7 +29,7 @@ fn stranger(address: &str) -> (Value, String) {
     let found: Value = serde_json::from_slice(&done.out).expect("an object");
     assert_eq!((&found["subscriber"], &found["address"]), (&json!(false), &json!(address)));
     let reason = found["reason"].as_str().expect("a reason").to_owned();
-    assert!(done.err.contains("is no subscriber"), "{done}");
+    assert!(done.err.contains("is not a subscriber"), "{done}");
     (found["looks_like"].clone(), reason)
 }
 
@@ -157,7 +157,7 @@ fn a_slow_server_is_found_and_told_apart_from_a_silent_one() {
     let slow = Handler { takes: Duration::from_millis(1500), ..GOOD };
     let address = stock_server(Dialect::USUAL, slow, 20);
     let done = run(["check", &address, "--format", "json"], b"");
-    assert!(done.err.contains("asked once more"), "{done}");
+    assert!(done.err.contains("retrying"), "{done}");
     let found = done.json();
     assert_eq!((&found["subscriber"], &found["second_connection"]), (&json!(true), &json!("served")));
     assert!(
@@ -165,7 +165,7 @@ fn a_slow_server_is_found_and_told_apart_from_a_silent_one() {
         "{found}"
     );
     let follows = found["follows"].to_string();
-    assert!(follows.contains("these two are needed") && follows.contains("waits 1s"), "{found}");
+    assert!(follows.contains("both options are required") && follows.contains("waits 1s"), "{found}");
     // As it says.
     let broker = Broker::start();
     broker.create("q", 1);
@@ -187,7 +187,7 @@ fn trials_send_marked_messages() {
         "large call         8 messages, ",
         "idle               the same connection was answered after 1.",
         "--transport framed --protocol compact",
-        "is not too large for it",
+        "works with this endpoint",
     ] {
         assert!(text.contains(line), "{line:?} in {text}");
     }
@@ -213,7 +213,7 @@ fn what_a_consumer_makes_of_a_batch_is_said() {
 
 #[test]
 fn what_becomes_of_an_idle_connection_is_said() {
-    for (closes, fate, says) in [(true, "closed", "connects again"), (false, "left-open", "--call-timeout (400ms)")] {
+    for (closes, fate, says) in [(true, "closed", "reconnects"), (false, "left-open", "--call-timeout (400ms)")] {
         let address = leaves_idle(Duration::from_secs(1), closes);
         let words = ["check", &address, "--idle", "2s", "--call-timeout", "400ms", "--format", "json"];
         let found = run(words, b"").json();
@@ -234,7 +234,7 @@ fn a_server_that_speaks_unasked_is_told_apart_from_one_that_closes() {
     let idle = &found["idle"];
     assert!(idle["connection"] == "spoken-on" && idle.get("error").is_none(), "{found}");
     assert!((1000.0..5000.0).contains(&idle["after_ms"].as_f64().unwrap()), "{found}");
-    assert!(found["follows"].to_string().contains("nobody has asked for"), "{found}");
+    assert!(found["follows"].to_string().contains("unsolicited"), "{found}");
 }
 
 #[test]
@@ -244,7 +244,7 @@ fn a_thrift_server_that_throws_at_an_empty_list_is_no_subscriber() {
         assert!(looks == "failing-subscriber" && reason.contains("an empty list"), "{reason}");
     }
     let address = stock_server(Dialect::USUAL, THROWS, 2);
-    run(["check", &address], b"").refused(1, &["is no subscriber", "not\\nan empty list", "has to return 0"]);
+    run(["check", &address], b"").refused(1, &["is not a subscriber", "not\\nan empty list", "has to return 0"]);
 }
 
 #[test]

@@ -18,9 +18,9 @@ pub(super) fn of(found: &Subscriber, call_timeout: Duration) -> Vec<String> {
     let Subscriber { address, transport, protocol, .. } = found;
     let registration = format!("add_subscriber QUEUE NAME --address {address} --transport {transport} --protocol {protocol}");
     let mut lines = vec![match found.found_after_ms {
-        None => format!("{registration}; without these two the broker finds them by empty calls"),
+        None => format!("{registration}; without the last two options, the broker detects them with empty calls"),
         Some(ms) => format!(
-            "{registration}: these two are needed. An empty call takes {ms:.0} ms, and a broker that has to find them out waits {} for \
+            "{registration}: both options are required. An empty call takes {ms:.0} ms, and auto-detection waits {} for \
              each answer",
             format(EndpointOptions::new(address).detect_timeout)
         ),
@@ -36,7 +36,7 @@ pub(super) fn of(found: &Subscriber, call_timeout: Duration) -> Vec<String> {
 fn of_connections(found: &Subscriber) -> Option<String> {
     match found.second_connection {
         SecondConnection::Served if found.empty_calls.connections > 1 => Some(format!(
-            "{} connections were needed for {} calls: it closes them between calls, and each costs a broker time",
+            "{} connections were needed for {} calls: it closes them between calls, which slows delivery",
             found.empty_calls.connections, found.empty_calls.calls
         )),
         SecondConnection::Served => None,
@@ -51,7 +51,7 @@ fn of_connections(found: &Subscriber) -> Option<String> {
 fn of_round_trips(median_ms: f64) -> Option<String> {
     (median_ms >= SLOW_MS).then(|| {
         format!(
-            "a call takes {median_ms:.1} ms even without messages, so at most {:.0} calls a second go over a connection: large batches \
+            "a call takes {median_ms:.1} ms even without messages, so at most {:.0} calls per second fit on one connection: large batches \
              (--batch-messages, --batch-bytes) make up for it",
             1000.0 / median_ms
         )
@@ -61,17 +61,17 @@ fn of_round_trips(median_ms: f64) -> Option<String> {
 fn of_size(found: &Subscriber) -> String {
     let default = SubscriptionOptions::default().batch_bytes;
     match &found.large {
-        None => format!("calls of up to --batch-bytes {default} (the default) will come; --large 1MiB tries one of that size"),
+        None => format!("calls can be as large as --batch-bytes (default {default}); test that size with --large 1MiB"),
         Some(trial) if trial.answer.is_some() => {
             let limit = if found.transport == "framed" {
-                format!("; most libraries take frames of up to {CALL_LIMIT_BYTES} bytes, and a broker's calls stay below")
+                format!("; most libraries accept frames of up to {CALL_LIMIT_BYTES} bytes, and a broker's calls are smaller")
             } else {
                 String::new()
             };
-            format!("a --batch-bytes of {} is not too large for it (default {default}){limit}", trial.bytes)
+            format!("a --batch-bytes of {} works with this endpoint (default {default}){limit}", trial.bytes)
         }
         Some(trial) => format!(
-            "a call of {} bytes was not answered: stay below with --batch-bytes (default {default}), or raise the server's limits of \
+            "a call of {} bytes was not answered: set a smaller --batch-bytes (default {default}), or raise the server's limits of \
              frames and messages; find its limit with smaller --large. A single message larger than that goes alone in its call",
             trial.bytes
         ),
@@ -82,27 +82,27 @@ fn of_batch(trial: &Trial) -> Option<String> {
     (!trial.is_consumed()).then(|| {
         let attempts = SubscriptionOptions::default().max_attempts;
         format!(
-            "messages that end so are sent again, at most {attempts} times (--max-attempts), and then dead-lettered (--on-poison)"
+            "messages with this result are tried up to {attempts} times (--max-attempts), and then dead-lettered (--on-poison)"
         )
     })
 }
 
 fn of_idle(idle: &Idle, call_timeout: Duration) -> String {
     match idle.connection {
-        Fate::Kept => "a connection that was idle for so long is kept: nothing to set".to_owned(),
+        Fate::Kept => "idle connections stay open for this long: no option is needed".to_owned(),
         Fate::Closed | Fate::ClosedWhenCalled => {
-            "it closes idle connections: nothing to set, a broker connects again and counts no attempt".to_owned()
+            "it closes idle connections: no option is needed, the broker reconnects without counting an attempt".to_owned()
         }
         Fate::SpokenOn => {
-            "it sends what nobody has asked for: a broker closes such a connection and makes another. Let the server answer \
+            "it sends unsolicited data: the broker closes such a connection and opens a new one. Let the server answer \
                            each call once, and say nothing else"
                 .to_owned()
         }
         Fate::LeftOpen => format!(
-            "it leaves idle connections and does not close them: the first call behind a pause waits in vain for --call-timeout ({}), \
+            "it abandons idle connections without closing them: the first call after a pause hangs until --call-timeout ({}), \
              later ones go over new connections. Raise the server's timeout of receiving, or set a shorter --call-timeout",
             format(call_timeout)
         ),
-        Fate::Unknown => "it did not answer before the idle wait any more: see above".to_owned(),
+        Fate::Unknown => "it stopped answering before the idle test: see above".to_owned(),
     }
 }

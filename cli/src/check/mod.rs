@@ -78,11 +78,7 @@ impl Plan {
         if !may_be_slow || !stranger.is_unheard() {
             return Err(stranger);
         }
-        say(format_args!(
-            "{} has not answered yet; it is asked once more, with {} for each answer",
-            self.address,
-            format(patience)
-        ));
+        say(format_args!("{} has not answered yet; retrying with a timeout of {}", self.address, format(patience)));
         match self.ask(&EndpointOptions { detect_timeout: patience, ..options }).await {
             Ok(found) => {
                 let took = found.took;

@@ -36,7 +36,7 @@ pub(crate) fn print_subscriber(format: Format, found: &Subscriber) -> Result<(),
     let calls = &found.empty_calls;
     writeln!(
         out,
-        "empty calls        answered with 0; round trip {:.2} ms at least, {:.2} ms in the middle of {}",
+        "empty calls        answered with 0; round trip minimum {:.2} ms, median {:.2} ms over {} calls",
         calls.min_ms, calls.median_ms, calls.calls
     )?;
     writeln!(
@@ -72,7 +72,7 @@ fn of_idle(idle: &Idle) -> String {
         Fate::Kept => format!("the same connection was answered {after}"),
         Fate::Closed => format!("the server closed the connection {after}"),
         Fate::ClosedWhenCalled => format!("the server closed the connection when it was called {after}"),
-        Fate::SpokenOn => format!("the server sent bytes that nobody had asked for {after}"),
+        Fate::SpokenOn => format!("the server sent unsolicited data {after}"),
         Fate::LeftOpen => format!("the connection is open {after}, but a call on it had no answer"),
         Fate::Unknown => "not tried".to_owned(),
     };
@@ -87,5 +87,5 @@ pub(crate) fn print_stranger(format: Format, address: &str, stranger: &Stranger)
     if format == Format::Json {
         print_json(&Verdict { subscriber: false, found: At { address, stranger } })?;
     }
-    Err(Failure::failed(format!("{address} is no subscriber: {}", escaped(stranger.reason.as_bytes()))))
+    Err(Failure::failed(format!("{address} is not a subscriber: {}", escaped(stranger.reason.as_bytes()))))
 }

@@ -62,16 +62,14 @@ impl Stranger {
         match answer {
             Ok(number) => Self::new(
                 Looks::FailingSubscriber,
-                format!("it serves consumeMessages, and answered a call without messages with {number}; 0 is right"),
+                format!("it serves consumeMessages, and answered a call without messages with {number} instead of 0"),
             ),
-            Err(CallError::Connect { reason, .. }) => {
-                Self::new(Looks::Unreachable, format!("no connection can be made: {reason}"))
-            }
+            Err(CallError::Connect { reason, .. }) => Self::new(Looks::Unreachable, format!("cannot connect: {reason}")),
             Err(CallError::Exception { text, .. }) if text.ends_with("unknown method") || text.ends_with("(unknown method)") => {
                 Self::new(
                     Looks::OtherThrift,
                     format!(
-                        "it is a Thrift server without consumeMessages, so of another service than HQueueSubscriberService: {text}"
+                        "it is a Thrift server without consumeMessages, so it does not implement HQueueSubscriberService: {text}"
                     ),
                 )
             }
@@ -89,7 +87,10 @@ impl Stranger {
 
     /// It answered one empty call with 0, and another one otherwise.
     pub(super) fn unsteady(error: &str) -> Self {
-        Self::new(Looks::FailingSubscriber, format!("it answered a call without messages with 0, and then not: {error}"))
+        Self::new(
+            Looks::FailingSubscriber,
+            format!("it answered a call without messages with 0, but a later call failed: {error}"),
+        )
     }
 
     /// By the first bytes that it sent.
@@ -116,7 +117,7 @@ impl Stranger {
             Foreign::Text => Self::new(Looks::Text, format!("it speaks text (\"{first}\") and not Thrift")),
             Foreign::Frame(_) | Foreign::Unknown => {
                 let shown: Vec<String> = bytes.iter().take(16).map(|byte| format!("{byte:02x}")).collect();
-                Self::new(Looks::Unknown, format!("it answers with bytes that are no reply in Thrift: {}", shown.join(" ")))
+                Self::new(Looks::Unknown, format!("it answers with bytes that are not a Thrift reply: {}", shown.join(" ")))
             }
         }
     }
@@ -131,14 +132,14 @@ async fn look(address: &str, patience: Duration, tried: &str) -> Stranger {
         match ask(address, question, patience).await {
             Ok(Heard::Bytes(bytes)) => return Stranger::by_bytes(&bytes),
             Ok(Heard::End) if question.is_empty() => {
-                return Stranger::new(Looks::Closes, "it takes connections and closes them at once, before anything is sent");
+                return Stranger::new(Looks::Closes, "it accepts connections and closes them at once, before anything is sent");
             }
             Ok(Heard::End) => closed = true,
             Ok(Heard::Nothing) => {}
             Err(error) => {
                 return Stranger::new(
                     Looks::Unreachable,
-                    format!("it went away when it was called ({error}); before that: {tried}"),
+                    format!("it became unreachable when it was called ({error}); before that: {tried}"),
                 );
             }
         }
@@ -146,13 +147,13 @@ async fn look(address: &str, patience: Duration, tried: &str) -> Stranger {
     if closed {
         return Stranger::new(
             Looks::Closes,
-            format!("it closes connections when it is called, in every dialect of Thrift ({tried})"),
+            format!("it closes connections when it is called, with every Thrift transport and protocol ({tried})"),
         );
     }
     Stranger::new(
         Looks::Silent,
         format!(
-            "it takes connections and is silent, whatever it is asked ({tried}). A server that serves one connection at a time and has \
+            "it accepts connections but is silent on every request ({tried}). A server that serves one connection at a time and has \
              one, such as that of a broker, looks the same; so does a process that was stopped"
         ),
     )
@@ -302,7 +303,7 @@ mod tests {
             (exception("Invalid method name: 'consumeMessages' (unknown method)"), Looks::OtherThrift, "without consumeMessages"),
             (exception("unknown method"), Looks::OtherThrift, "without consumeMessages"),
             (exception("list is empty (internal error)"), Looks::FailingSubscriber, "list is empty"),
-            (Ok(-1), Looks::FailingSubscriber, "with -1; 0 is right"),
+            (Ok(-1), Looks::FailingSubscriber, "with -1 instead of 0"),
         ] {
             let found = Stranger::of("a:1", answer).await;
             assert!(found.looks_like == looks && found.reason.contains(says), "{found:?}");

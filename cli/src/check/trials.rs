@@ -121,11 +121,11 @@ impl Trial {
             (_, Some(error)) => error.clone(),
             (Some(-1), _) => "answered with -1: failed".to_owned(),
             (Some(-2), _) => "answered with -2: busy, to be sent again later".to_owned(),
-            (Some(-3), _) => "answered with -3: the first message is refused for good".to_owned(),
+            (Some(-3), _) => "answered with -3: the first message is permanently rejected".to_owned(),
             (Some(0), _) => "answered with 0: all consumed".to_owned(),
             (Some(answer), _) => match u32::try_from(answer) {
                 Ok(count) if count <= self.messages => format!("answered with {answer}: the first {count} consumed"),
-                _ => format!("answered with {answer}, which means nothing and is taken for failed"),
+                _ => format!("answered with {answer}, which is invalid and counts as a failure"),
             },
             (None, None) => String::new(),
         }
@@ -143,11 +143,11 @@ mod tests {
             (0, true, "all consumed"),
             (10, true, "first 10"),
             (3, false, "first 3"),
-            (11, false, "means nothing"),
+            (11, false, "is invalid"),
             (-1, false, "failed"),
             (-2, false, "busy"),
-            (-3, false, "refused for good"),
-            (-4, false, "means nothing"),
+            (-3, false, "permanently rejected"),
+            (-4, false, "is invalid"),
         ] {
             let trial = trial(answer);
             assert_eq!(trial.is_consumed(), consumed, "{answer}");

@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 /// Where everything is, for standard error.
 pub(super) fn place(url: &str, http: Option<SocketAddr>) -> String {
     let metrics = http.map(|http| format!(", metrics on http://{http}/metrics")).unwrap_or_default();
-    format!("A broker on {url}{metrics}; a queue, demo; a subscriber.\n")
+    format!("A broker on {url}{metrics}, with the queue demo and one subscriber.\n")
 }
 
 /// How to attach a subscriber, for somebody at a terminal: there the demo runs until they end it.
 pub(super) fn attach(url: &str) -> String {
     format!(
-        "To attach a subscriber of your own in Python, while this runs, in another terminal, in the folder of the project:
+        "To attach a subscriber of your own in Python, run this in another terminal, from the project directory:
 
 python3 -m venv ~/hqueue-consumer
 ~/hqueue-consumer/bin/pip install thrift

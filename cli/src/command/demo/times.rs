@@ -18,7 +18,7 @@ impl Times {
         self.0.sort_unstable();
         if let (Some(median), Some(p99)) = (self.percentile(50), self.percentile(99)) {
             let count = self.0.len();
-            say(format_args!("\n{count} messages, from put to push: median {median:.2} ms, 99 of 100 within {p99:.2} ms"));
+            say(format_args!("\n{count} messages, from put to push: median {median:.2} ms, p99 {p99:.2} ms"));
         }
     }
 
