@@ -1,6 +1,7 @@
 //! Making an ephemeral node of ours, also where an earlier session of ours has left one.
 
-use crate::{CoordinationError, Coordinator, Node, NodeKind, remove_leftover};
+use crate::leftover::remove_found;
+use crate::{CoordinationError, Coordinator, Node, NodeKind};
 
 /// Tries against others who make and remove the node meanwhile.
 const ROUNDS: usize = 8;
@@ -15,7 +16,7 @@ pub enum Claim {
 }
 
 /// Makes an ephemeral node. `is_left` tells whether a node that is there was left by an earlier session of ours, which does nothing any
-/// more: it is removed first, with the care of [`remove_leftover`].
+/// more: it is removed first, with the care of [`remove_leftover`](crate::remove_leftover).
 ///
 /// # Errors
 /// Those of the coordinator; `NodeExists` if others make and remove the node all the time.
@@ -39,7 +40,7 @@ pub async fn claim(
             return Ok(Claim::Taken(node));
         }
         // Whatever came of it, another look tells.
-        remove_leftover(coordinator, path, &is_left).await?;
+        remove_found(coordinator, path, &node, &is_left).await?;
     }
     Err(CoordinationError::NodeExists(path.to_owned()))
 }

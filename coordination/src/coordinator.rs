@@ -7,6 +7,8 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+use crate::EphemeralQuota;
+
 /// A boxed future, so that the trait can be an object.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -69,6 +71,11 @@ pub trait Coordinator: Debug + Send + Sync + 'static {
 
     /// The state of our session.
     fn session(&self) -> watch::Receiver<SessionState>;
+
+    /// The quota to reserve from before creating ephemeral nodes in large numbers. Unlimited by default.
+    fn ephemeral_quota(&self) -> EphemeralQuota {
+        EphemeralQuota::default()
+    }
 
     /// Ends the session: ephemeral nodes go, watches end, later calls answer `Closed`. Calls under way are carried out or answer
     /// `Closed`. Closing twice is no error; both wait for the end.

@@ -1,57 +1,56 @@
-//! The balancer: of all brokers that stand for it the eldest gives the partitions of new queues to brokers, and removes queues that
-//! are dropped. Where brokers share the store it gives partitions anew when brokers come and go ([`giving`](super::giving)).
+//! The elected broker assigns partitions.
+//!
+//! With a shared store it reassigns them when brokers join or leave. With local logs a partition stays with its broker until that
+//! broker is decommissioned, and the balancer also deletes the nodes of dropped queues.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
-use hqueue_coordination::{
-    CoordinationError, Coordinator, Node, NodeKind, SharedCoordinator, Watched, child_of, create_all, delete_tree,
-};
-use tokio::time::Instant;
+use futures_util::stream::{self, StreamExt};
+use hqueue_coordination::{CoordinationError, Coordinator, Node, SharedCoordinator, Watched, create_all, delete_tree};
+use hqueue_metadata::{Assignment, MetadataError, MetadataStore, QueueRecord, QueueState, Record, is_balancer_on, paths};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::assignment::Assignment;
-use super::giving::give_out;
+use super::election::Election;
 use super::grace::Grace;
 use super::lease::Lease;
-use super::members::{Members, stand};
+use super::members::Members;
 use super::pace::Pace;
-use crate::catalog::{QueueRecord, QueueState};
+use super::spreading::{Policy, Spread, spread};
 use crate::data_folder::SessionBook;
-use crate::paths;
 
-/// Stands for election, and does the work when elected.
+const CONCURRENT_WRITES: usize = 32;
+
+/// The record and the assignment node that each queue had when a plan was made.
+type Snapshot = BTreeMap<String, (QueueRecord, Option<Node>)>;
+
 #[derive(Debug)]
 pub struct Balancer {
-    coordinator: SharedCoordinator,
+    store: MetadataStore,
     lease: Lease,
     members: Arc<Members>,
-    book: Arc<SessionBook>,
-    /// Any broker can have any partition.
+    election: Election,
     is_shared: bool,
     elected: AtomicBool,
-    /// The node of our last candidacy: what was seen of the candidates may be older.
-    candidate: Mutex<Option<String>>,
 }
 
 impl Balancer {
     #[must_use]
     pub fn new(coordinator: SharedCoordinator, members: Arc<Members>, book: Arc<SessionBook>, is_shared: bool) -> Self {
-        let lease = Lease::new(&*coordinator);
-        Self { coordinator, lease, members, book, is_shared, elected: AtomicBool::new(false), candidate: Mutex::default() }
+        let (lease, store) = (Lease::new(&*coordinator), MetadataStore::new(coordinator));
+        let election = Election::new(store.clone(), book, members.name().to_owned());
+        Self { store, lease, members, election, is_shared, elected: AtomicBool::new(false) }
     }
 
-    /// We are the balancer, as seen last.
     #[must_use]
     pub fn is_elected(&self) -> bool {
         self.elected.load(Ordering::Relaxed) && self.lease.session().is_some()
     }
 
-    /// Keeps at it until `stop`.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
-        let mut watched = Watched::until(Arc::clone(&self.coordinator), stop.clone());
+        let mut watched = Watched::until(Arc::clone(self.store.coordinator()), stop.clone());
         let mut pace = Pace::new("the balancer");
         let mut brokers = self.members.watch();
         let mut grace = Grace::default();
@@ -59,153 +58,112 @@ impl Balancer {
             watched.begin();
             let session = self.lease.last_session();
             brokers.mark_unchanged();
-            let tried = match session {
-                Some(session) => self.look(&mut watched, session, &mut grace).await,
-                None => Ok(None),
-            };
+            let result = self.pass(&mut watched, session, &mut grace).await;
             watched.end();
-            let again = tried.as_ref().ok().copied().flatten();
-            let wait = pace.after(&tried.map(drop));
+            let due = result.as_ref().ok().copied().flatten();
+            let due = pace.after(&result.map(drop)).map(|wait| Instant::now() + wait).or(due);
             tokio::select! {
                 changed = watched.changed() => if changed.is_err() { return },
                 changed = brokers.changed() => if changed.is_err() { return },
                 () = self.lease.other_than(session) => {}
-                () = tokio::time::sleep(wait.unwrap_or(Duration::MAX)), if wait.is_some() => {}
-                () = until(again) => {}
+                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
                 () = stop.cancelled() => return,
             }
         }
     }
 
-    /// Returns when to look again although nothing has changed.
-    async fn look(&self, watched: &mut Watched, session: i64, grace: &mut Grace) -> Result<Option<Instant>, CoordinationError> {
-        let elected = self.election(watched, session).await?;
-        if self.elected.swap(elected, Ordering::Relaxed) != elected && elected {
+    /// Leaves the election, so that another broker can reassign our partitions.
+    pub async fn leave(&self) {
+        self.election.resign().await;
+    }
+
+    /// Returns when the next pass is due even if nothing changes.
+    async fn pass(&self, watched: &mut Watched, session: Option<i64>, grace: &mut Grace) -> Result<Option<Instant>, MetadataError> {
+        let Some(session) = session else { return Ok(None) };
+        let elected = self.election.campaign(watched, session).await?;
+        if !self.elected.swap(elected, Ordering::Relaxed) && elected {
             tracing::info!("this broker is the balancer now");
         }
-        match (elected, self.is_shared) {
-            (true, true) => give_out(&self.coordinator, &self.members, watched, grace).await,
-            (true, false) => self.balance(watched).await.map(|()| None),
-            (false, _) => {
-                *grace = Grace::default();
-                Ok(None)
+        if !elected {
+            *grace = Grace::default();
+            return Ok(None);
+        }
+        let (queues, snapshot) = self.read_queues(watched).await?;
+        let live: BTreeMap<_, _> = self.members.brokers().iter().map(|(name, info)| (name.clone(), info.presence)).collect();
+        let mut due = None;
+        let plan = if self.is_shared {
+            let holders = queues.iter().flat_map(|queue| queue.counts().into_keys()).collect();
+            due = grace.seen(&live, &holders, Instant::now());
+            if queues.iter().any(|queue| queue.assignment.is_none()) {
+                grace.all_come();
             }
-        }
+            let is_on = is_balancer_on(watched.node(paths::BALANCER).await?.as_ref());
+            spread(&queues, grace.counted(), if is_on { Policy::Rebalance } else { Policy::Failover })
+        } else {
+            let decommissioned: BTreeSet<_> = watched.children(paths::DECOMMISSIONED).await?.into_iter().flatten().collect();
+            let live = live.into_keys().filter(|broker| !decommissioned.contains(broker)).collect();
+            spread(&queues, &live, Policy::Pinned { decommissioned: &decommissioned })
+        };
+        let writes: Vec<_> = plan.into_iter().map(|(queue, assignment)| self.assign(queue, assignment, &snapshot)).collect();
+        let results: Vec<_> = stream::iter(writes).buffer_unordered(CONCURRENT_WRITES).collect().await;
+        results.into_iter().collect::<Result<(), _>>().map(|()| due)
     }
 
-    /// True: our candidate is the eldest.
-    async fn election(&self, watched: &mut Watched, session: i64) -> Result<bool, CoordinationError> {
-        let ended = |_| CoordinationError::Closed;
-        let names = watched.children(paths::BALANCER).await.map_err(ended)?.unwrap_or_default();
-        let paths: Vec<String> = names.iter().map(|name| child_of(paths::BALANCER, name)).collect();
-        paths.iter().for_each(|path| watched.expect_node(path));
-        let mut first = None;
-        let mut ours = false;
-        for path in paths {
-            let Some(node) = watched.node(&path).await.map_err(ended)? else { continue };
-            let is_ours = node.owner_session == Some(session);
-            if !is_ours && node.owner_session.is_some_and(|s| self.book.contains(s)) {
-                // An earlier session of ours would be the eldest until it ends.
-                self.remove(&path).await?;
-                continue;
-            }
-            ours |= is_ours;
-            first.get_or_insert(is_ours);
-        }
-        if !ours && !self.stands(session).await? {
-            let path = stand(&self.coordinator, self.members.name()).await?;
-            *self.candidate.lock().unwrap_or_else(PoisonError::into_inner) = Some(path);
-        }
-        Ok(ours && first == Some(true))
-    }
-
-    /// Stands no more: another one is the balancer, and gives away what we have.
-    pub async fn leave(&self) {
-        let last = self.candidate.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(path) = last
-            && let Err(error) = self.remove(&path).await
-        {
-            tracing::debug!(path, "not removed, it goes with our session: {error}");
-        }
-    }
-
-    /// Our last candidacy is of this session and still stands.
-    async fn stands(&self, session: i64) -> Result<bool, CoordinationError> {
-        let last = self.candidate.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let Some(last) = last else { return Ok(false) };
-        Ok(self.coordinator.get(&last).await?.is_some_and(|node| node.owner_session == Some(session)))
-    }
-
-    async fn remove(&self, path: &str) -> Result<(), CoordinationError> {
-        match self.coordinator.delete(path, None).await {
-            Ok(()) | Err(CoordinationError::NoNode(_)) => Ok(()),
-            Err(error) => Err(error),
-        }
-    }
-
-    async fn balance(&self, watched: &mut Watched) -> Result<(), CoordinationError> {
-        let ended = |_| CoordinationError::Closed;
-        let names = watched.children(paths::QUEUES).await.map_err(ended)?.unwrap_or_default();
-        for name in &names {
-            watched.expect_node(&paths::queue(name));
-            watched.expect_node(&paths::assignment(name));
-        }
-        let mut loads: BTreeMap<String, usize> = self.members.brokers().keys().map(|name| (name.clone(), 0)).collect();
-        let mut new = Vec::new();
+    /// Skips queues with unreadable nodes, which the reconciler reports.
+    async fn read_queues(&self, watched: &mut Watched) -> Result<(Vec<Spread>, Snapshot), MetadataError> {
+        let names = watched.children(paths::QUEUES).await?.unwrap_or_default();
+        names.iter().flat_map(|name| [paths::queue(name), paths::assignment(name)]).for_each(|path| watched.expect_node(&path));
+        let (mut queues, mut snapshot) = (Vec::new(), Snapshot::new());
         for name in names {
-            let node = watched.node(&paths::queue(&name)).await.map_err(ended)?;
-            let assigned = watched.node(&paths::assignment(&name)).await.map_err(ended)?;
-            // Whoever serves the queue says what is wrong with a node that cannot be read.
-            let Some(record) = node.as_ref().and_then(read_record) else { continue };
-            match (record.state, assigned) {
-                (QueueState::Dropping, _) => self.remove_dropped(watched, &name, record.partitions, node).await?,
-                (_, Some(node)) => count(&mut loads, &node, record.partitions),
-                (_, None) => new.push((name, record)),
+            let assigned = watched.node(&paths::assignment(&name)).await?;
+            let Some(node) = watched.node(&paths::queue(&name)).await? else { continue };
+            let Ok(record) = QueueRecord::from_payload(&node.payload) else { continue };
+            let partitions = record.partitions;
+            if record.state == QueueState::Dropping {
+                if !self.is_shared && !has_owner(watched, &name, partitions).await? && self.store.delete_queue(&name, &node).await? {
+                    tracing::info!(queue = name, "removed");
+                }
+            } else if let Ok(assignment) = assigned.as_ref().map(|node| Assignment::from_payload(&node.payload, partitions)).transpose() {
+                snapshot.insert(name.clone(), (record, assigned));
+                queues.push(Spread { name, partitions, assignment });
             }
         }
-        if loads.is_empty() {
-            return Ok(());
-        }
-        for (name, record) in new {
-            // What was seen may be old: a queue made anew since then may have another number of partitions.
-            let now = self.coordinator.get(&paths::queue(&name)).await?;
-            if now.as_ref().and_then(read_record).is_none_or(|now| now.uid != record.uid) {
-                continue;
-            }
-            let assignment = Assignment::spread(record.partitions, &loads);
-            match self.coordinator.create(&paths::assignment(&name), &assignment.to_payload(), NodeKind::Persistent).await {
-                Ok(_) => tracing::info!(queue = name, brokers = ?assignment.counts(), "assigned"),
-                // Another one was the balancer meanwhile, or the queue is gone.
-                Err(CoordinationError::NodeExists(_) | CoordinationError::NoNode(_)) => {}
-                Err(error) => return Err(error),
-            }
-            assignment.counts().into_iter().for_each(|(broker, n)| *loads.entry(broker).or_default() += n);
-        }
-        Ok(())
+        Ok((queues, snapshot))
     }
 
-    /// Removes the nodes of a queue that is dropped, once no broker holds a partition of it any more.
-    async fn remove_dropped(
-        &self,
-        watched: &mut Watched,
-        name: &str,
-        partitions: i16,
-        node: Option<Node>,
-    ) -> Result<(), CoordinationError> {
-        let owners: Vec<String> = (0..partitions).map(|p| paths::owner(name, p)).collect();
-        owners.iter().for_each(|path| watched.expect_node(path));
-        for path in &owners {
-            if watched.node(path).await.map_err(|_| CoordinationError::Closed)?.is_some() {
-                return Ok(());
+    /// A conflicting write is not an error: its watch triggers another pass.
+    async fn assign(&self, queue: String, mut assignment: Assignment, snapshot: &Snapshot) -> Result<(), MetadataError> {
+        let Some((record, seen)) = snapshot.get(&queue) else { return Ok(()) };
+        let path = paths::assignment(&queue);
+        let written = if let Some(seen) = seen {
+            self.store.replace(&path, seen, &assignment).await?.is_some()
+        } else {
+            if !self.is_shared {
+                // If the node was lost, each partition must return to the broker that has its log.
+                assignment = assignment.with(&self.store.last_owners(&queue).await?, record.partitions);
             }
-        }
-        if let Some(node) = node
-            && remove_queue_nodes(&*self.coordinator, name, &node).await?
-        {
-            tracing::info!(queue = name, "removed");
+            // The queue may have been recreated with another number of partitions.
+            self.store.queue(&queue).await?.is_some_and(|now| now.record.uid == record.uid) && self.store.create(&path, &assignment).await?
+        };
+        if written {
+            tracing::info!(queue, brokers = ?assignment.counts(), "assigned");
         }
         Ok(())
     }
+}
+
+/// Partitions are released in ascending order. Watches them from the end, so that not every release causes a pass.
+async fn has_owner(watched: &mut Watched, queue: &str, partitions: i16) -> Result<bool, MetadataError> {
+    let owners: Vec<String> = (0..partitions).rev().map(|p| paths::owner(queue, p)).collect();
+    for chunk in owners.chunks(64) {
+        chunk.iter().for_each(|path| watched.expect_node(path));
+        for path in chunk {
+            if watched.node(path).await?.is_some() {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 /// Removes all nodes of a queue, if its own is still the one that was seen: one of the same name may have been made since, and is not to go
@@ -221,56 +179,10 @@ pub async fn remove_queue_nodes(coordinator: &dyn Coordinator, name: &str, seen:
     Ok(true)
 }
 
-async fn until(when: Option<Instant>) {
-    match when {
-        Some(when) => tokio::time::sleep_until(when).await,
-        None => std::future::pending().await,
-    }
-}
-
-pub(super) fn read_record(node: &Node) -> Option<QueueRecord> {
-    serde_json::from_slice(&node.payload).ok()
-}
-
-fn count(loads: &mut BTreeMap<String, usize>, node: &Node, partitions: i16) {
-    let Ok(assignment) = Assignment::from_payload(&node.payload, partitions) else { return };
-    for (broker, n) in assignment.counts() {
-        if let Some(load) = loads.get_mut(&broker) {
-            *load += n;
-        }
-    }
-}
-
 /// Makes the nodes that everything stands below.
 pub async fn make_roots(coordinator: &SharedCoordinator) -> Result<(), CoordinationError> {
     for path in [paths::BROKERS, paths::QUEUES, paths::BALANCER] {
         create_all(&**coordinator, path).await?;
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use hqueue_coordination::embedded::EmbeddedCoordinator;
-    use hqueue_storage::disk::RealDisk;
-
-    use super::*;
-
-    #[tokio::test]
-    async fn a_queue_made_anew_does_not_go_with_the_old_one() {
-        let folder = tempfile::tempdir().unwrap();
-        let coordinator = EmbeddedCoordinator::open(Arc::new(RealDisk), folder.path()).unwrap();
-        let path = paths::queue("q");
-        create_all(&coordinator, paths::QUEUES).await.unwrap();
-        coordinator.create(&path, b"old", NodeKind::Persistent).await.unwrap();
-        coordinator.set(&path, b"dropping", None).await.unwrap();
-        let seen = coordinator.get(&path).await.unwrap().unwrap();
-        assert!(remove_queue_nodes(&coordinator, "q", &seen).await.unwrap());
-        coordinator.create(&path, b"new", NodeKind::Persistent).await.unwrap();
-        coordinator.create(&paths::assignment("q"), b"", NodeKind::Persistent).await.unwrap();
-        assert!(!remove_queue_nodes(&coordinator, "q", &seen).await.unwrap());
-        assert_eq!(coordinator.get(&path).await.unwrap().unwrap().payload, b"new");
-        assert!(coordinator.get(&paths::assignment("q")).await.unwrap().is_some());
-        coordinator.close().await;
-    }
 }

@@ -4,25 +4,16 @@ use std::future::{Future, ready};
 use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt};
-use hqueue_coordination::{Claim, CoordinationError, Node, NodeKind, SharedCoordinator, claim};
-use serde::{Deserialize, Serialize};
+use hqueue_coordination::{Claim, CoordinationError, Node, NodeKind, Purpose, SharedCoordinator, claim};
+use hqueue_metadata::{OwnerRecord, Record, paths};
 
 use super::lease::Lease;
 use super::members::hex;
 use super::ownership::Ownership;
 use crate::data_folder::SessionBook;
-use crate::paths;
 
 /// So many partitions are claimed at once.
 const CONCURRENT_CLAIMS: usize = 24;
-
-/// The payload of an owner node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OwnerRecord {
-    pub broker: String,
-    /// Rises with every claim of the partition, by whomever: the version of the partition's own node after the claim wrote it.
-    pub epoch: i32,
-}
 
 /// A partition whose owner node is ours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,51 +77,57 @@ impl Claims {
         seen: Option<Node>,
         session: i64,
     ) -> Result<Option<Claimed>, CoordinationError> {
-        if let Some(node) = seen.filter(|node| node.owner_session == Some(session))
-            && let Some(epoch) = self.complete(&node)
-        {
-            let is_known = ownership.claim_of(partition) == Some(session);
-            return Ok((!is_known).then_some(Claimed { partition, session, epoch }));
-        }
-        // Whatever stands there is not ours: until that is settled nothing is.
-        ownership.gave_up(partition);
-        ownership.claiming(partition, session);
-        let taken = match self.take(queue, partition, session).await {
-            Err(CoordinationError::NoNode(_)) => {
-                self.make_partition(&paths::partition(queue, partition)).await?;
-                self.take(queue, partition, session).await
-            }
-            other => other,
+        let path = paths::owner(queue, partition);
+        let epoch_of = |node: Option<Node>| {
+            let record = OwnerRecord::from_payload(&node.filter(|node| node.owner_session == Some(session))?.payload).ok()?;
+            (record.broker == self.broker).then_some(record.epoch)
         };
-        taken.map(Some)
+        let mut written = epoch_of(seen);
+        if ownership.claim_of(partition) == Some(session) {
+            // The watch may not show our own recent write yet.
+            if written.is_some() || self.coordinator.get(&path).await.is_ok_and(|node| epoch_of(node).is_some()) {
+                return Ok(None);
+            }
+        } else if written.is_some() {
+            // Or it may still show a node that we have just released.
+            written = epoch_of(self.coordinator.get(&path).await?);
+        }
+        ownership.gave_up(partition);
+        ownership.node_removed(partition);
+        let reservation = self.coordinator.ephemeral_quota().reserve([path], Purpose::Ownership);
+        ownership.claiming(partition, session, reservation.map_err(|error| CoordinationError::Failed(error.to_string()))?);
+        let parent = paths::partition(queue, partition);
+        let last_epoch = match self.coordinator.get(&parent).await? {
+            // An earlier attempt wrote both nodes and failed after that.
+            Some(node) if written == Some(node.version) && node.payload == self.broker.as_bytes() => {
+                return Ok(Some(Claimed { partition, session, epoch: node.version }));
+            }
+            Some(node) => node.version,
+            None => self.make_partition(&parent).await.map(|()| 0)?,
+        };
+        self.take(queue, partition, session, last_epoch.wrapping_add(1)).await.map(Some)
     }
 
-    async fn take(&self, queue: &str, partition: i16, session: i64) -> Result<Claimed, CoordinationError> {
+    /// Creates the owner node with the `expected` epoch, which saves a write unless another claim came in between.
+    async fn take(&self, queue: &str, partition: i16, session: i64, expected: i32) -> Result<Claimed, CoordinationError> {
         let path = paths::owner(queue, partition);
+        let payload = |epoch| OwnerRecord { broker: self.broker.clone(), epoch }.to_payload();
         let is_left = |node: &Node| node.owner_session.is_none_or(|s| s != session && self.book.contains(s));
-        let held = match claim(&*self.coordinator, &path, &self.payload(0), is_left).await? {
-            Claim::Held { session } => session,
-            // Made by an earlier try whose answer was lost.
-            Claim::Taken(node) if node.owner_session == Some(session) => session,
+        let (session, stored) = match claim(&*self.coordinator, &path, &payload(expected), is_left).await? {
+            Claim::Held { session } => (session, payload(expected)),
+            // Created by an earlier attempt whose reply was lost.
+            Claim::Taken(node) if node.owner_session == Some(session) => (session, node.payload),
             Claim::Taken(node) => {
                 let by = node.owner_session.unwrap_or_default();
                 return Err(CoordinationError::NodeExists(format!("{path}, held by session {}", hex(by))));
             }
         };
-        // Only who holds the owner node writes here: so the epoch rises from owner to owner.
+        // Only the holder of the owner node writes the partition's node, so the epoch increases from owner to owner.
         let epoch = self.coordinator.set(&paths::partition(queue, partition), self.broker.as_bytes(), None).await?;
-        self.coordinator.set(&path, &self.payload(epoch), None).await?;
-        Ok(Claimed { partition, session: held, epoch })
-    }
-
-    /// The epoch of a claim that was carried through to its end, if nobody who took our node for one of his has written over it since.
-    fn complete(&self, node: &Node) -> Option<i32> {
-        let record = serde_json::from_slice::<OwnerRecord>(&node.payload).ok()?;
-        (record.epoch > 0 && record.broker == self.broker).then_some(record.epoch)
-    }
-
-    fn payload(&self, epoch: i32) -> Vec<u8> {
-        serde_json::to_vec(&OwnerRecord { broker: self.broker.clone(), epoch }).unwrap_or_default()
+        if stored != payload(epoch) {
+            self.coordinator.set(&path, &payload(epoch), None).await?;
+        }
+        Ok(Claimed { partition, session, epoch })
     }
 
     /// The partition's own node, below which the owner's stands. Not its parents: a queue that is gone does not come back.

@@ -4,35 +4,23 @@
 //! back. And whoever claims a partition after its owner's session has ended sees every mark that was written in it.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use hqueue_coordination::{BoxFuture, CoordinationError, Node, NodeKind, SharedCoordinator, child_of, create_all};
+use hqueue_coordination::{BoxFuture, SharedCoordinator};
+use hqueue_metadata::{MarkRecord, MetadataError, MetadataStore, paths};
 use hqueue_storage::marks::{Mark, MarkError, Marks};
-use serde::{Deserialize, Serialize};
+use parking_lot::Mutex;
 
 use super::lease::Lease;
 use super::members::hex;
-use crate::paths;
 
 /// So many marks are read at once.
 const CONCURRENT_READS: usize = 24;
-/// Nobody else writes our node but an earlier session of ours whose write was late: once, then it is over.
-const TRIES: usize = 4;
-
-/// The payload of a broker's mark.
-#[derive(Debug, Serialize, Deserialize)]
-struct Payload {
-    /// The milliseconds of ids that the broker has given are less.
-    below: i64,
-    /// In which it was written, for people.
-    session: String,
-}
 
 /// Our own mark, and how to read the others.
 #[derive(Debug)]
 pub struct BrokerMarks {
-    coordinator: SharedCoordinator,
+    store: MetadataStore,
     lease: Lease,
     broker: String,
     current: Mutex<Option<Mark>>,
@@ -56,7 +44,7 @@ impl BrokerMarks {
     pub fn new(coordinator: SharedCoordinator, broker: String) -> Self {
         let lease = Lease::new(&*coordinator);
         Self {
-            coordinator,
+            store: MetadataStore::new(coordinator),
             lease,
             broker,
             current: Mutex::default(),
@@ -68,7 +56,7 @@ impl BrokerMarks {
 
     /// What was reserved in this session.
     fn known(&self, session: i64) -> Mark {
-        let known = *self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = *self.current.lock();
         let session = session.cast_unsigned();
         known.filter(|mark| mark.session == session).unwrap_or(Mark { session, below_ms: 0 })
     }
@@ -85,46 +73,32 @@ impl BrokerMarks {
             return Err(failed("the session with ZooKeeper ended meanwhile"));
         }
         let mark = Mark { session: session.cast_unsigned(), below_ms };
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Some(mark);
+        *self.current.lock() = Some(mark);
         Ok(mark)
     }
 
     /// Moves the node up; returns where it is then.
-    async fn write(&self, below_ms: i64, session: i64) -> Result<i64, CoordinationError> {
+    async fn write(&self, below_ms: i64, session: i64) -> Result<i64, MetadataError> {
         let path = paths::mark(&self.broker);
-        for _ in 0..TRIES {
-            let node = self.coordinator.get(&path).await?;
-            let below = node.as_ref().map_or(Ok(0), |node| read(&path, node))?.max(below_ms);
-            let payload = serde_json::to_vec(&Payload { below, session: hex(session) }).unwrap_or_default();
-            let written = match node {
-                Some(node) => self.coordinator.set(&path, &payload, Some(node.version)).await.map(drop),
-                None => self.coordinator.create(&path, &payload, NodeKind::Persistent).await.map(drop),
+        let raise = |mark: &mut MarkRecord| {
+            *mark = MarkRecord { below: mark.below.max(below_ms), session: hex(session) };
+            Ok::<_, MetadataError>(())
+        };
+        loop {
+            match self.store.update(&path, raise).await? {
+                Some(mark) => return Ok(mark.record.below),
+                None => self.store.create(&path, &MarkRecord::default()).await?,
             };
-            match written {
-                Ok(()) => return Ok(below),
-                Err(CoordinationError::BadVersion { .. } | CoordinationError::NodeExists(_)) => {}
-                Err(CoordinationError::NoNode(_)) => create_all(&*self.coordinator, paths::MARKS).await?,
-                Err(error) => return Err(error),
-            }
         }
-        Err(CoordinationError::Failed(format!("{path} is written by somebody else all the time")))
     }
 
-    async fn look(&self) -> Result<i64, CoordinationError> {
-        let names = self.coordinator.children(paths::MARKS).await?.unwrap_or_default();
+    async fn look(&self) -> Result<i64, MetadataError> {
+        let names = self.store.coordinator().children(paths::MARKS).await?.unwrap_or_default();
         let marks = stream::iter(names).map(|name| async move {
-            let path = child_of(paths::MARKS, &name);
-            let node = self.coordinator.get(&path).await?;
-            node.as_ref().map_or(Ok(0), |node| read(&path, node))
+            Ok(self.store.get::<MarkRecord>(&paths::mark(&name)).await?.map_or(0, |mark| mark.record.below))
         });
         marks.buffer_unordered(CONCURRENT_READS).try_fold(0, |highest: i64, mark| async move { Ok(highest.max(mark)) }).await
     }
-}
-
-/// A mark that cannot be read stops whoever wants to begin above it.
-fn read(path: &str, node: &Node) -> Result<i64, CoordinationError> {
-    let read = serde_json::from_slice::<Payload>(&node.payload);
-    read.map(|mark| mark.below).map_err(|error| CoordinationError::Failed(format!("the mark {path} cannot be read: {error}")))
 }
 
 fn failed(reason: impl ToString) -> MarkError {

@@ -1,11 +1,12 @@
 //! The brokers that are there, ourselves included.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_coordination::{Claim, CoordinationError, NodeKind, SharedCoordinator, Watched, claim, create_all};
-use serde::{Deserialize, Serialize};
+use hqueue_coordination::{Claim, CoordinationError, SharedCoordinator, Watched, claim, create_all};
+use hqueue_metadata::{BrokerRecord, Record, paths};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -13,23 +14,7 @@ use super::grace::Presence;
 use super::lease::Lease;
 use super::pace::Pace;
 use crate::data_folder::SessionBook;
-use crate::paths;
 use crate::time::Moment;
-
-/// The payload of a broker's node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BrokerRecord {
-    /// `host:port` at which clients and other brokers reach it.
-    pub address: String,
-    /// Milliseconds since 1970 UTC.
-    #[serde(default)]
-    pub started: i64,
-    #[serde(default)]
-    pub version: String,
-    /// Its door is not open yet. Said only where partitions are given anew to brokers that come.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub starting: bool,
-}
 
 /// A broker that is there.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,19 +47,18 @@ impl Members {
     #[must_use]
     pub fn new(coordinator: SharedCoordinator, book: Arc<SessionBook>, name: String, address: String, starting: bool) -> Self {
         let lease = Lease::new(&*coordinator);
-        let version = env!("CARGO_PKG_VERSION").to_owned();
-        let record = Mutex::new(BrokerRecord { address, started: Moment::now().0, version, starting });
+        let record = Mutex::new(BrokerRecord { starting, ..BrokerRecord::new(address, Moment::now().0) });
         let (brokers, registered) = (watch::Sender::new(Arc::default()), watch::Sender::new(None));
         Self { coordinator, lease, book, name, record, nudge: Notify::new(), brokers, registered }
     }
 
     fn record(&self) -> BrokerRecord {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.record.lock().clone()
     }
 
     /// Our door is open.
     pub fn serve(&self) {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner).starting = false;
+        self.record.lock().starting = false;
         self.nudge.notify_one();
     }
 
@@ -153,7 +137,7 @@ impl Members {
         for name in names {
             let node = watched.node(&paths::broker(&name)).await.map_err(|_| CoordinationError::Closed)?;
             let Some(node) = node else { continue };
-            match serde_json::from_slice::<BrokerRecord>(&node.payload) {
+            match BrokerRecord::from_payload(&node.payload) {
                 Ok(record) => {
                     let presence = if record.starting { Presence::Starting } else { Presence::Serving };
                     let info = BrokerInfo { address: record.address, session: node.owner_session, presence };
@@ -201,7 +185,7 @@ impl Members {
         if let Err(error) = self.book.note(session) {
             tracing::warn!("a restart will have to wait for the end of this session: {error}");
         }
-        let payload = serde_json::to_vec(record).unwrap_or_default();
+        let payload = record.to_payload();
         let path = paths::broker(&self.name);
         let is_left = |node: &hqueue_coordination::Node| node.owner_session.is_none_or(|s| s != session && self.book.contains(s));
         match claim(&*self.coordinator, &path, &payload, is_left).await? {
@@ -223,10 +207,4 @@ impl Members {
 /// A session's id as ZooKeeper's own tools show it.
 pub fn hex(session: i64) -> String {
     format!("0x{:x}", session.cast_unsigned())
-}
-
-/// Makes a node of our candidacy, and returns its path.
-pub(super) async fn stand(coordinator: &SharedCoordinator, name: &str) -> Result<String, CoordinationError> {
-    create_all(&**coordinator, paths::BALANCER).await?;
-    coordinator.create(&paths::candidate(), name.as_bytes(), NodeKind::EphemeralSequential).await.map(|made| made.path)
 }

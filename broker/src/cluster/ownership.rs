@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, Ordering};
 
+use hqueue_coordination::Reservation;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::lease::Lease;
@@ -23,8 +25,8 @@ pub struct Ownership {
 #[derive(Debug, Default)]
 struct Slot {
     claimed: AtomicI64,
-    /// The session in which an owner node of ours may stand.
-    node: AtomicI64,
+    /// The session in which we may have an owner node, and the node's share of the ephemeral quota.
+    node: Mutex<Option<(i64, Reservation)>>,
     /// Of our last claim.
     epoch: AtomicI32,
     /// Nothing new begins in it.
@@ -96,21 +98,21 @@ impl Ownership {
     }
 
     /// An owner node of this session is about to be made.
-    pub fn claiming(&self, partition: i16, session: i64) {
+    pub fn claiming(&self, partition: i16, session: i64, reservation: Reservation) {
         if let Some(slot) = self.of(partition) {
-            slot.node.store(session, Ordering::Release);
+            *slot.node.lock() = Some((session, reservation));
         }
     }
 
     /// The session in which an owner node of ours may stand.
     #[must_use]
     pub fn node_of(&self, partition: i16) -> Option<i64> {
-        self.of(partition).map(|slot| slot.node.load(Ordering::Acquire)).filter(|session| *session != NONE)
+        self.of(partition)?.node.lock().as_ref().map(|(session, _)| *session)
     }
 
     /// No owner node of ours stands any more.
     pub fn node_removed(&self, partition: i16) {
-        self.claiming(partition, NONE);
+        drop(self.of(partition).and_then(|slot| slot.node.lock().take()));
     }
 
     /// Notes the epoch of a claim. True: nobody else has owned the partition since our last one.

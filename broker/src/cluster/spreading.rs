@@ -1,11 +1,22 @@
-//! Who gets which partition where any broker can have any: evenly within each queue, then over all queues, with few moves.
+//! Plans assignments: even within each queue, then across queues, with few moves.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::assignment::Assignment;
+use hqueue_metadata::Assignment;
 
-/// A queue as it is spread now.
+/// Which partitions of existing queues may move.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Policy<'a> {
+    /// Any, so that a broker that joins gets its share.
+    Rebalance,
+    /// Only those whose broker is down.
+    Failover,
+    /// Only those of decommissioned brokers, because messages are in local logs.
+    Pinned { decommissioned: &'a BTreeSet<String> },
+}
+
+/// A queue and its current assignment.
 #[derive(Clone, Debug)]
 pub struct Spread {
     pub name: String,
@@ -19,15 +30,21 @@ impl Spread {
         self.assignment.as_ref().and_then(|assignment| assignment.broker_of(partition))
     }
 
+    pub fn counts(&self) -> BTreeMap<String, usize> {
+        self.assignment.as_ref().map(Assignment::counts).unwrap_or_default()
+    }
+
     fn loads<'a>(&self, brokers: &'a BTreeSet<String>) -> BTreeMap<&'a str, usize> {
-        let counts = self.assignment.as_ref().map(Assignment::counts).unwrap_or_default();
+        let counts = self.counts();
         brokers.iter().map(|broker| (broker.as_str(), counts.get(broker).copied().unwrap_or_default())).collect()
     }
 
-    /// It has to be spread anew: it is new, other brokers are there than those it was spread over, or a partition is at none of them.
-    #[must_use]
-    pub fn is_due(&self, brokers: &BTreeSet<String>) -> bool {
-        self.assignment.as_ref().is_none_or(|assignment| assignment.over() != brokers) || self.has_orphans(brokers)
+    fn is_due(&self, brokers: &BTreeSet<String>, policy: Policy<'_>) -> bool {
+        self.assignment.as_ref().is_none_or(|assignment| match policy {
+            Policy::Rebalance => assignment.over() != brokers || self.has_orphans(brokers),
+            Policy::Failover => self.has_orphans(brokers),
+            Policy::Pinned { decommissioned } => self.counts().keys().any(|broker| decommissioned.contains(broker)),
+        })
     }
 
     /// A partition is at none of these brokers.
@@ -37,18 +54,17 @@ impl Spread {
     }
 }
 
-/// Spreads what is due over these brokers. Returns the queues that change, with what they change to. `even`: brokers that have come get
-/// their share; without it only partitions that are at none of the brokers are given away.
+/// Returns the new assignment of each queue that changes, given the brokers that are up.
 #[must_use]
-pub fn spread(queues: &[Spread], brokers: &BTreeSet<String>, even: bool) -> Vec<(String, Assignment)> {
+pub fn spread(queues: &[Spread], brokers: &BTreeSet<String>, policy: Policy<'_>) -> Vec<(String, Assignment)> {
     if brokers.is_empty() {
         return Vec::new();
     }
     let mut loads: BTreeMap<&str, usize> = brokers.iter().map(|broker| (broker.as_str(), 0)).collect();
+    let even = policy == Policy::Rebalance;
     let mut due = Vec::new();
     for queue in queues {
-        let is_due = if even { queue.is_due(brokers) } else { queue.has_orphans(brokers) };
-        if is_due {
+        if queue.is_due(brokers, policy) {
             due.push(queue);
         } else {
             queue.loads(brokers).into_iter().for_each(|(broker, n)| *loads.entry(broker).or_default() += n);
@@ -57,7 +73,7 @@ pub fn spread(queues: &[Spread], brokers: &BTreeSet<String>, even: bool) -> Vec<
     let mut targets: Vec<BTreeMap<&str, usize>> = Vec::with_capacity(due.len());
     for queue in &due {
         let is_new = queue.assignment.is_none();
-        let target = if even || is_new { share(queue, brokers, &loads) } else { orphans_given(queue, brokers, &loads) };
+        let target = if even || is_new { share(queue, brokers, &loads) } else { orphans_given(queue, brokers, &loads, policy) };
         target.iter().for_each(|(broker, n)| *loads.entry(broker).or_default() += n);
         targets.push(target);
     }
@@ -65,7 +81,7 @@ pub fn spread(queues: &[Spread], brokers: &BTreeSet<String>, even: bool) -> Vec<
         level(&mut targets, &mut loads);
     }
     // What is given away without evenness is spread over nobody: it is due once evenness is asked for.
-    let over = |queue: &Spread| if even || queue.assignment.is_none() { brokers.clone() } else { BTreeSet::new() };
+    let over = |queue: &Spread| if even || (policy == Policy::Failover && queue.assignment.is_none()) { brokers.clone() } else { BTreeSet::new() };
     let spread = due.iter().zip(targets).map(|(queue, target)| (queue.name.clone(), give(queue, target, over(queue))));
     spread.collect()
 }
@@ -86,12 +102,17 @@ fn share<'a>(queue: &Spread, brokers: &'a BTreeSet<String>, loads: &BTreeMap<&st
 }
 
 /// What each broker has, and of what has none a share for those with the least.
-fn orphans_given<'a>(queue: &Spread, brokers: &'a BTreeSet<String>, loads: &BTreeMap<&str, usize>) -> BTreeMap<&'a str, usize> {
+fn orphans_given<'a>(queue: &'a Spread, brokers: &'a BTreeSet<String>, loads: &BTreeMap<&str, usize>, policy: Policy<'_>) -> BTreeMap<&'a str, usize> {
     let mut target = queue.loads(brokers);
+    if let Policy::Pinned { decommissioned } = policy {
+        let holders = (0..queue.partitions).filter_map(|p| queue.broker_of(p)).map(|broker| &**broker);
+        for down in holders.filter(|broker| !brokers.contains(*broker) && !decommissioned.contains(*broker)) {
+            *target.entry(down).or_default() += 1;
+        }
+    }
     let orphans = usize::try_from(queue.partitions).unwrap_or_default().saturating_sub(target.values().sum());
     for _ in 0..orphans {
-        let least = target.iter().min_by_key(|(broker, has)| (**has, loads.get(*broker).copied().unwrap_or_default()));
-        let Some(least) = least.map(|(broker, _)| *broker) else { break };
+        let Some(least) = brokers.iter().map(String::as_str).min_by_key(|b| (target.get(b), loads.get(b))) else { break };
         *target.entry(least).or_default() += 1;
     }
     target
@@ -152,7 +173,7 @@ mod tests {
 
     fn apply(queues: &mut [Spread], over: &BTreeSet<String>, even: bool) -> usize {
         let mut moves = 0;
-        for (name, assignment) in spread(queues, over, even) {
+        for (name, assignment) in spread(queues, over, if even { Policy::Rebalance } else { Policy::Failover }) {
             let queue = queues.iter_mut().find(|queue| queue.name == name).unwrap();
             assert_eq!(assignment.counts().values().sum::<usize>(), usize::try_from(queue.partitions).unwrap());
             moves += (0..queue.partitions)
@@ -210,6 +231,18 @@ mod tests {
         assert_eq!(apply(&mut queues, &brokers(&["x", "y"]), false), at_z);
         apply(&mut queues, &brokers(&["x", "y"]), true);
         check_even(&queues, &brokers(&["x", "y"]));
+    }
+
+    #[test]
+    fn pinned_partitions_leave_only_decommissioned_brokers() {
+        let plan = |queues: &[Spread], up, gone| spread(queues, &brokers(up), Policy::Pinned { decommissioned: &brokers(gone) });
+        let mut queues = [new("a", 5), new("b", 1)];
+        let first = plan(&queues, &["x", "y", "z"], &[]);
+        assert_eq!(first[0].1.to_payload(), br#"{"brokers":{"x":"0-1","y":"2-3","z":"4"}}"#);
+        assert_eq!(first[1].1.to_payload(), br#"{"brokers":{"z":"0"}}"#);
+        queues.iter_mut().zip(first).for_each(|(queue, (_, assignment))| queue.assignment = Some(assignment));
+        assert_eq!(plan(&queues, &["new", "x"], &[]), []);
+        assert_eq!(plan(&queues, &["x"], &["y"])[0].1.to_payload(), br#"{"brokers":{"x":"0-3","z":"4"}}"#);
     }
 
     /// Brokers come and go at random: always even, and never more moves than what the gone ones had and the new ones are due.

@@ -46,7 +46,7 @@ pub use self::options::{
 };
 use self::session::Sessions;
 use self::shared::Shared;
-use crate::{BoxFuture, CoordinationError, Coordinator, Created, MAX_PAYLOAD_BYTES, Node, NodeKind, Observed, SessionState};
+use crate::{BoxFuture, CoordinationError, Coordinator, Created, EphemeralQuota, MAX_PAYLOAD_BYTES, Node, NodeKind, Observed, SessionState};
 
 /// What tests set and nobody else needs to.
 #[doc(hidden)]
@@ -69,6 +69,7 @@ impl Default for Tuning {
 #[derive(Debug)]
 pub struct ZooKeeperCoordinator {
     hosts: String,
+    quota: EphemeralQuota,
     shared: Arc<Shared>,
     closing: watch::Sender<bool>,
     /// Ends with the thread.
@@ -91,6 +92,7 @@ impl ZooKeeperCoordinator {
         let (closing, is_closing) = watch::channel(false);
         let (ending, ended) = watch::channel(());
         let hosts = options.hosts.join(", ");
+        let quota = EphemeralQuota::under(&options.root);
         let thread = match options.check() {
             Ok(()) => {
                 let log = tracing::dispatcher::get_default(Clone::clone);
@@ -100,7 +102,7 @@ impl ZooKeeperCoordinator {
             Err(error) => Err(error.to_string()),
         };
         let thread = thread.map_err(|why| shared.failed(Failure::lasting(why))).ok();
-        Self { hosts, shared, closing, ended, thread: Mutex::new(thread) }
+        Self { hosts, quota, shared, closing, ended, thread: Mutex::new(thread) }
     }
 
     /// Waits for the first session.
@@ -227,6 +229,10 @@ impl Coordinator for ZooKeeperCoordinator {
 
     fn session(&self) -> watch::Receiver<SessionState> {
         self.shared.state()
+    }
+
+    fn ephemeral_quota(&self) -> EphemeralQuota {
+        self.quota.clone()
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {

@@ -23,6 +23,8 @@ pub(super) struct Paths<T> {
 struct Entry<T> {
     sender: watch::Sender<Observed<T>>,
     progress: Progress,
+    /// Whether the node exists, according to an event since the last read. Saves a request in the next read.
+    exists: Option<bool>,
     /// When it is read again though nothing is heard of it: random, so that not all are read at once.
     turn: u32,
 }
@@ -70,7 +72,7 @@ impl<T: PartialEq + Absent> Paths<T> {
             if valid { (Observed::Pending, Progress::Marked) } else { (Observed::Seen(T::absent()), Progress::Idle) };
         let (sender, receiver) = watch::channel(first);
         let path: Arc<str> = path.into();
-        self.entries.insert(Arc::clone(&path), Entry { sender, progress, turn: fastrand::u32(..) });
+        self.entries.insert(Arc::clone(&path), Entry { sender, progress, exists: None, turn: fastrand::u32(..) });
         (receiver, valid.then_some(path))
     }
 
@@ -96,6 +98,12 @@ impl<T: PartialEq + Absent> Paths<T> {
         }
     }
 
+    pub(super) fn set_exists(&mut self, path: &str, exists: bool) {
+        if let Some(entry) = self.entries.get_mut(path) {
+            entry.exists = Some(exists);
+        }
+    }
+
     pub(super) fn mark_all(&mut self, mut marked: impl FnMut(Arc<str>)) {
         self.entries.retain(|_, entry| entry.sender.receiver_count() > 0);
         for (path, entry) in self.entries.iter_mut().filter(|(path, _)| root::check(path).is_ok()) {
@@ -117,7 +125,7 @@ impl<T: PartialEq + Absent> Paths<T> {
         }
     }
 
-    /// Whether it was missing when it was read last; `None` if there is nothing to read.
+    /// Whether the node is expected to be missing; `None` if there is nothing to read.
     pub(super) fn begin_read(&mut self, path: &str) -> Option<bool> {
         let entry = self.entries.get_mut(path).filter(|entry| entry.progress == Progress::Marked)?;
         if entry.sender.receiver_count() == 0 {
@@ -125,7 +133,8 @@ impl<T: PartialEq + Absent> Paths<T> {
             return None;
         }
         entry.progress = Progress::Reading;
-        Some(matches!(&*entry.sender.borrow(), Observed::Seen(seen) if *seen == T::absent()))
+        let was_missing = matches!(&*entry.sender.borrow(), Observed::Seen(seen) if *seen == T::absent());
+        Some(entry.exists.take().map_or(was_missing, |exists| !exists))
     }
 
     /// Publishes; whether it has to be read again.

@@ -35,7 +35,7 @@ pub(super) enum Event {
 pub(super) struct Job {
     pub(super) kind: Kind,
     pub(super) path: Arc<str>,
-    /// The node was not there when it was read last.
+    /// The node was missing at the last read or event.
     pub(super) was_missing: bool,
 }
 
@@ -126,6 +126,10 @@ impl Watches {
         let mut registered = self.lock();
         if registered.epoch != epoch {
             return;
+        }
+        if matches!(event, Event::Created | Event::Deleted) {
+            registered.nodes.set_exists(path, event == Event::Created);
+            registered.children.set_exists(path, event == Event::Created);
         }
         // A list of children that waits for its node does so with the same watch as a node.
         if event != Event::ChildrenChanged {

@@ -1,32 +1,27 @@
 //! The brokers that meet in a ZooKeeper, and our session there.
 
-mod names;
-pub(crate) mod paths;
-
 use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_coordination::zookeeper::{ZooKeeperCoordinator, ZooKeeperOptions};
-use hqueue_coordination::{Ended, SessionState, SharedCoordinator, Watched, child_of};
+use hqueue_coordination::{Ended, SessionState, SharedCoordinator, Watched};
+use hqueue_metadata::{BrokerRecord, MetadataError, MetadataStore, Record, paths};
 use hqueue_protocol::client::ChangingAddresses;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use self::names::Names;
-pub(crate) use self::names::Turn;
 use crate::error::Error;
 
 /// Our session with ZooKeeper, and who else is there. The session ends when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Cluster {
-    coordinator: SharedCoordinator,
+    store: MetadataStore,
     session: watch::Receiver<SessionState>,
     /// For people.
     place: String,
     brokers: watch::Receiver<Vec<String>>,
     follower: JoinHandle<()>,
-    names: Arc<Names>,
 }
 
 impl Drop for Cluster {
@@ -44,9 +39,11 @@ impl Cluster {
         let within = deadline.saturating_duration_since(Instant::now()).max(Duration::from_millis(1));
         coordinator.connected(within).await.map_err(|error| Error::Unreachable(error.to_string()))?;
         let coordinator: SharedCoordinator = Arc::new(coordinator);
+        let store = MetadataStore::new(Arc::clone(&coordinator));
+        store.check_format().await?;
         let (list, brokers) = watch::channel(Vec::new());
         let follower = tokio::spawn(follow(Watched::new(Arc::clone(&coordinator)), list));
-        Ok(Self { session: coordinator.session(), coordinator, place, brokers, follower, names: Arc::default() })
+        Ok(Self { session: coordinator.session(), store, place, brokers, follower })
     }
 
     /// Where brokers are, for a client that follows them.
@@ -66,8 +63,8 @@ impl Cluster {
         }
     }
 
-    pub(crate) const fn coordinator(&self) -> &SharedCoordinator {
-        &self.coordinator
+    pub(crate) const fn store(&self) -> &MetadataStore {
+        &self.store
     }
 
     pub(crate) fn place(&self) -> &str {
@@ -86,11 +83,6 @@ impl Cluster {
         if session.wait_for(|state| held(state) != known).await.is_err() {
             std::future::pending::<()>().await;
         }
-    }
-
-    /// A turn among the subscribers of this name that are registered in this session.
-    pub(crate) fn turn(&self, queue: &str, subscriber: &str) -> Turn {
-        Names::take(&self.names, queue, subscriber)
     }
 }
 
@@ -124,12 +116,12 @@ async fn follow(mut watched: Watched, list: watch::Sender<Vec<String>>) {
 
 async fn read_brokers(watched: &mut Watched) -> Result<Vec<String>, Ended> {
     let names = watched.children(paths::BROKERS).await?.unwrap_or_default();
-    let nodes: Vec<_> = names.iter().map(|name| child_of(paths::BROKERS, name)).collect();
+    let nodes: Vec<_> = names.iter().map(|name| paths::broker(name)).collect();
     nodes.iter().for_each(|node| watched.expect_node(node));
     let mut addresses = Vec::with_capacity(nodes.len());
     for path in &nodes {
         let Some(node) = watched.node(path).await? else { continue };
-        match broker_address(&node.payload) {
+        match BrokerRecord::from_payload(&node.payload).map(|broker| broker.address) {
             Ok(address) if !addresses.contains(&address) => addresses.push(address),
             Ok(_) => {}
             Err(reason) => tracing::warn!(path, reason, "a broker's node cannot be read: it is not used"),
@@ -138,22 +130,11 @@ async fn read_brokers(watched: &mut Watched) -> Result<Vec<String>, Ended> {
     Ok(addresses)
 }
 
-fn broker_address(payload: &[u8]) -> Result<String, String> {
-    let record: serde_json::Value = serde_json::from_slice(payload).map_err(|error| error.to_string())?;
-    let address = record.get("address").and_then(|a| a.as_str()).ok_or("it has no address")?;
-    if crate::url::is_address(address) { Ok(address.to_owned()) } else { Err(format!("{address:?} is no host:port")) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_broker_says_where_it_is() {
-        let good = br#"{"address":"10.0.0.1:9190","started":1,"version":"0.1.0","more":[]}"#;
-        assert_eq!(broker_address(good), Ok("10.0.0.1:9190".to_owned()));
-        for bad in [&b""[..], b"10.0.0.1:9190", b"{}", br#"{"address":"nowhere"}"#, br#"{"address":5}"#] {
-            broker_address(bad).unwrap_err();
+impl From<MetadataError> for Error {
+    fn from(error: MetadataError) -> Self {
+        match error {
+            MetadataError::Coordination(error) => error.into(),
+            other => Self::Refused { code: other.code().into(), message: other.to_string() },
         }
     }
 }

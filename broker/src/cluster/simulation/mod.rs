@@ -15,12 +15,12 @@ use std::time::Duration;
 
 use client::{Client, LeaseRule, Network};
 use hqueue_coordination::{NodeKind, SharedCoordinator};
+use hqueue_metadata::paths;
 use server::Server;
 use tokio::time::{Instant, sleep};
 
 use super::{Claims, Lease, Ownership};
 use crate::data_folder::SessionBook;
-use crate::paths;
 
 const QUEUE: &str = "q";
 const BROKERS: u64 = 3;

@@ -4,17 +4,13 @@
 //! read changes, in every new session, and after a failure. So nodes that vanish, that others change or that an earlier session has left
 //! are all the same case.
 
-mod nodes;
-mod partition;
-mod payload;
 mod prepare;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::stream::{self, StreamExt};
-use hqueue_coordination::{CoordinationError, Ended, SharedCoordinator, Watched};
+use hqueue_coordination::{CoordinationError, Ended, Watched};
+use hqueue_metadata::{AddressRecord, MetadataError, Record, RegistrationWriter, SubscriptionRecord, TopicsRecord, paths};
 use hqueue_protocol::client::{ClientError, RpcClient};
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::rpc::{Unsubscribe, UnsubscribeArgs};
@@ -22,14 +18,10 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
-use self::nodes::Sessions;
-use self::partition::View;
 use super::subscription::Subscription;
-use crate::cluster::{Cluster, Turn, paths};
+use crate::cluster::Cluster;
 use crate::error::{Error, ErrorCode};
 
-/// Partitions that are written at once.
-const CONCURRENT: usize = 40;
 /// At the start, what may pass by itself is waited for so long.
 const START_PATIENCE: Duration = Duration::from_secs(10);
 /// Changes that come together are looked at together: between two looks lies so long, or what the last one took twice, if that is more.
@@ -52,20 +44,15 @@ pub(super) struct SubscriberZooKeeper {
     client: RpcClient,
     queue: String,
     subscription: Subscription,
-    turn: Turn,
+    writer: RegistrationWriter,
     /// Names this registration to brokers.
     registration: i64,
     address: String,
-    address_payload: Vec<u8>,
-    topics_payload: Vec<u8>,
     /// Those that are wanted; none before they are known.
     partitions: Vec<i16>,
-    sessions: Sessions,
-    /// With which suffixes nodes of ours may stand, by partition.
-    placed: BTreeMap<i16, BTreeSet<String>>,
+    /// The session of the last pass.
+    session: i64,
     watched: Watched,
-    /// It was registered before.
-    began: bool,
     /// Between a change and the next look.
     settle: Duration,
 }
@@ -79,15 +66,19 @@ impl SubscriberZooKeeper {
         address: String,
     ) -> Self {
         let registration = fastrand::i64(1..);
+        let record = AddressRecord {
+            address: address.clone(),
+            transport: Some("framed".to_owned()),
+            protocol: Some("binary".to_owned()),
+            registration: Some(registration),
+            ..AddressRecord::default()
+        };
+        let topics = TopicsRecord(subscription.topics.iter().map(|topic| topic.to_vec()).collect());
         Self {
-            turn: cluster.turn(&queue, &subscription.name),
-            watched: Watched::new(Arc::clone(cluster.coordinator())),
-            address_payload: payload::address(&address, registration),
-            topics_payload: payload::topics(&subscription.topics),
+            writer: cluster.store().registration(&queue, &subscription.name, &record, &topics),
+            watched: Watched::new(Arc::clone(cluster.store().coordinator())),
             partitions: Vec::new(),
-            sessions: Sessions::default(),
-            placed: BTreeMap::new(),
-            began: false,
+            session: 0,
             settle: SETTLE,
             cluster,
             client,
@@ -102,7 +93,6 @@ impl SubscriberZooKeeper {
     pub(super) async fn run(mut self, ready: oneshot::Sender<Result<(), Error>>, leave: CancellationToken) {
         let begun = self.begin(&leave).await;
         let is_begun = begun.is_ok();
-        self.began = is_begun;
         // Nobody may wait any more: then `leave` is said.
         let _ = ready.send(begun);
         if is_begun {
@@ -143,7 +133,7 @@ impl SubscriberZooKeeper {
     }
 
     async fn keep(&mut self, leave: &CancellationToken) {
-        let (mut session, mut failures, mut said) = (Some(self.sessions.now), 0, None);
+        let (mut session, mut failures, mut said) = (Some(self.session), 0, None);
         loop {
             let again = async {
                 match failures {
@@ -188,7 +178,7 @@ impl SubscriberZooKeeper {
     }
 
     fn say_registered(&self) {
-        let session = format!("{:#x}", self.sessions.now);
+        let session = format!("{:#x}", self.session);
         let (queue, subscriber, partitions) = (&self.queue, &self.subscription.name, self.partitions.len());
         tracing::info!(queue, subscriber, address = self.address, session, partitions, "registered in ZooKeeper");
     }
@@ -200,7 +190,7 @@ impl SubscriberZooKeeper {
             Error::Unreachable(format!("there is no session with ZooKeeper now ({place})"))
         })?;
         let since = Instant::now();
-        self.sessions.begin(session);
+        self.session = session;
         self.watched.begin();
         let looked = self.look_in_session(leave).await;
         self.watched.end();
@@ -211,22 +201,30 @@ impl SubscriberZooKeeper {
     async fn look_in_session(&mut self, leave: &CancellationToken) -> Result<(), Error> {
         // Wakes when a queue that was dropped is made anew.
         self.watched.expect_node(&paths::queue(&self.queue));
-        let options = self.watched.node(&paths::options(&self.queue, &self.subscription.name)).await.map_err(closed)?;
+        let options = self.watched.node(&paths::subscriber(&self.queue, &self.subscription.name)).await.map_err(closed)?;
         match &options {
             Some(options) => self.check_options(&options.payload)?,
             None => self.partitions.clear(),
         }
         if self.partitions.is_empty() {
-            // The nodes are written to their end; a broker's answer is not waited for.
-            let prepared = leave.run_until_cancelled(self.prepare()).await;
+            self.writer.remove().await?;
+            let prepare = prepare::prepare(&self.client, self.cluster.store(), &self.queue, &self.subscription);
+            let prepared = leave.run_until_cancelled(prepare).await;
             self.partitions = prepared.ok_or_else(|| Error::Unreachable("it is stopping".to_owned()))??;
         }
-        let views = self.view_partitions().await.map_err(closed)?;
-        self.write_partitions(views).await
+        match self.writer.repair(&self.partitions, &mut self.watched).await {
+            Err(MetadataError::Coordination(CoordinationError::NoNode(path))) => {
+                self.watched.expect_node(&path);
+                let message = format!("the checkpoint {path} is missing: if the broker does not restore it, set a position with seek");
+                Err(Error::Refused { code: ErrorCode::Offline, message })
+            }
+            other => Ok(other?),
+        }
     }
 
     fn check_options(&self, options: &[u8]) -> Result<(), Error> {
-        let fixed = payload::fixed_endpoints(options);
+        // Brokers report a record that cannot be read.
+        let fixed = SubscriptionRecord::from_payload(options).unwrap_or_default().addresses;
         if fixed.is_empty() {
             return Ok(());
         }
@@ -235,56 +233,12 @@ impl SubscriberZooKeeper {
         Err(Error::Refused { code: ErrorCode::Exists, message })
     }
 
-    async fn view_partitions(&mut self) -> Result<Vec<View>, Ended> {
-        let own = self.turn.suffix(self.sessions.now);
-        let views: Vec<(View, bool)> = self
-            .partitions
-            .iter()
-            .map(|p| {
-                let is_there = self.placed.get(p).is_some_and(|placed| placed.contains(&own));
-                (View::new(&self.queue, *p, &self.subscription.name, &own), is_there)
-            })
-            .collect();
-        views.iter().for_each(|(view, own)| view.expect(&mut self.watched, *own));
-        let mut seen = Vec::with_capacity(views.len());
-        for (view, own) in views {
-            seen.push(view.read(&mut self.watched, own).await?);
-        }
-        Ok(seen)
-    }
-
-    async fn write_partitions(&mut self, views: Vec<View>) -> Result<(), Error> {
-        let of: &Self = self;
-        let write = |view: View| async move {
-            let before = of.placed.get(&view.partition).cloned().unwrap_or_default();
-            (view.partition, view.write(of, before).await)
-        };
-        let tries: Vec<_> = views.into_iter().map(write).collect();
-        let all: Vec<_> = stream::iter(tries).buffer_unordered(CONCURRENT).collect().await;
-        let (mut failed, mut first) = (0, None);
-        let count = all.len();
-        for (partition, (placed, outcome)) in all {
-            self.placed.insert(partition, placed);
-            if let Err(error) = outcome {
-                failed += 1;
-                first.get_or_insert((partition, error));
-            }
-        }
-        let Some((partition, error)) = first else { return Ok(()) };
-        Err(match Error::from(error) {
-            Error::Unreachable(reason) => {
-                Error::Unreachable(format!("{failed} of {count} partitions, the first is {partition}: {reason}"))
-            }
-            other => other,
-        })
-    }
-
     /// Removes our nodes, addresses first. Then waits until brokers make no more calls.
     async fn take_back(self, was_registered: bool) {
         let (queue, subscriber) = (&self.queue, &self.subscription.name);
         let deadline = Instant::now() + REMOVAL;
-        while let Err(error) = self.remove_nodes().await {
-            if Instant::now() >= deadline || self.cluster.session() != Some(self.sessions.now) {
+        while let Err(error) = self.writer.remove().await {
+            if Instant::now() >= deadline || self.cluster.session() != Some(self.session) {
                 tracing::warn!(queue, subscriber, %error, "the registration is not removed: it goes with the session");
                 return;
             }
@@ -303,25 +257,6 @@ impl SubscriberZooKeeper {
                 tracing::warn!(queue, subscriber, %error, "unregistered, but no broker has said that calls have ended");
             }
         }
-    }
-
-    async fn remove_nodes(&self) -> Result<(), CoordinationError> {
-        let places = || self.placed.iter().flat_map(|(p, suffixes)| suffixes.iter().map(|s| (*p, s)));
-        let pairs: Vec<[String; 2]> = places()
-            .map(|(p, suffix)| nodes::names(&paths::subscriber(&self.queue, p, &self.subscription.name), suffix))
-            .collect();
-        for which in [1, 0] {
-            let paths: Vec<&String> = pairs.iter().filter_map(|pair| pair.get(which)).collect();
-            let removals: Vec<_> =
-                paths.into_iter().map(|path| nodes::remove(&**self.coordinator(), &self.sessions, path)).collect();
-            let removed: Vec<_> = stream::iter(removals).buffer_unordered(CONCURRENT).collect().await;
-            removed.into_iter().collect::<Result<(), _>>()?;
-        }
-        Ok(())
-    }
-
-    fn coordinator(&self) -> &SharedCoordinator {
-        self.cluster.coordinator()
     }
 }
 

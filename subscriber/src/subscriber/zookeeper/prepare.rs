@@ -1,82 +1,67 @@
-//! What a broker does before a subscriber can register itself: it knows the queue, and makes the subscription if the name is new.
+//! Creates the persistent nodes that a registration needs: the subscription and its checkpoints.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use hqueue_metadata::{Checkpoint, MetadataStore, SubscriptionRecord, paths};
+use hqueue_protocol::client::RpcClient;
 use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc::{DescribeQueue, DescribeQueueArgs};
 
-use super::{ANSWER, SubscriberZooKeeper, nodes, payload};
+use super::{ANSWER, Subscription};
 use crate::admin::{Admin, SubscriberSpec};
-use crate::cluster::paths;
 use crate::error::{Error, ErrorCode};
 
-impl SubscriberZooKeeper {
-    /// Sees that there is a subscription. Returns the partitions that are wanted.
-    pub(super) async fn prepare(&self) -> Result<Vec<i16>, Error> {
-        let admin = Admin::new(self.client.clone());
-        // Finds out, too, that a broker hangs: an administrator would wait longer.
-        let args = DescribeQueueArgs { queue_name: self.queue.clone().into_bytes() };
-        let described = self.client.with_call_timeout(ANSWER).call::<DescribeQueue>(&args).await?;
-        let count = described.partitions.unwrap_or_default();
-        let wanted = &self.subscription.partitions;
-        if let Some(p) = wanted.keys().find(|p| !(0..count).contains(&i32::from(**p))) {
-            let message = format!("queue {} has no partition {p}: it has {count}", self.queue);
-            return Err(Error::Refused { code: ErrorCode::Invalid, message });
-        }
-        let partitions: Vec<i16> = match wanted.is_empty() {
-            true => (0..i16::try_from(count).unwrap_or(i16::MAX)).collect(),
-            false => wanted.keys().copied().collect(),
-        };
-        let start = self.begin_places(&partitions).await?;
-        let spec = SubscriberSpec {
-            name: self.subscription.name.clone(),
-            topics: self.subscription.topics.clone(),
-            partitions: wanted.keys().copied().collect(),
-            start: Some(start),
-            ..SubscriberSpec::default()
-        };
-        match admin.add_subscriber(&self.queue, &spec).await {
-            Err(error) if error.code() != Some(ErrorCode::Exists) => Err(error),
-            _ => Ok(partitions),
-        }
-    }
+/// Checkpoints created concurrently.
+const CONCURRENCY: usize = 40;
 
-    /// Where a partition begins whose checkpoint is missing. After the start that is at the newest message: it was there before, and somebody
-    /// has deleted it.
-    pub(super) fn first_checkpoint(&self, partition: i16) -> Vec<u8> {
-        let start = if self.began { Position::Latest } else { self.start_of(partition) };
-        payload::checkpoint(start, now_ms())
+/// Creates the subscription unless it exists, and returns the partitions to register in.
+pub(super) async fn prepare(client: &RpcClient, store: &MetadataStore, queue: &str, wanted: &Subscription) -> Result<Vec<i16>, Error> {
+    // The short timeout also detects a broker that hangs, before the slower admin call.
+    let args = DescribeQueueArgs { queue_name: queue.into() };
+    let count = client.with_call_timeout(ANSWER).call::<DescribeQueue>(&args).await?.partitions.unwrap_or_default();
+    let named: Vec<i16> = wanted.partitions.keys().copied().collect();
+    if let Some(p) = named.iter().find(|p| !(0..count).contains(&i32::from(**p))) {
+        let message = format!("queue {queue} has no partition {p}: it has {count}");
+        return Err(Error::Refused { code: ErrorCode::Invalid, message });
     }
-
-    fn start_of(&self, partition: i16) -> Position {
-        let own = self.subscription.partitions.get(&partition).copied().flatten();
-        own.unwrap_or(self.subscription.start)
+    let partitions = if named.is_empty() { (0..i16::try_from(count).unwrap_or(i16::MAX)).collect() } else { named.clone() };
+    store.check_registration_fits(queue, &wanted.name, &partitions)?;
+    let mut start = partitions.first().map_or(wanted.start, |p| start_of(wanted, *p));
+    if partitions.iter().any(|p| start_of(wanted, *p) != start) {
+        // A broker takes one start position for all partitions, and keeps the checkpoints that exist.
+        start = Position::Latest;
+        let explicit: Vec<i16> = partitions.iter().copied().filter(|p| start_of(wanted, *p) != start).collect();
+        create_checkpoints(store, queue, wanted, &explicit).await?;
     }
-
-    /// A broker takes one start for all partitions. Where they differ, and the name is new, we write those checkpoints that we can tell; what
-    /// is left begins at the newest message. Returns the start that the broker is to use.
-    async fn begin_places(&self, partitions: &[i16]) -> Result<Position, Error> {
-        let starts = || partitions.iter().map(|p| self.start_of(*p));
-        let first = starts().next().unwrap_or(self.subscription.start);
-        if starts().all(|start| start == first) {
-            return Ok(first);
-        }
-        let name = &self.subscription.name;
-        if self.coordinator().get(&paths::options(&self.queue, name)).await?.is_none() {
-            let now = now_ms();
-            for &p in partitions {
-                let checkpoint = payload::checkpoint(self.start_of(p), now);
-                if !checkpoint.is_empty() {
-                    let (partition, base) = (paths::partition(&self.queue, p), paths::subscriber(&self.queue, p, name));
-                    nodes::make_place(&**self.coordinator(), &partition, &base, &checkpoint).await?;
-                }
-            }
-        }
-        Ok(Position::Latest)
+    let (name, topics) = (wanted.name.clone(), wanted.topics.clone());
+    let spec = SubscriberSpec { name, topics, partitions: named, start: Some(start), ..SubscriberSpec::default() };
+    match Admin::new(client.clone()).add_subscriber(queue, &spec).await {
+        Err(error) if error.code() == Some(ErrorCode::Exists) => create_checkpoints(store, queue, wanted, &partitions).await?,
+        other => other?,
     }
+    Ok(partitions)
 }
 
-fn now_ms() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
+fn start_of(wanted: &Subscription, partition: i16) -> Position {
+    wanted.partitions.get(&partition).copied().flatten().unwrap_or(wanted.start)
+}
+
+/// Creates checkpoints in the partitions that are new to the subscription. A checkpoint that is missing elsewhere was lost, and is
+/// left to the broker: recreating it here would skip the backlog.
+async fn create_checkpoints(store: &MetadataStore, queue: &str, wanted: &Subscription, partitions: &[i16]) -> Result<(), Error> {
+    let existing = match store.subscription(queue, &wanted.name).await {
+        Err(hqueue_metadata::MetadataError::Unreadable { .. }) => Some(SubscriptionRecord::default()),
+        other => other?,
+    };
+    let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(i64::MAX);
+    let new: Vec<i16> = partitions.iter().copied().filter(|p| !existing.as_ref().is_some_and(|record| record.reads(*p))).collect();
+    let writes = stream::iter(new).map(|partition| async move {
+        let payload = match start_of(wanted, partition) {
+            Position::Latest => Vec::new(),
+            start => Checkpoint::at(start.resolve(now, None).predecessor()).to_payload(),
+        };
+        store.create_node(&paths::checkpoint(queue, partition, &wanted.name), &payload).await.map(drop)
+    });
+    Ok(writes.buffer_unordered(CONCURRENCY).try_collect().await?)
 }

@@ -1,0 +1,103 @@
+//! Endpoint addresses and the `address` node of a registration.
+
+use std::net::Ipv6Addr;
+
+use hqueue_protocol::generated::TRegistration;
+use serde::{Deserialize, Serialize};
+
+use crate::record::{Record, from_json, text};
+use crate::{ProtocolChoice, SubscriptionOptions, TransportChoice};
+
+/// The most connections that an endpoint can ask for.
+pub const MAX_CONNECTIONS: u16 = 256;
+
+/// Whether `text` is `host:port` with a port from 1 to 65535. An IPv6 address must be in brackets.
+#[must_use]
+pub fn is_address(text: &str) -> bool {
+    text.rsplit_once(':').is_some_and(|(host, port)| {
+        let is_name = |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c));
+        let is_host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {
+            Some(v6) => {
+                let (ip, zone) = v6.split_once('%').unwrap_or((v6, "0"));
+                ip.parse::<Ipv6Addr>().is_ok() && is_name(zone)
+            }
+            None => is_name(host),
+        };
+        is_host && port.bytes().all(|b| b.is_ascii_digit()) && port.parse::<u16>().is_ok_and(|port| port > 0)
+    })
+}
+
+/// Validates an address given to a broker. Brackets around an IPv6 address are optional here, because clients in other languages
+/// often just join the host and port of their socket.
+pub fn check_address(address: &str) -> Result<(), String> {
+    let bracketed = || address.rsplit_once(':').is_some_and(|(host, port)| is_address(&format!("[{host}]:{port}")));
+    if is_address(address) || bracketed() { Ok(()) } else { Err(format!("invalid address {address:?}: expected host:port")) }
+}
+
+/// The payload of an `address` node: JSON, or plain `host:port`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddressRecord {
+    pub address: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub transport: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub protocol: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub connections: Option<u16>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tls: bool,
+    /// The id that `unsubscribe` takes. A hand-written registration has none, and is identified by its session.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub registration: Option<i64>,
+}
+
+impl AddressRecord {
+    /// Validates the endpoint of a `subscribe` request, which is given the registration `id`.
+    pub fn from_registration(request: &TRegistration, id: i64) -> Result<Self, String> {
+        // Generated code in some languages sends 0 for an unset field.
+        let connections = request.connections.filter(|n| *n != 0).map(|n| u16::try_from(n).map_err(|_| invalid_connections(n)));
+        Self {
+            address: request.address.clone().unwrap_or_default(),
+            transport: request.transport.clone(),
+            protocol: request.protocol.clone(),
+            connections: connections.transpose()?,
+            tls: false,
+            registration: Some(id),
+        }
+        .validated()
+    }
+
+    /// The transport and protocol that the endpoint asks for. Never fails for a decoded record.
+    pub fn dialect(&self) -> Result<(TransportChoice, ProtocolChoice), String> {
+        let mut options = SubscriptionOptions::default();
+        for (name, value) in [("transport", &self.transport), ("protocol", &self.protocol)] {
+            value.iter().try_for_each(|value| options.set(name, &value.trim().to_ascii_lowercase())).map_err(|error| error.to_string())?;
+        }
+        Ok((options.transport, options.protocol))
+    }
+
+    fn validated(mut self) -> Result<Self, String> {
+        self.address = self.address.trim().to_owned();
+        check_address(&self.address)?;
+        self.dialect()?;
+        match self.connections {
+            Some(n) if !(1..=MAX_CONNECTIONS).contains(&n) => Err(invalid_connections(n)),
+            _ if self.tls => Err("the address asks for TLS, which brokers do not support for endpoints".to_owned()),
+            _ => Ok(self),
+        }
+    }
+}
+
+fn invalid_connections(n: impl std::fmt::Display) -> String {
+    format!("{n} connections: expected 1 to {MAX_CONNECTIONS}")
+}
+
+impl Record for AddressRecord {
+    fn from_payload(payload: &[u8]) -> Result<Self, String> {
+        let record = text(payload).and_then(|text| match text.starts_with('{') {
+            true => from_json(payload),
+            false => Ok(Self { address: text.trim_matches(['"', '\'']).to_owned(), ..Self::default() }),
+        });
+        record.map_err(|reason| format!("the address cannot be read: {reason}"))?.validated()
+    }
+}

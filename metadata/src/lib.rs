@@ -1,0 +1,33 @@
+//! The znode layout that brokers and the SDK share, as described in `zk-layout.md`.
+//!
+//! Only this crate builds [`paths`] and encodes payloads. Each payload is a [`Record`]. [`MetadataStore`] reads and updates records
+//! through any coordinator, and [`RegistrationWriter`] maintains the ephemeral nodes of a subscriber's endpoint.
+
+mod address;
+mod assignment;
+mod checkpoint;
+mod cluster;
+mod error;
+mod options;
+pub mod paths;
+mod queue;
+mod record;
+mod registration;
+mod store;
+mod subscription;
+#[cfg(test)]
+mod tests;
+mod topics;
+
+pub use address::{AddressRecord, MAX_CONNECTIONS, check_address, is_address};
+pub use assignment::Assignment;
+pub use checkpoint::Checkpoint;
+pub use cluster::{BrokerRecord, MarkRecord, OwnerRecord, StoreKind, is_balancer_on};
+pub use error::MetadataError;
+pub use options::{OPTION_NAMES, OnPoison, OptionError, Ordering, ProtocolChoice, SubscriptionOptions, TransportChoice};
+pub use queue::{FullPolicy, QueueRecord, QueueState, Retention};
+pub use record::{Record, Versioned};
+pub use registration::RegistrationWriter;
+pub use store::{FORMAT_VERSION, MetadataStore};
+pub use subscription::SubscriptionRecord;
+pub use topics::{TopicsRecord, check_topics};

@@ -1,0 +1,86 @@
+//! Znode paths, relative to the cluster's root.
+
+use hqueue_protocol::names::SubscriberName;
+
+pub const BROKERS: &str = "/brokers";
+pub const QUEUES: &str = "/queues";
+pub const BALANCER: &str = "/balancer";
+/// The prefix of the sequential nodes of the balancer election.
+pub const CANDIDATE: &str = "/balancer/n-";
+pub const MARKS: &str = "/marks";
+pub const EMPTYING: &str = "/emptying";
+pub const DECOMMISSIONED: &str = "/decommissioned";
+pub const STORE: &str = "/store";
+pub const FORMAT: &str = "/format";
+
+pub fn broker(name: &str) -> String {
+    format!("{BROKERS}/{name}")
+}
+
+/// Marks a broker as permanently removed.
+pub fn decommissioned(broker: &str) -> String {
+    format!("{DECOMMISSIONED}/{broker}")
+}
+
+/// A broker's id reservation in a shared store.
+pub fn mark(broker: &str) -> String {
+    format!("{MARKS}/{broker}")
+}
+
+/// The lock held while a queue's table is truncated or removed. It is outside the queue's subtree, which is deleted under this lock.
+pub fn emptying(queue: &str) -> String {
+    format!("{EMPTYING}/{queue}")
+}
+
+pub fn queue(queue: &str) -> String {
+    format!("{QUEUES}/{queue}")
+}
+
+pub fn assignment(queue: &str) -> String {
+    format!("{QUEUES}/{queue}/assignment")
+}
+
+pub fn subscribers(queue: &str) -> String {
+    format!("{QUEUES}/{queue}/subscribers")
+}
+
+/// The node of a [`SubscriptionRecord`](crate::SubscriptionRecord).
+pub fn subscriber(queue: &str, subscriber: &str) -> String {
+    format!("{QUEUES}/{queue}/subscribers/{subscriber}")
+}
+
+pub fn changing(queue: &str) -> String {
+    format!("{QUEUES}/{queue}/changing")
+}
+
+/// The lock held while a command changes a subscriber.
+pub fn changing_subscriber(queue: &str, subscriber: &str) -> String {
+    format!("{QUEUES}/{queue}/changing/{subscriber}")
+}
+
+pub fn partition(queue: &str, partition: i16) -> String {
+    format!("{QUEUES}/{queue}/{partition}")
+}
+
+pub fn owner(queue: &str, partition: i16) -> String {
+    format!("{QUEUES}/{queue}/{partition}/owner")
+}
+
+pub fn checkpoint(queue: &str, partition: i16, subscriber: &str) -> String {
+    format!("{QUEUES}/{queue}/{partition}/{subscriber}")
+}
+
+/// The `topics` and `address` nodes of a registration, in that order, under the path of a checkpoint.
+pub fn registration(checkpoint: &str, suffix: &str) -> [String; 2] {
+    [format!("{checkpoint}/topics{suffix}"), format!("{checkpoint}/address{suffix}")]
+}
+
+/// The registration's suffix, if this child of a checkpoint is an address node. It is empty for a subscriber's first process.
+pub fn address_suffix(child: &str) -> Option<&str> {
+    child.strip_prefix("address").filter(|rest| rest.is_empty() || rest.starts_with('-'))
+}
+
+/// Whether this child of a partition is a checkpoint. `owner` is not a valid subscriber name.
+pub fn is_subscriber(child: &str) -> bool {
+    SubscriberName::parse(child).is_ok()
+}

@@ -1,0 +1,200 @@
+//! The persistent configuration and state of a queue.
+
+use std::collections::BTreeMap;
+
+use hqueue_protocol::generated::TQueueSpec;
+use hqueue_protocol::{limits, text};
+use hqueue_protocol::names::QueueName;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::Record;
+
+/// Configuration keys with a known effect. Any other key that starts with `hbase.` is stored too.
+const KNOWN_KEYS: [&str; 7] = [
+    "hbase.hqueue.partitionsPerRegion",
+    "hbase.hqueue.compression",
+    "hbase.hregion.memstore.flush.size",
+    "hbase.hregion.majorcompaction",
+    "hbase.hstore.compaction.min",
+    "hbase.hstore.compaction.max",
+    "hbase.hstore.blockingStoreFiles",
+];
+const CONFIGURATION_PREFIX: &str = "hbase.";
+const OUR_PREFIX: &str = "hbase.hqueue.";
+
+/// Whether a queue accepts puts and delivers messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum QueueState {
+    Enabled,
+    Disabled,
+    /// Its data is being removed. An interrupted removal resumes at startup.
+    Dropping,
+}
+
+impl QueueState {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Enabled => "enabled",
+            Self::Disabled => "disabled",
+            Self::Dropping => "dropping",
+        }
+    }
+}
+
+/// The payload of a queue's node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct QueueRecord {
+    pub uid: Uuid,
+    pub partitions: i16,
+    pub ttl_seconds: i64,
+    pub configuration: BTreeMap<String, String>,
+    pub state: QueueState,
+    /// Milliseconds since 1970 UTC.
+    pub created: i64,
+    /// Set by a standalone broker until the queue's storage exists.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub creating: bool,
+    #[serde(flatten, default)]
+    pub retention: Retention,
+}
+
+/// A queue's size limit, and what happens when it is reached.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Retention {
+    /// Bytes of messages over all partitions. `None` means no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub max_bytes: Option<i64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub when_full: Option<FullPolicy>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_unread: bool,
+}
+
+/// What a put does when the queue is full.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FullPolicy {
+    Reject,
+    DropOldest,
+}
+
+impl FullPolicy {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Reject => "reject",
+            Self::DropOldest => "drop_oldest",
+        }
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        [Self::Reject, Self::DropOldest].into_iter().find(|policy| text::is_keyword(text, policy.name()))
+    }
+}
+
+impl Retention {
+    fn from_spec(spec: &TQueueSpec) -> Result<Self, String> {
+        let keep_unread = spec.keep_unread.unwrap_or_default();
+        // Generated Rust code sends these values for unset fields.
+        let is_unset = spec.max_bytes == Some(0) && spec.when_full.as_deref() == Some("") && !keep_unread;
+        if is_unset {
+            return Ok(Self::default());
+        }
+        let Some(max_bytes) = spec.max_bytes else {
+            if spec.when_full.is_some() || keep_unread {
+                return Err("when_full and keep_unread say what happens at max_bytes, which is not given".to_owned());
+            }
+            return Ok(Self::default());
+        };
+        if max_bytes < 1 {
+            return Err(format!("max_bytes is {max_bytes}: it must be 1 or more"));
+        }
+        let text = spec.when_full.as_deref().unwrap_or(FullPolicy::Reject.name());
+        let when_full = FullPolicy::parse(text)
+            .ok_or_else(|| format!("when_full is {text:?}: it must be reject or drop_oldest"))?;
+        if keep_unread && when_full == FullPolicy::Reject {
+            return Err("keep_unread goes with drop_oldest: with reject nothing is dropped anyway".to_owned());
+        }
+        Ok(Self { max_bytes: Some(max_bytes), when_full: Some(when_full), keep_unread })
+    }
+}
+
+impl QueueRecord {
+    /// Validates a `createQueue` request.
+    pub fn from_spec(spec: &TQueueSpec, created: i64) -> Result<(QueueName, Self), String> {
+        let name =
+            QueueName::from_bytes(spec.name.as_deref().unwrap_or_default()).and_then(|name| QueueName::parse_new(name.as_str()));
+        let name = name.map_err(|error| error.to_string())?;
+        let partitions = spec.partitions.unwrap_or_default();
+        let partitions = i16::try_from(partitions).ok().filter(|n| *n >= 1).ok_or_else(|| {
+            format!("{partitions} partitions: a queue has 1 to {} partitions", limits::MAX_PARTITIONS)
+        })?;
+        let ttl_seconds = spec.ttl_seconds.unwrap_or_default();
+        if ttl_seconds < 1 {
+            return Err(format!("a TTL of {ttl_seconds} seconds: it must be 1 or more"));
+        }
+        let configuration = spec.configuration.clone().unwrap_or_default();
+        if let Some(key) = configuration.keys().find(|key| !key.starts_with(CONFIGURATION_PREFIX)) { return Err(unknown_key(key)); }
+        let retention = Retention::from_spec(spec)?;
+        let record = Self {
+            uid: Uuid::new_v4(),
+            partitions,
+            ttl_seconds,
+            configuration,
+            state: QueueState::Enabled,
+            created,
+            creating: false,
+            retention,
+        };
+        Ok((name, record))
+    }
+
+    /// The record of this queue's dead-letter queue.
+    pub fn for_dead_letters(&self, created: i64) -> Self {
+        Self {
+            uid: Uuid::new_v4(),
+            partitions: 1,
+            ttl_seconds: self.ttl_seconds,
+            configuration: BTreeMap::new(),
+            state: QueueState::Enabled,
+            created,
+            creating: false,
+            // No limit: a dead letter must not be evicted, and rejecting one would block its partition.
+            retention: Retention::default(),
+        }
+    }
+
+    /// Warnings about configuration keys that have no known effect on the store.
+    pub fn notices(&self, in_hbase: bool) -> Vec<String> {
+        let keys = self.configuration.keys();
+        if in_hbase {
+            let unknown = keys.filter(|key| !KNOWN_KEYS.contains(&key.as_str()));
+            unknown
+                .map(|key| format!("{key} is kept as an attribute of the table; whether HBase heeds it there is not known"))
+                .collect()
+        } else {
+            keys.map(|key| format!("{key} is kept, but has no effect on the embedded log")).collect()
+        }
+    }
+
+    /// Rejects a size limit and misspelled keys. The store validates the values.
+    pub fn check_for_hbase(&self) -> Result<(), String> {
+        if let Some(max_bytes) = self.retention.max_bytes {
+            return Err(format!(
+                "a queue in HBase has no limit of its size ({max_bytes} bytes were asked for): HBase's own quotas set one for its table, in \
+                 its shell: set_quota TYPE => SPACE, TABLE => 'QUEUE', LIMIT => '{max_bytes}', POLICY => NO_INSERTS"
+            ));
+        }
+        let is_unknown = |key: &&String| key.starts_with(OUR_PREFIX) && !KNOWN_KEYS.contains(&key.as_str());
+        self.configuration.keys().find(is_unknown).map_or(Ok(()), |key| Err(unknown_key(key)))
+    }
+}
+
+impl Record for QueueRecord {}
+
+fn unknown_key(key: &str) -> String {
+    let nearest = text::nearest(key, KNOWN_KEYS).unwrap_or_default();
+    format!("there is no configuration key {key:?}; the nearest known one is {nearest}")
+}
+

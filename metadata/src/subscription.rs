@@ -1,0 +1,64 @@
+//! The persistent configuration of a subscription.
+
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Map, Value};
+
+use crate::record::{Record, from_json};
+use crate::{OptionError, SubscriptionOptions};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SubscriptionRecord {
+    /// Fixed endpoints, as `host:port`.
+    pub addresses: Vec<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
+    /// Empty means all. For a subscriber that registers, these are the last known topics.
+    #[serde(with = "crate::topics")]
+    pub topics: Vec<Vec<u8>>,
+    /// Sorted. Empty means all.
+    pub partitions: Vec<i16>,
+    #[serde(deserialize_with = "options")]
+    pub options: SubscriptionOptions,
+}
+
+impl SubscriptionRecord {
+    /// Validates the record for a queue with this many partitions. Decoding does not, so that a command can correct an option.
+    pub fn check(&self, partitions: i16) -> Result<(), String> {
+        self.options.check().map_err(|error| error.to_string())?;
+        match self.partitions.iter().find(|p| !(0..partitions).contains(*p)) {
+            Some(p) => Err(format!("there is no partition {p}: the queue has {partitions}")),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether the subscription includes the partition.
+    pub fn reads(&self, partition: i16) -> bool {
+        self.partitions.is_empty() || self.partitions.binary_search(&partition).is_ok()
+    }
+}
+
+impl Record for SubscriptionRecord {
+    fn from_payload(payload: &[u8]) -> Result<Self, String> {
+        let mut record: Self = from_json(payload)?;
+        record.addresses.iter_mut().for_each(|address| *address = address.trim().to_owned());
+        record.partitions.sort_unstable();
+        record.partitions.dedup();
+        Ok(record)
+    }
+}
+
+/// String values go through the parsers of the command line, so a hand-written node can say `"30s"` or `"1 MiB"`.
+fn options<'de, D: Deserializer<'de>>(from: D) -> Result<SubscriptionOptions, D::Error> {
+    let entries = Map::deserialize(from)?.into_iter().map(|(name, value)| (name.to_ascii_lowercase().replace('_', "-"), value));
+    let (strings, rest): (Map<_, _>, Map<_, _>) = entries.partition(|(_, value)| value.is_string());
+    let mut options = SubscriptionOptions::deserialize(Value::Object(rest)).map_err(Error::custom)?;
+    for (name, value) in &strings {
+        match options.set(name, &value.as_str().unwrap_or_default().to_ascii_lowercase()) {
+            Ok(()) | Err(OptionError::Unknown(_)) => {}
+            Err(error) => return Err(Error::custom(error)),
+        }
+    }
+    Ok(options)
+}
