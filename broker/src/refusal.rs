@@ -1,6 +1,7 @@
 //! What a broker answers when it does not do what it was asked.
 
 use hqueue_coordination::CoordinationError;
+use hqueue_metadata::MetadataError;
 use hqueue_protocol::generated::{HQueueError, TErrorCode};
 use hqueue_storage::store::StoreError;
 
@@ -63,13 +64,12 @@ impl From<StoreError> for Refusal {
 
 impl From<CoordinationError> for Refusal {
     fn from(error: CoordinationError) -> Self {
-        let code = match error {
-            CoordinationError::NodeExists(_) => TErrorCode::EXISTS,
-            CoordinationError::NoNode(_) => TErrorCode::NOT_FOUND,
-            CoordinationError::TooLarge { .. } => TErrorCode::TOO_LARGE,
-            CoordinationError::Away(_) => TErrorCode::BUSY,
-            _ => TErrorCode::FAILED,
-        };
-        Self::new(code, error.to_string())
+        MetadataError::from(error).into()
+    }
+}
+
+impl From<MetadataError> for Refusal {
+    fn from(error: MetadataError) -> Self {
+        Self::new(error.code(), error.to_string())
     }
 }

@@ -4,8 +4,10 @@
 //! [`conformance`] says as tests what every implementation must do. `zk-layout.md` at the root of the repository lists the nodes.
 
 mod claim;
+#[cfg(feature = "testing")]
 pub mod conformance;
 mod coordinator;
+#[cfg(feature = "embedded")]
 pub mod embedded;
 mod leftover;
 mod path;

@@ -3,6 +3,7 @@
 use std::net::Ipv6Addr;
 
 use hqueue_protocol::generated::TRegistration;
+use hqueue_protocol::text::is_keyword;
 use serde::{Deserialize, Serialize};
 
 use crate::record::{Record, from_json, text};
@@ -54,8 +55,8 @@ pub struct AddressRecord {
 impl AddressRecord {
     /// Validates the endpoint of a `subscribe` request, which is given the registration `id`.
     pub fn from_registration(request: &TRegistration, id: i64) -> Result<Self, String> {
-        // Generated code in some languages sends 0 for an unset field.
-        let connections = request.connections.filter(|n| *n != 0).map(|n| u16::try_from(n).map_err(|_| invalid_connections(n)));
+        let connections = request.connections.as_deref().filter(|text| !text.is_empty() && !is_keyword(text, "auto"));
+        let connections = connections.map(|text| text.trim().parse().map_err(|_| invalid_connections(format!("{text:?}"))));
         Self {
             address: request.address.clone().unwrap_or_default(),
             transport: request.transport.clone(),
