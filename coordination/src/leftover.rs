@@ -30,7 +30,12 @@ pub async fn remove_leftover(coordinator: &dyn Coordinator, path: &str, is_ours:
 }
 
 /// [`remove_leftover`] for a caller that has just read the node.
-pub(crate) async fn remove_found(coordinator: &dyn Coordinator, path: &str, found: &Node, is_ours: impl Fn(&Node) -> bool) -> Result<Leftover, E> {
+pub(crate) async fn remove_found(
+    coordinator: &dyn Coordinator,
+    path: &str,
+    found: &Node,
+    is_ours: impl Fn(&Node) -> bool,
+) -> Result<Leftover, E> {
     let version = match coordinator.set(path, &found.payload, Some(found.version)).await {
         Ok(version) => version,
         Err(E::NoNode(_)) => return Ok(Leftover::Gone),

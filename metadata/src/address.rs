@@ -72,7 +72,10 @@ impl AddressRecord {
     pub fn dialect(&self) -> Result<(TransportChoice, ProtocolChoice), String> {
         let mut options = SubscriptionOptions::default();
         for (name, value) in [("transport", &self.transport), ("protocol", &self.protocol)] {
-            value.iter().try_for_each(|value| options.set(name, &value.trim().to_ascii_lowercase())).map_err(|error| error.to_string())?;
+            value
+                .iter()
+                .try_for_each(|value| options.set(name, &value.trim().to_ascii_lowercase()))
+                .map_err(|error| error.to_string())?;
         }
         Ok((options.transport, options.protocol))
     }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use hqueue_protocol::generated::TQueueSpec;
-use hqueue_protocol::{limits, text};
 use hqueue_protocol::names::QueueName;
+use hqueue_protocol::{limits, text};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -111,8 +111,8 @@ impl Retention {
             return Err(format!("max_bytes is {max_bytes}: it must be 1 or more"));
         }
         let text = spec.when_full.as_deref().unwrap_or(FullPolicy::Reject.name());
-        let when_full = FullPolicy::parse(text)
-            .ok_or_else(|| format!("when_full is {text:?}: it must be reject or drop_oldest"))?;
+        let when_full =
+            FullPolicy::parse(text).ok_or_else(|| format!("when_full is {text:?}: it must be reject or drop_oldest"))?;
         if keep_unread && when_full == FullPolicy::Reject {
             return Err("keep_unread goes with drop_oldest: with reject nothing is dropped anyway".to_owned());
         }
@@ -127,15 +127,18 @@ impl QueueRecord {
             QueueName::from_bytes(spec.name.as_deref().unwrap_or_default()).and_then(|name| QueueName::parse_new(name.as_str()));
         let name = name.map_err(|error| error.to_string())?;
         let partitions = spec.partitions.unwrap_or_default();
-        let partitions = i16::try_from(partitions).ok().filter(|n| *n >= 1).ok_or_else(|| {
-            format!("{partitions} partitions: a queue has 1 to {} partitions", limits::MAX_PARTITIONS)
-        })?;
+        let partitions = i16::try_from(partitions)
+            .ok()
+            .filter(|n| *n >= 1)
+            .ok_or_else(|| format!("{partitions} partitions: a queue has 1 to {} partitions", limits::MAX_PARTITIONS))?;
         let ttl_seconds = spec.ttl_seconds.unwrap_or_default();
         if ttl_seconds < 1 {
             return Err(format!("a TTL of {ttl_seconds} seconds: it must be 1 or more"));
         }
         let configuration = spec.configuration.clone().unwrap_or_default();
-        if let Some(key) = configuration.keys().find(|key| !key.starts_with(CONFIGURATION_PREFIX)) { return Err(unknown_key(key)); }
+        if let Some(key) = configuration.keys().find(|key| !key.starts_with(CONFIGURATION_PREFIX)) {
+            return Err(unknown_key(key));
+        }
         let retention = Retention::from_spec(spec)?;
         let record = Self {
             uid: Uuid::new_v4(),
@@ -197,4 +200,3 @@ fn unknown_key(key: &str) -> String {
     let nearest = text::nearest(key, KNOWN_KEYS).unwrap_or_default();
     format!("there is no configuration key {key:?}; the nearest known one is {nearest}")
 }
-

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt};
-use hqueue_coordination::{Claim, CoordinationError, Node, Purpose, Reservation, SessionState, SharedCoordinator, Watched, claim, remove_leftover};
+use hqueue_coordination::{
+    Claim, CoordinationError, Node, Purpose, Reservation, SessionState, SharedCoordinator, Watched, claim, remove_leftover,
+};
 use parking_lot::Mutex;
 
 use crate::{AddressRecord, MetadataError, Record, TopicsRecord, paths};

@@ -170,7 +170,13 @@ impl MetadataStore {
 
     /// Prepares a registration without writing it. All registrations of a session must come from one store or its clones, and each
     /// needs its own `address.registration`.
-    pub fn registration(&self, queue: &str, subscriber: &str, address: &AddressRecord, topics: &TopicsRecord) -> RegistrationWriter {
+    pub fn registration(
+        &self,
+        queue: &str,
+        subscriber: &str,
+        address: &AddressRecord,
+        topics: &TopicsRecord,
+    ) -> RegistrationWriter {
         RegistrationWriter::new(Arc::clone(&self.coordinator), Arc::clone(&self.primaries), queue, subscriber, address, topics)
     }
 

@@ -33,7 +33,10 @@ fn store() -> MetadataStore {
 fn released_payloads_round_trip() {
     let queue: QueueRecord = round_trip("queue");
     assert_eq!((queue.partitions, queue.ttl_seconds, queue.state), (4, 3600, QueueState::Enabled));
-    assert_eq!(queue.retention, Retention { max_bytes: Some(1_000_000), when_full: Some(FullPolicy::DropOldest), keep_unread: true });
+    assert_eq!(
+        queue.retention,
+        Retention { max_bytes: Some(1_000_000), when_full: Some(FullPolicy::DropOldest), keep_unread: true }
+    );
     assert_eq!(round_trip::<QueueRecord>("queue-unlimited").retention, Retention::default());
     let subscription: SubscriptionRecord = round_trip("subscription");
     assert!(subscription.paused && subscription.options.retry_min == Duration::from_secs(2));
@@ -57,7 +60,8 @@ fn hand_written_payloads_are_read_as_meant() {
     assert_eq!(Checkpoint::from_payload(&saved(r#"{"timestamp": 7, "sequence": 1}"#), 0).unwrap().id, MessageId::new(7, 1));
     let assignment = Assignment::from_payload(&saved(r#"{"brokers": {"a": "0 - 1, 3"}}"#), 4).unwrap();
     assert_eq!((assignment.partitions_of("a").collect(), assignment.broker_of(2)), (vec![0, 1, 3], None));
-    let text = r#"{"partitions": [2, 0], "options": {"Retry_Min": 2000, "retry-max": "1m30s", "on-poison": "Block", "new": "x"}}"#;
+    let text =
+        r#"{"partitions": [2, 0], "options": {"Retry_Min": 2000, "retry-max": "1m30s", "on-poison": "Block", "new": "x"}}"#;
     let SubscriptionRecord { options, partitions, .. } = SubscriptionRecord::from_payload(&saved(text)).unwrap();
     assert_eq!((options.retry_min.as_secs(), options.retry_max.as_secs(), options.on_poison), (2, 90, OnPoison::Block));
     assert_eq!(partitions, [0, 2]);

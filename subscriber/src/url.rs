@@ -1,6 +1,7 @@
 //! Where a client connects to: `[hqueue://]host:port[,host:port]` or `zk://host:port[,host:port][/root]`.
 
 use hqueue_coordination::zookeeper::ZooKeeperOptions;
+pub use hqueue_metadata::is_address;
 use hqueue_protocol::text::trim;
 
 use crate::error::Error;
@@ -41,19 +42,6 @@ fn addresses(hosts: &str) -> Result<Vec<String>, String> {
             }
         })
         .collect()
-}
-
-/// `host:port` with a port of 1 to 65535; an IPv6 address stands in brackets.
-#[must_use]
-pub fn is_address(text: &str) -> bool {
-    text.rsplit_once(':').is_some_and(|(host, port)| {
-        let bare = host.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
-        let host_fits = match bare {
-            Some(v6) => v6.parse::<std::net::Ipv6Addr>().is_ok(),
-            None => !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_')),
-        };
-        host_fits && port.bytes().all(|b| b.is_ascii_digit()) && port.parse::<u16>().is_ok_and(|p| p > 0)
-    })
 }
 
 #[cfg(test)]

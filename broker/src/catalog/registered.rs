@@ -5,7 +5,7 @@
 use hqueue_protocol::names::SubscriberName;
 use serde::{Deserialize, Serialize};
 
-use super::subscribers::{check_address, check_topics};
+use super::subscribers::check_address;
 use crate::subscription::{EndpointSpec, SubscriptionOptions};
 
 /// Connections to an endpoint at most.
@@ -76,11 +76,7 @@ pub fn read_address(payload: &[u8], session: Option<i64>) -> Result<EndpointSpec
 
 /// Reads a `topics` node: a JSON list of texts, or of lists of numbers where a topic is not UTF-8. Empty: all.
 pub fn read_topics(payload: &[u8]) -> Result<Vec<Vec<u8>>, String> {
-    if payload.is_empty() {
-        return Ok(Vec::new());
-    }
-    let topics = crate::subscription::topics_from_json(payload).map_err(|error| format!("the topics cannot be read: {error}"))?;
-    check_topics(topics).map_err(|refusal| refusal.message)
+    <hqueue_metadata::TopicsRecord as hqueue_metadata::Record>::from_payload(payload).map(|topics| topics.0)
 }
 
 /// What stands behind `address` or `topics` in the name of a node: empty for the first process. `None`: it is no such node.

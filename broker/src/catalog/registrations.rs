@@ -16,7 +16,7 @@ use super::registered::{self, AddressRecord};
 use super::subscribers::{self, NewSubscriber};
 use crate::paths;
 use crate::refusal::Refusal;
-use crate::subscription::{SubscriptionRecord, topics_to_json};
+use crate::subscription::SubscriptionRecord;
 
 /// A registration ends when it was not renewed for so long.
 pub const LIFETIME: Duration = Duration::from_secs(10);
@@ -209,7 +209,10 @@ impl Catalog {
             .iter()
             .map(|p| paths::checkpoint(registration.queue.name.as_str(), *p, &registration.subscriber))
             .collect();
-        let (topics, address) = (topics_to_json(&registration.topics), registration.address.to_payload());
+        let (topics, address) = (
+            hqueue_metadata::Record::to_payload(&hqueue_metadata::TopicsRecord(registration.topics.clone())),
+            registration.address.to_payload(),
+        );
         let writes: Vec<_> = bases.into_iter().map(|base| self.write_pair(base, id, &topics, &address)).collect();
         let results: Vec<_> = stream::iter(writes).buffer_unordered(CONCURRENT_WRITES).collect().await;
         let mut outcome = Ok(());

@@ -78,7 +78,12 @@ impl Balancer {
     }
 
     /// Returns when the next pass is due even if nothing changes.
-    async fn pass(&self, watched: &mut Watched, session: Option<i64>, grace: &mut Grace) -> Result<Option<Instant>, MetadataError> {
+    async fn pass(
+        &self,
+        watched: &mut Watched,
+        session: Option<i64>,
+        grace: &mut Grace,
+    ) -> Result<Option<Instant>, MetadataError> {
         let Some(session) = session else { return Ok(None) };
         let elected = self.election.campaign(watched, session).await?;
         if !self.elected.swap(elected, Ordering::Relaxed) && elected {
@@ -120,10 +125,15 @@ impl Balancer {
             let Ok(record) = QueueRecord::from_payload(&node.payload) else { continue };
             let partitions = record.partitions;
             if record.state == QueueState::Dropping {
-                if !self.is_shared && !has_owner(watched, &name, partitions).await? && self.store.delete_queue(&name, &node).await? {
+                if !self.is_shared
+                    && !has_owner(watched, &name, partitions).await?
+                    && self.store.delete_queue(&name, &node).await?
+                {
                     tracing::info!(queue = name, "removed");
                 }
-            } else if let Ok(assignment) = assigned.as_ref().map(|node| Assignment::from_payload(&node.payload, partitions)).transpose() {
+            } else if let Ok(assignment) =
+                assigned.as_ref().map(|node| Assignment::from_payload(&node.payload, partitions)).transpose()
+            {
                 snapshot.insert(name.clone(), (record, assigned));
                 queues.push(Spread { name, partitions, assignment });
             }
@@ -143,7 +153,8 @@ impl Balancer {
                 assignment = assignment.with(&self.store.last_owners(&queue).await?, record.partitions);
             }
             // The queue may have been recreated with another number of partitions.
-            self.store.queue(&queue).await?.is_some_and(|now| now.record.uid == record.uid) && self.store.create(&path, &assignment).await?
+            self.store.queue(&queue).await?.is_some_and(|now| now.record.uid == record.uid)
+                && self.store.create(&path, &assignment).await?
         };
         if written {
             tracing::info!(queue, brokers = ?assignment.counts(), "assigned");

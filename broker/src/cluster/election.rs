@@ -37,7 +37,8 @@ impl Election {
         }
         if !candidates.contains(&session) && !self.is_candidate(session).await? {
             self.store.create_node(paths::BALANCER, &[]).await?;
-            let created = self.store.coordinator().create(paths::CANDIDATE, self.broker.as_bytes(), NodeKind::EphemeralSequential).await?;
+            let created =
+                self.store.coordinator().create(paths::CANDIDATE, self.broker.as_bytes(), NodeKind::EphemeralSequential).await?;
             *self.candidate.lock() = Some(created.path);
         }
         Ok(candidates.first() == Some(&session))

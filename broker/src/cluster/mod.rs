@@ -25,9 +25,9 @@ mod spreading;
 
 use std::sync::Arc;
 
-pub use hqueue_metadata::{Assignment, OwnerRecord};
 pub use balancer::{Balancer, make_roots, remove_queue_nodes};
 pub use claims::{Claimed, Claims, release};
+pub use hqueue_metadata::{Assignment, OwnerRecord};
 pub use lease::Lease;
 pub use marks::BrokerMarks;
 pub use members::{Members, hex};

@@ -81,7 +81,9 @@ pub fn spread(queues: &[Spread], brokers: &BTreeSet<String>, policy: Policy<'_>)
         level(&mut targets, &mut loads);
     }
     // What is given away without evenness is spread over nobody: it is due once evenness is asked for.
-    let over = |queue: &Spread| if even || (policy == Policy::Failover && queue.assignment.is_none()) { brokers.clone() } else { BTreeSet::new() };
+    let over = |queue: &Spread| {
+        if even || (policy == Policy::Failover && queue.assignment.is_none()) { brokers.clone() } else { BTreeSet::new() }
+    };
     let spread = due.iter().zip(targets).map(|(queue, target)| (queue.name.clone(), give(queue, target, over(queue))));
     spread.collect()
 }
@@ -102,7 +104,12 @@ fn share<'a>(queue: &Spread, brokers: &'a BTreeSet<String>, loads: &BTreeMap<&st
 }
 
 /// What each broker has, and of what has none a share for those with the least.
-fn orphans_given<'a>(queue: &'a Spread, brokers: &'a BTreeSet<String>, loads: &BTreeMap<&str, usize>, policy: Policy<'_>) -> BTreeMap<&'a str, usize> {
+fn orphans_given<'a>(
+    queue: &'a Spread,
+    brokers: &'a BTreeSet<String>,
+    loads: &BTreeMap<&str, usize>,
+    policy: Policy<'_>,
+) -> BTreeMap<&'a str, usize> {
     let mut target = queue.loads(brokers);
     if let Policy::Pinned { decommissioned } = policy {
         let holders = (0..queue.partitions).filter_map(|p| queue.broker_of(p)).map(|broker| &**broker);

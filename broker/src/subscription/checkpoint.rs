@@ -6,100 +6,18 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{CoordinationError, SharedCoordinator};
-use hqueue_protocol::id::MessageId;
-use serde::{Deserialize, Serialize};
+pub use hqueue_metadata::Checkpoint;
+use hqueue_metadata::paths;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::worker::SubscriptionWorker;
-use crate::paths;
 use crate::tasks::TaskScope;
 
 /// A node is written at most once in so long.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// So many writes are under way at once: ZooKeeper's client takes no more than 48 requests.
 const CONCURRENT_WRITES: usize = 32;
-
-/// How far a subscription has come in a partition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Checkpoint {
-    /// Everything wanted at or below it is consumed or expired.
-    pub id: MessageId,
-    /// The running number of the message behind it, if it is known: tells how many expire unread.
-    pub number: Option<u64>,
-    /// How often the batch behind it was tried.
-    pub attempts: u32,
-    /// The last id of that batch.
-    pub attempts_to: Option<MessageId>,
-    /// Where the subscription began: what lies at or below never was its business. `None`: not known, or at the oldest message.
-    pub began: Option<MessageId>,
-    /// The version of the node that holds it.
-    pub version: i32,
-}
-
-/// The node's payload.
-#[derive(Debug, Serialize, Deserialize)]
-struct Payload {
-    timestamp: i64,
-    sequence: i16,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    number: Option<u64>,
-    #[serde(default, skip_serializing_if = "is_zero")]
-    attempts: u32,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    attempts_to: Option<String>,
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    began: Option<String>,
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "what serde asks for")]
-fn is_zero(n: &u32) -> bool {
-    *n == 0
-}
-
-impl Checkpoint {
-    #[must_use]
-    pub const fn at(id: MessageId) -> Self {
-        Self { id, number: None, attempts: 0, attempts_to: None, began: None, version: 0 }
-    }
-
-    /// That of a subscription that begins behind this id.
-    #[must_use]
-    pub fn first(id: MessageId) -> Self {
-        Self { began: (id > MessageId::MIN).then_some(id), ..Self::at(id) }
-    }
-
-    /// Somebody moves it: where the subscription began stays, unless it is to go on before that.
-    #[must_use]
-    pub fn moved_to(self, to: Self) -> Self {
-        Self { began: to.began.or(self.began).map(|began| began.min(to.id)), ..to }
-    }
-
-    #[must_use]
-    pub fn to_payload(self) -> Vec<u8> {
-        let payload = Payload {
-            timestamp: self.id.timestamp,
-            sequence: self.id.sequence,
-            number: self.number,
-            attempts: self.attempts,
-            attempts_to: self.attempts_to.map(|id| id.to_string()),
-            began: self.began.map(|id| id.to_string()),
-        };
-        serde_json::to_vec(&payload).unwrap_or_default()
-    }
-
-    /// Reads a node. The error says what is wrong with it.
-    pub fn from_payload(payload: &[u8], version: i32) -> Result<Self, String> {
-        let read: Payload = serde_json::from_slice(payload).map_err(|error| format!("the checkpoint cannot be read: {error}"))?;
-        let parse = |id: Option<String>| id.map(|id| id.parse::<MessageId>().map_err(|error| error.to_string())).transpose();
-        let (attempts_to, began) = (parse(read.attempts_to)?, parse(read.began)?);
-        if read.timestamp < 0 || read.sequence < 0 {
-            return Err(format!("the checkpoint {}:{} is negative", read.timestamp, read.sequence));
-        }
-        let id = MessageId::new(read.timestamp, read.sequence);
-        Ok(Self { id, number: read.number, attempts: read.attempts, attempts_to, began, version })
-    }
-}
 
 /// Writes the checkpoints that have moved, of all subscriptions of this broker. Nothing runs while none has.
 #[derive(Debug)]
@@ -226,44 +144,6 @@ impl CheckpointUpdater {
                 tracing::warn!(path, "{error}");
                 worker.mark_dirty()
             }
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_checkpoint_is_plain_json() {
-        let plain = Checkpoint::at(MessageId::new(1_700_000_000_000, 12));
-        assert_eq!(plain.to_payload(), br#"{"timestamp":1700000000000,"sequence":12}"#);
-        assert_eq!(Checkpoint::from_payload(&plain.to_payload(), 0), Ok(plain));
-        let failing = Checkpoint {
-            number: Some(5),
-            attempts: 3,
-            attempts_to: Some(MessageId::new(1_700_000_000_001, 0)),
-            began: Some(MessageId::new(1_600_000_000_000, 0)),
-            version: 7,
-            ..plain
-        };
-        assert_eq!(Checkpoint::from_payload(&failing.to_payload(), 7), Ok(failing));
-    }
-
-    #[test]
-    fn where_it_began_stays() {
-        let id = |ms| MessageId::new(ms, 0);
-        assert_eq!(Checkpoint::first(MessageId::MIN).began, None, "all of the messages are its business");
-        let first = Checkpoint::first(id(10));
-        assert_eq!(first.moved_to(Checkpoint::at(id(20))).began, Some(id(10)));
-        assert_eq!(first.moved_to(Checkpoint::at(id(4))).began, Some(id(4)), "what lies behind is its business now");
-        assert_eq!(Checkpoint::at(id(10)).moved_to(Checkpoint::at(id(20))).began, None);
-    }
-
-    #[test]
-    fn damage_is_named() {
-        for bad in ["", "{}", "5", r#"{"timestamp":-1,"sequence":0}"#, r#"{"timestamp":1,"sequence":0,"attempts_to":"x"}"#] {
-            assert!(Checkpoint::from_payload(bad.as_bytes(), 0).is_err(), "{bad}");
         }
     }
 }

@@ -11,11 +11,11 @@ use tokio_util::sync::CancellationToken;
 
 use super::caller::Caller;
 use super::health::Health;
-use super::options::{Ordering, ProtocolChoice, TransportChoice};
 use super::sender::MessageSender;
 use super::shared::SubscriptionShared;
 use super::window::Window;
 use super::worker::SubscriptionWorker;
+use hqueue_metadata::{Ordering, ProtocolChoice, TransportChoice};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const DETECT_TIMEOUT: Duration = Duration::from_secs(1);

@@ -11,7 +11,6 @@ use super::checkpoint::CheckpointUpdater;
 use super::endpoint::Endpoint;
 use super::error_log::ErrorLog;
 use super::letter::SharedDeadLetterBox;
-use super::options::SubscriptionOptions;
 use super::rate::Bucket;
 use super::spread;
 use super::unread::Unread;
@@ -21,6 +20,7 @@ use crate::cluster::Ownership;
 use crate::partition::TopicFilter;
 use crate::tasks::TaskScope;
 use crate::time::Moment;
+use hqueue_metadata::SubscriptionOptions;
 
 /// The part of a subscription that its workers, endpoints and senders share.
 #[derive(Debug)]

@@ -5,35 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
+pub use hqueue_metadata::SubscriptionRecord;
 use hqueue_storage::store::QueueStore;
-use serde::{Deserialize, Serialize};
 
 use super::checkpoint::Checkpoint;
 use super::endpoint::{Endpoint, EndpointSpec, Takes};
-use super::options::SubscriptionOptions;
 use super::shared::SubscriptionShared;
-use super::topics_json;
 use super::worker::SubscriptionWorker;
 use crate::partition::CommitWaiters;
-
-/// What coordination keeps of a subscription, in its options node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SubscriptionRecord {
-    /// Fixed endpoints, `host:port`.
-    #[serde(default)]
-    pub addresses: Vec<String>,
-    /// No calls until it is resumed.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub paused: bool,
-    /// Empty: all. The last ones known.
-    #[serde(default, with = "topics_json")]
-    pub topics: Vec<Vec<u8>>,
-    /// The partitions it reads, sorted; empty: all.
-    #[serde(default)]
-    pub partitions: Vec<i16>,
-    #[serde(default)]
-    pub options: SubscriptionOptions,
-}
 
 /// How a subscription fares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

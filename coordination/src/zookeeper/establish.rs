@@ -93,7 +93,9 @@ fn failure(auth: Option<&(String, String)>, what: &str, error: ZkError) -> Failu
         (ZkError::InvalidACL | ZkError::AuthFailed, _) => {
             Failure::lasting(format!("{what}: ZooKeeper does not accept the user and password ({error:?})"))
         }
-        (ZkError::Unimplemented, _) => Failure::lasting("the server does not support create2: HQueue needs ZooKeeper 3.5 or later"),
+        (ZkError::Unimplemented, _) => {
+            Failure::lasting("the server does not support create2: HQueue needs ZooKeeper 3.5 or later")
+        }
         (ZkError::ConnectionLoss, _) => Failure::passing(format!("{what}: the connection ended")),
         _ => Failure::passing(format!("{what}: {error:?}")),
     }

@@ -46,7 +46,9 @@ pub use self::options::{
 };
 use self::session::Sessions;
 use self::shared::Shared;
-use crate::{BoxFuture, CoordinationError, Coordinator, Created, EphemeralQuota, MAX_PAYLOAD_BYTES, Node, NodeKind, Observed, SessionState};
+use crate::{
+    BoxFuture, CoordinationError, Coordinator, Created, EphemeralQuota, MAX_PAYLOAD_BYTES, Node, NodeKind, Observed, SessionState,
+};
 
 /// What tests set and nobody else needs to.
 #[doc(hidden)]

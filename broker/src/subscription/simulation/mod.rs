@@ -31,7 +31,6 @@ use self::world::{Failure, Fate, Incarnation, Place, Ticks, Trouble, World};
 use super::call_log::Calls;
 use super::checkpoint::{Checkpoint, CheckpointUpdater};
 use super::endpoint::EndpointSpec;
-use super::options::{OnPoison, Ordering as MessageOrder, SubscriptionOptions};
 use super::shared::SubscriptionShared;
 use super::subscription::{Subscription, SubscriptionRecord, SubscriptionState};
 use super::unread::{Readers, Unread};
@@ -39,8 +38,9 @@ use super::worker::before;
 use crate::cluster::{Lease, Ownership};
 use crate::explain::state_of;
 use crate::partition::{CommitWaiters, TopicFilter};
-use crate::paths;
 use crate::tasks::TaskScope;
+use hqueue_metadata::paths;
+use hqueue_metadata::{OnPoison, Ordering as MessageOrder, SubscriptionOptions};
 
 const QUEUE: &str = "q";
 const NAME: &str = "s";

@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use super::SubscriptionWorker;
 use crate::subscription::letter::DeadLetter;
-use crate::subscription::options::OnPoison;
+use hqueue_metadata::OnPoison;
 
 impl SubscriptionWorker {
     /// Goes on where a former worker was, which has no call under way and does nothing more: what failed waits as long as it had to, unless

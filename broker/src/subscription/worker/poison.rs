@@ -10,7 +10,7 @@ use hqueue_protocol::stored::StoredSlice;
 use super::{Batch, Next, Progress, SubscriptionWorker};
 use crate::subscription::backoff;
 use crate::subscription::letter::DeadLetter;
-use crate::subscription::options::OnPoison;
+use hqueue_metadata::OnPoison;
 
 impl SubscriptionWorker {
     /// The first message of the batch, alone in it, has failed for the last time.

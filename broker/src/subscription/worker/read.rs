@@ -10,8 +10,8 @@ use hqueue_storage::store::StoreError;
 
 use super::{Batch, Progress, SubscriptionWorker, before};
 use crate::partition::{Fill, MessageScanner, MissingCounts};
+use crate::subscription::Checkpoint;
 use crate::subscription::call_log::Mover;
-use crate::subscription::{Checkpoint, options};
 
 impl SubscriptionWorker {
     /// The next batch of at most so much, from memory or disk; `None` if there is nothing to send now.
@@ -64,7 +64,7 @@ impl SubscriptionWorker {
     }
 
     pub(in crate::subscription) fn is_without_order(&self) -> bool {
-        self.shared.options.ordering == options::Ordering::None
+        self.shared.options.ordering == hqueue_metadata::Ordering::None
     }
 
     /// Attempts are those of a batch: nothing that came behind it is sent along, to be blamed for what is not its fault.

@@ -14,8 +14,8 @@ use crate::partition::Fill;
 use crate::subscription::backoff;
 use crate::subscription::flights::Failed;
 use crate::subscription::letter::DeadLetter;
-use crate::subscription::options::OnPoison;
 use crate::subscription::outcome::Outcome;
+use hqueue_metadata::OnPoison;
 
 impl SubscriptionWorker {
     /// The next batch: one that waits no longer, or a new one if there is room.

@@ -215,7 +215,8 @@ impl SubscriberZooKeeper {
         match self.writer.repair(&self.partitions, &mut self.watched).await {
             Err(MetadataError::Coordination(CoordinationError::NoNode(path))) => {
                 self.watched.expect_node(&path);
-                let message = format!("the checkpoint {path} is missing: if the broker does not restore it, set a position with seek");
+                let message =
+                    format!("the checkpoint {path} is missing: if the broker does not restore it, set a position with seek");
                 Err(Error::Refused { code: ErrorCode::Offline, message })
             }
             other => Ok(other?),

@@ -16,7 +16,12 @@ use crate::error::{Error, ErrorCode};
 const CONCURRENCY: usize = 40;
 
 /// Creates the subscription unless it exists, and returns the partitions to register in.
-pub(super) async fn prepare(client: &RpcClient, store: &MetadataStore, queue: &str, wanted: &Subscription) -> Result<Vec<i16>, Error> {
+pub(super) async fn prepare(
+    client: &RpcClient,
+    store: &MetadataStore,
+    queue: &str,
+    wanted: &Subscription,
+) -> Result<Vec<i16>, Error> {
     // The short timeout also detects a broker that hangs, before the slower admin call.
     let args = DescribeQueueArgs { queue_name: queue.into() };
     let count = client.with_call_timeout(ANSWER).call::<DescribeQueue>(&args).await?.partitions.unwrap_or_default();
@@ -55,7 +60,8 @@ async fn create_checkpoints(store: &MetadataStore, queue: &str, wanted: &Subscri
         other => other?,
     };
     let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(i64::MAX);
-    let new: Vec<i16> = partitions.iter().copied().filter(|p| !existing.as_ref().is_some_and(|record| record.reads(*p))).collect();
+    let new: Vec<i16> =
+        partitions.iter().copied().filter(|p| !existing.as_ref().is_some_and(|record| record.reads(*p))).collect();
     let writes = stream::iter(new).map(|partition| async move {
         let payload = match start_of(wanted, partition) {
             Position::Latest => Vec::new(),
