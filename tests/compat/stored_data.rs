@@ -1,0 +1,99 @@
+//! Data in format version 1 opens with nothing missing.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use hqueue_storage::file_queue::FileQueue;
+use hqueue_tests::cluster::{SESSION, fresh_root, shared_zookeeper};
+use hqueue_tests::{Broker, Hand, Meeting, Setup};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("compat/fixtures/v1").join(name)
+}
+
+fn unpack(archive: &str) -> TempDir {
+    let dir = tempfile::tempdir().unwrap();
+    assert!(Command::new("tar").arg("-xzf").arg(fixture(archive)).arg("-C").arg(dir.path()).status().unwrap().success());
+    dir
+}
+
+/// The JSON documents that a command prints.
+fn output(broker: &Broker, args: &[&str]) -> Vec<Value> {
+    let done = broker.run(&[args, &["--format", "json"]].concat());
+    serde_json::Deserializer::from_str(done.text()).into_iter().map(Result::unwrap).collect()
+}
+
+/// Equality, except that objects may have gained fields.
+fn assert_contains(actual: &Value, released: &Value, path: &str) {
+    match released {
+        Value::Object(fields) => {
+            fields.iter().for_each(|(name, value)| assert_contains(&actual[name], value, &format!("{path}.{name}")));
+        }
+        Value::Array(items) => {
+            assert_eq!(actual.as_array().map(Vec::len), Some(items.len()), "length of {path}");
+            items.iter().enumerate().for_each(|(n, item)| assert_contains(&actual[n], item, &format!("{path}[{n}]")));
+        }
+        _ => assert_eq!(actual, released, "{path}"),
+    }
+}
+
+fn assert_answers_as_released(broker: &Broker, expected: &Value) {
+    for command in expected["commands"].as_array().unwrap() {
+        let args: Vec<&str> = command["args"].as_array().unwrap().iter().map(|arg| arg.as_str().unwrap()).collect();
+        assert_contains(&output(broker, &args).into(), &command["output"], &args.join(" "));
+    }
+    let status = &output(broker, &["status", "orders"])[0];
+    assert_contains(&status["subscriptions"], &expected["subscriptions"], "subscriptions");
+    let polled = output(broker, &["poll", "orders", "--name", "half", "--no-commit"]);
+    let mut unread: Vec<_> = polled.iter().map(|message| (message["partition"].as_i64(), message["id"].as_str())).collect();
+    unread.sort_unstable();
+    assert_eq!(json!(unread), expected["unread"]);
+}
+
+fn assert_opens(archive: &str, meeting: Option<Meeting>) {
+    let dir = unpack(archive);
+    let expected = serde_json::from_slice(&fs::read(dir.path().join("expected.json")).unwrap()).unwrap();
+    let mut broker = Broker::with(Setup { data: Some(dir.path().join("data")), meeting, ..Setup::default() });
+    assert_answers_as_released(&broker, &expected);
+
+    // The second start reads whatever the first one wrote.
+    broker.stop();
+    broker.restart();
+    assert_answers_as_released(&broker, &expected);
+
+    let last = broker.scan("orders", 0).last().unwrap().id;
+    assert!(broker.put("orders", 0, &["new"])[0] > last);
+}
+
+#[test]
+fn a_standalone_data_directory_opens() {
+    assert_opens("standalone.tar.gz", None);
+}
+
+#[test]
+fn a_clustered_data_directory_opens_with_its_znodes() {
+    let zookeeper = format!("{}{}", shared_zookeeper().host(), fresh_root());
+    let client = Hand::at(&zookeeper);
+    let znodes: BTreeMap<String, String> = serde_json::from_slice(&fs::read(fixture("znodes.json")).unwrap()).unwrap();
+    for (path, payload) in znodes.iter().filter(|(path, _)| *path != "/.sessions") {
+        client.create(path, payload);
+    }
+    assert_opens("cluster.tar.gz", Some(Meeting { zookeeper, session_timeout: SESSION.to_owned() }));
+}
+
+#[test]
+fn a_file_queue_opens_at_its_read_position() {
+    let dir = unpack("file-queue.tar.gz");
+    let mut queue = FileQueue::open(dir.path().join("data")).unwrap();
+    assert_eq!(queue.len(), 230);
+    queue.offer(b"new").unwrap();
+    for n in 70..300 {
+        assert_eq!(queue.poll().unwrap().unwrap(), format!("{n:0>1000}").as_bytes());
+    }
+    assert_eq!(queue.poll().unwrap().unwrap(), b"new");
+    assert_eq!(queue.poll().unwrap(), None);
+}
