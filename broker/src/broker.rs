@@ -1,76 +1,39 @@
-//! A broker, alone or among others. Started part by part, stopped in the reverse order.
+//! Starts a broker, and stops its parts in the reverse order.
 
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_coordination::embedded::{EmbeddedCoordinator, JOURNAL_NAME};
 use hqueue_coordination::zookeeper::ZooKeeperCoordinator;
-use hqueue_coordination::{CoordinationError, SharedCoordinator};
+use hqueue_coordination::{NodeKind, SharedCoordinator};
+use hqueue_metadata::{BrokerRecord, MetadataStore, Record, paths};
 use hqueue_protocol::server::{Server, ServerOptions};
 use hqueue_storage::disk::{Disk, RealDisk};
-use hqueue_storage::journal::JournalError;
-use hqueue_storage::store::{MessageStore, StoreError};
+use hqueue_storage::store::MessageStore;
 use tokio::net::{TcpListener, TcpSocket};
-use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
-use crate::advertised::{AdvertiseError, advertised};
-use crate::catalog::{Catalog, CatalogParts};
+use crate::advertised::advertised;
+use crate::api::BrokerIdentity;
 use crate::cluster::{Balancer, Claims, Cluster, Lease, Members, Peers, make_roots};
-use crate::data_folder::{DataFolder, DataFolderError, SessionBook};
-use crate::gateway::{Gateway, GatewayOptions};
+use crate::data_folder::{DataFolder, SessionBook};
+use crate::gateway::ThriftGateway;
 use crate::http::{self, MetricsSource};
 use crate::identity;
-use crate::options::{Coordination, Options, OptionsError};
-use crate::solitary;
-use crate::store_kind::StoreKindError;
-use crate::stores::open_store;
-use crate::subscription::{CheckpointUpdater, TaskScope};
+use crate::options::{Coordination, Options};
+use crate::placement::Placement;
+use crate::services::Services;
+use crate::start_error::StartError;
+use crate::stores::{WAIT_LOG_INTERVAL, open_store};
+use crate::tasks::TaskScope;
+use crate::time::Moment;
 
-/// How long a stop waits for calls to subscribers that are under way.
-const CALL_PATIENCE: Duration = Duration::from_secs(8);
-
-/// While there is no ZooKeeper, or no HBase, that is said so often.
-pub(crate) const SAY_WAITING: Duration = Duration::from_secs(10);
-
-/// Why a broker did not start.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    #[error(transparent)]
-    Options(#[from] OptionsError),
-    #[error(transparent)]
-    DataFolder(#[from] DataFolderError),
-    #[error("coordination cannot be opened: {0}")]
-    Journal(#[from] JournalError),
-    #[error(
-        "the data folder {data} has queues, but what is known of them ({journal}) is gone: put a copy of that file back, or move \
-         {data}/queues away to begin with nothing"
-    )]
-    CoordinationLost { data: String, journal: String },
-    #[error(
-        "the data folder {data} has messages of queues, and this broker was started to keep messages in HBase: start it with \
-         --store log, or with another folder"
-    )]
-    HasLog { data: String },
-    #[error("coordination cannot be used: {0}")]
-    Coordination(#[from] CoordinationError),
-    #[error(transparent)]
-    Identity(#[from] identity::IdentityError),
-    #[error(transparent)]
-    StoreKind(#[from] StoreKindError),
-    #[error(transparent)]
-    Advertise(#[from] AdvertiseError),
-    #[error("the store cannot be opened: {0}")]
-    Store(#[from] StoreError),
-    #[error("cannot listen on {address}: {error}")]
-    Listen { address: SocketAddr, error: io::Error },
-    #[error("the server's options: {0}")]
-    Server(#[from] hqueue_protocol::server::BadServerOption),
-}
+/// How long shutdown waits for calls to subscribers that are in flight.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
+/// The port opens once all queues are open or after this time, so that a slow queue does not delay the others.
+const LISTEN_DELAY: Duration = Duration::from_secs(1);
 
 /// A running broker. Dropping it without [`Broker::stop`] ends it as a crash would.
 #[derive(Debug)]
@@ -79,19 +42,17 @@ pub struct Broker {
     http_address: Option<SocketAddr>,
     coordinator: SharedCoordinator,
     store: Arc<dyn MessageStore>,
-    catalog: Arc<Catalog>,
-    checkpoints: Arc<CheckpointUpdater>,
+    services: Services,
     scope: TaskScope,
-    /// Ends the acceptance of clients.
-    close_door: CancellationToken,
+    close_listeners: CancellationToken,
     server: JoinHandle<()>,
     http: Option<JoinHandle<()>>,
     _folder: DataFolder,
 }
 
 impl Broker {
-    /// Starts a broker. When it returns, every partition that it has can be put to and is pushed. Among others it waits for ZooKeeper as
-    /// long as it takes.
+    /// Starts a broker. Each queue is served as soon as it is open, and this returns once every queue is open or has failed to open.
+    /// A cluster member waits for ZooKeeper indefinitely.
     pub async fn start(options: Options) -> Result<Self, StartError> {
         options.check()?;
         crate::descriptors::raise_limit();
@@ -101,65 +62,49 @@ impl Broker {
         let coordinator = open_coordination(&options, &folder, Arc::clone(&disk)).await?;
         let own = matches!(options.coordination, Coordination::Embedded);
         identity::check(&*coordinator, &folder, own).await?;
-        let (store, hbase) = open_store(&options, &folder, &coordinator, &name, disk).await?;
-        let scope = TaskScope {
-            handle: Handle::current(),
-            tasks: TaskTracker::new(),
-            stop: CancellationToken::new(),
-            abort: CancellationToken::new(),
+        let store = open_store(&options, &folder, &coordinator, &name, disk).await?;
+        let (metadata, scope) = (MetadataStore::new(Arc::clone(&coordinator)), TaskScope::current());
+        // Bound early to learn the port, which is advertised before it accepts connections.
+        let socket = bind(options.listen)?;
+        let address = socket.local_addr().map_err(|error| StartError::Listen { address: options.listen, error })?;
+        let identity = BrokerIdentity { name: name.clone(), address: advertised(&options, address).await? };
+        let placement = if own {
+            let record = BrokerRecord::new(identity.address.clone(), Moment::now().0);
+            metadata.create_node(paths::BROKERS, &[]).await?;
+            coordinator.create(&paths::broker(&name), &record.to_payload(), NodeKind::Ephemeral).await?;
+            Placement::Standalone
+        } else {
+            join(&coordinator, &folder, &name, &identity.address, store.is_remote(), &scope).await?
         };
-        // Bound now, so that the address is known; opened when there is something to serve.
-        let door = bind(options.listen)?;
-        let address = door.local_addr().map_err(|error| StartError::Listen { address: options.listen, error })?;
-        let advertised = advertised(&options, address).await?;
-        let checkpoints = Arc::new(CheckpointUpdater::new(Arc::clone(&coordinator), scope.clone()));
-        let cluster = match &options.coordination {
-            Coordination::Embedded => {
-                solitary::register(&*coordinator, &name, &advertised).await?;
-                None
-            }
-            Coordination::ZooKeeper(_) => Some(join(&coordinator, &folder, &name, &advertised, hbase.is_some(), &scope).await?),
-        };
-        let parts = CatalogParts {
-            coordinator: Arc::clone(&coordinator),
-            store: Arc::clone(&store),
-            hbase,
-            checkpoints: Arc::clone(&checkpoints),
-            scope: scope.clone(),
-            cluster,
-        };
-        let catalog = Catalog::open(parts).await?;
-        look_after(&catalog, &folder, &scope);
-        let gateway_options = GatewayOptions { name: name.clone(), advertised, max_message_bytes: options.max_message_bytes };
-        let gateway = Gateway::new(Arc::clone(&catalog), scope.clone(), gateway_options);
-        let close_door = CancellationToken::new();
+        let services = Services::start(identity, metadata, Arc::clone(&store), placement, &scope).await?;
+        services.reconciler.loaded(LISTEN_DELAY).await;
+        for path in folder.unknown_queues(|name| services.registry.contains(name)) {
+            tracing::warn!(
+                "{}: no queue of this name is known; its messages are kept, remove them if it was dropped",
+                path.display()
+            );
+        }
+        let gateway = ThriftGateway::new(Arc::clone(&services.api), options.max_message_bytes);
         let server = Server::new(ServerOptions::default(), Arc::new(gateway))?;
-        let counters = server.counters();
-        // Before any client is served: what can be asked for answers, and a port that is taken refuses the start.
-        let source = MetricsSource { catalog: Arc::clone(&catalog), store: Arc::clone(&store), server: counters };
-        let listener = door.listen(BACKLOG).map_err(|error| StartError::Listen { address, error })?;
-        let (http, http_address) = serve_http(options.http, source, &close_door)?;
-        let closing = close_door.clone();
+        let (registry, router) = (Arc::clone(&services.registry), Arc::clone(&services.router));
+        let source = MetricsSource { registry, router, store: Arc::clone(&store) as _, server: server.counters() };
+        // Both ports are opened before any client is served, so that a port in use fails the start.
+        let listener = socket.listen(BACKLOG).map_err(|error| StartError::Listen { address, error })?;
+        let close_listeners = CancellationToken::new();
+        let (http, http_address) = serve_http(options.http, source, &close_listeners)?;
+        let closed = close_listeners.clone().cancelled_owned();
         let server = tokio::spawn(async move {
-            server.run(listener, closing.cancelled()).await;
+            server.run(listener, closed).await;
         });
-        if let Some(cluster) = &catalog.cluster {
+        // If the caller abandons the start, the ports close again.
+        let abandoned = close_listeners.drop_guard();
+        services.reconciler.loaded(Duration::MAX).await;
+        let close_listeners = abandoned.disarm();
+        if let Some(cluster) = services.router.placement().cluster() {
             cluster.members.serve();
         }
         tracing::info!(broker = name, %address, data = %folder.path().display(), "serving");
-        Ok(Self {
-            address,
-            http_address,
-            coordinator,
-            store,
-            catalog,
-            checkpoints,
-            scope,
-            close_door,
-            server,
-            http,
-            _folder: folder,
-        })
+        Ok(Self { address, http_address, coordinator, store, services, scope, close_listeners, server, http, _folder: folder })
     }
 
     /// Where clients reach it.
@@ -174,30 +119,29 @@ impl Broker {
         self.http_address
     }
 
-    /// Stops in order: no more clients and no new calls; calls under way end within 8 s or are dropped; checkpoints are written,
-    /// the store is closed.
+    /// Shuts down gracefully: closes the ports, gives calls in flight 8 seconds, writes the checkpoints and closes the store.
     pub async fn stop(self) {
         self.scope.stop.cancel();
-        if let Some(cluster) = &self.catalog.cluster {
-            // Nobody is to be sent here any more: before the door closes on calls that are on their way.
+        if let Some(cluster) = self.services.router.placement().cluster() {
+            // Leave first, so that other brokers stop forwarding requests before the port closes.
             cluster.members.leave().await;
             cluster.balancer.leave().await;
         }
-        self.close_door.cancel();
+        self.close_listeners.cancel();
         let abort = self.scope.abort.clone();
-        let patience = tokio::spawn(async move {
-            tokio::time::sleep(CALL_PATIENCE).await;
+        let deadline = tokio::spawn(async move {
+            tokio::time::sleep(DRAIN_TIMEOUT).await;
             abort.cancel();
         });
-        self.catalog.stop(CALL_PATIENCE).await;
+        self.services.reconciler.shut_down(DRAIN_TIMEOUT).await;
         self.scope.tasks.close();
         self.scope.tasks.wait().await;
-        patience.abort();
+        deadline.abort();
         ended("the server", self.server).await;
         if let Some(http) = self.http {
             ended("the http server", http).await;
         }
-        self.checkpoints.flush().await;
+        self.services.checkpoints.flush().await;
         self.store.close().await;
         self.coordinator.close().await;
         tracing::info!("stopped");
@@ -217,10 +161,10 @@ async fn open_coordination(options: &Options, folder: &DataFolder, disk: Arc<dyn
             let coordinator = ZooKeeperCoordinator::start(zookeeper.clone());
             loop {
                 let began = tokio::time::Instant::now();
-                let Err(error) = coordinator.connected(SAY_WAITING).await else { break };
+                let Err(error) = coordinator.connected(WAIT_LOG_INTERVAL).await else { break };
                 tracing::warn!("waiting for ZooKeeper: {error}");
                 // What somebody has to put right, such as rights, is told at once, and again only after the same time.
-                tokio::time::sleep_until(began + SAY_WAITING).await;
+                tokio::time::sleep_until(began + WAIT_LOG_INTERVAL).await;
             }
             Ok(Arc::new(coordinator))
         }
@@ -235,7 +179,7 @@ async fn join(
     address: &str,
     is_shared: bool,
     scope: &TaskScope,
-) -> Result<Cluster, StartError> {
+) -> Result<Placement, StartError> {
     make_roots(coordinator).await?;
     let book = Arc::new(SessionBook::open(folder));
     let (name_, address) = (name.to_owned(), address.to_owned());
@@ -246,39 +190,8 @@ async fn join(
     scope.spawn(Arc::clone(&balancer).run(scope.stop.clone()));
     let claims =
         Claims { coordinator: Arc::clone(coordinator), lease: Lease::new(&**coordinator), book, broker: name.to_owned() };
-    Ok(Cluster { members, balancer, claims, peers: Peers::default() })
-}
-
-/// What is done beside serving.
-fn look_after(catalog: &Arc<Catalog>, folder: &DataFolder, scope: &TaskScope) {
-    for path in folder.unknown_queues(|name| catalog.hbase.is_none() && catalog.is_known(name)) {
-        let path = path.display();
-        tracing::warn!("{path}: no queue of this name is known; its messages are kept, remove them if it was dropped");
-    }
-    if catalog.cluster.is_some() {
-        scope.spawn(tend(Arc::clone(catalog), scope.stop.clone()));
-    }
-}
-
-/// What has to be done when our session or the other brokers change.
-async fn tend(catalog: Arc<Catalog>, stop: CancellationToken) {
-    let Some(cluster) = &catalog.cluster else { return };
-    let mut session = catalog.lease.last_session();
-    let mut brokers = cluster.members.watch();
-    loop {
-        tokio::select! {
-            () = catalog.lease.other_than(session) => {}
-            changed = brokers.changed() => if changed.is_err() { return },
-            () = stop.cancelled() => return,
-        }
-        let there = brokers.borrow_and_update().clone();
-        cluster.peers.keep(|address| there.values().any(|broker| broker.address == address));
-        let now = catalog.lease.last_session();
-        if now != session && now.is_some() {
-            catalog.announce_again().await;
-        }
-        session = now;
-    }
+    let cluster = Arc::new(Cluster { members, balancer, claims, peers: Peers::default() });
+    Ok(if is_shared { Placement::Shared(cluster) } else { Placement::Pinned(cluster) })
 }
 
 /// Queues that nobody knows of any more must not be taken for rubbish.

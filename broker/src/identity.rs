@@ -5,7 +5,7 @@ use hqueue_coordination::{CoordinationError, Coordinator, Node, create_all};
 use uuid::Uuid;
 
 use crate::data_folder::{DataFolder, DataFolderError};
-use crate::paths;
+use hqueue_metadata::paths;
 
 /// Why a folder does not belong here.
 #[derive(Debug, thiserror::Error)]

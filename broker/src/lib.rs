@@ -1,12 +1,9 @@
 //! HQueue's broker: takes puts, keeps them in a store, pushes them to subscribers.
 //!
-//! ```text
-//! client -> gateway -> store (group commit) -> partition (who waits) -> subscription (worker, sender) -> endpoint
-//!              |                                                            |
-//!              +--> catalog (queues, subscribers) <---- coordination <------+ checkpoints
-//! ```
+//! `ARCHITECTURE.md` describes the modules and their layering.
 
 mod advertised;
+mod api;
 mod backoff;
 mod broker;
 mod catalog;
@@ -20,18 +17,25 @@ mod http;
 mod identity;
 mod options;
 mod partition;
-mod paths;
+mod placement;
+mod reconcile;
 mod refusal;
-mod solitary;
+mod routing;
+mod services;
+mod start_error;
 mod store_kind;
 mod stores;
 mod subscription;
 mod tasks;
+#[cfg(test)]
+mod tests;
 mod time;
 mod trace;
+mod wire;
 
-pub use broker::{Broker, StartError};
+pub use broker::Broker;
 pub use hqueue_hbase::store::HBaseOptions;
 pub use hqueue_storage::store::Durability;
 pub use options::{Coordination, MESSAGE_BYTES_LIMIT, Options, OptionsError, SMALLEST_TAIL_CACHE, Store};
+pub use start_error::StartError;
 pub use subscription::{OptionError, SubscriptionOptions};

@@ -9,7 +9,7 @@ use hqueue_hbase::store::HBaseOptions;
 use hqueue_protocol::limits;
 use hqueue_storage::store::Durability;
 
-use crate::catalog::check_address;
+use hqueue_metadata::check_address;
 
 /// Where brokers meet.
 #[derive(Clone, Debug)]

@@ -1,6 +1,8 @@
 //! What a broker answers when it does not do what it was asked.
 
-use hqueue_coordination::CoordinationError;
+use std::fmt::Display;
+
+use hqueue_coordination::{CoordinationError, Ended};
 use hqueue_metadata::MetadataError;
 use hqueue_protocol::generated::{HQueueError, TErrorCode};
 use hqueue_storage::store::StoreError;
@@ -14,28 +16,44 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    #[must_use]
-    pub fn new(code: TErrorCode, message: impl Into<String>) -> Self {
-        Self { code, message: message.into() }
+    pub fn new(code: TErrorCode, message: impl Display) -> Self {
+        Self { code, message: message.to_string() }
     }
 
     /// The request itself is wrong.
-    #[must_use]
-    pub fn invalid(message: impl Into<String>) -> Self {
+    pub fn invalid(message: impl Display) -> Self {
         Self::new(TErrorCode::INVALID, message)
     }
 
-    #[must_use]
-    pub fn not_found(message: impl Into<String>) -> Self {
+    pub fn not_found(message: impl Display) -> Self {
         Self::new(TErrorCode::NOT_FOUND, message)
     }
 
-    #[must_use]
+    pub fn offline(message: impl Display) -> Self {
+        Self::new(TErrorCode::OFFLINE, message)
+    }
+
+    pub fn busy(message: impl Display) -> Self {
+        Self::new(TErrorCode::BUSY, message)
+    }
+
+    pub fn failed(message: impl Display) -> Self {
+        Self::new(TErrorCode::FAILED, message)
+    }
+
+    /// The command has taken effect, but did not complete in time.
+    pub fn in_progress(what: impl Display) -> Self {
+        Self::busy(format!("{what}; it continues in the background, see the status and the broker's log"))
+    }
+
+    pub fn is_not_found(&self) -> bool {
+        self.code == TErrorCode::NOT_FOUND
+    }
+
     pub fn no_queue(name: &str) -> Self {
         Self::not_found(format!("there is no queue {name:?}"))
     }
 
-    #[must_use]
     pub fn no_subscriber(queue: &str, name: &str) -> Self {
         Self::not_found(format!("queue {queue} has no subscriber {name:?}"))
     }
@@ -71,5 +89,11 @@ impl From<CoordinationError> for Refusal {
 impl From<MetadataError> for Refusal {
     fn from(error: MetadataError) -> Self {
         Self::new(error.code(), error.to_string())
+    }
+}
+
+impl From<Ended> for Refusal {
+    fn from(ended: Ended) -> Self {
+        MetadataError::from(ended).into()
     }
 }

@@ -4,7 +4,7 @@
 use hqueue_coordination::{CoordinationError, Coordinator, NodeKind};
 use serde::{Deserialize, Serialize};
 
-use crate::paths;
+use hqueue_metadata::paths;
 
 /// The payload of the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -5,22 +5,23 @@ use std::time::Duration;
 
 use hqueue_coordination::SharedCoordinator;
 use hqueue_hbase::store::{HBaseOptions, HBaseStore};
+use hqueue_storage::admin::StoreAdmin;
 use hqueue_storage::clock::SystemClock;
 use hqueue_storage::disk::Disk;
 use hqueue_storage::log::{SegmentStore, StoreOptions};
-use hqueue_storage::store::{MessageStore, StoreError};
+use hqueue_storage::store::StoreError;
 
-use crate::broker::{SAY_WAITING, StartError};
 use crate::cluster::BrokerMarks;
 use crate::data_folder::DataFolder;
 use crate::options::{Coordination, Options, Store};
+use crate::start_error::StartError;
 use crate::store_kind::{self, StoreKind};
 
 /// HBase has to answer within this time, or it is said that it does not.
 const OPEN_PATIENCE: Duration = Duration::from_secs(30);
 
-/// The store, which may be HBase.
-pub type Stores = (Arc<dyn MessageStore>, Option<Arc<HBaseStore>>);
+/// How often startup logs that it is still waiting for ZooKeeper or HBase.
+pub const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Opens the store. HBase is waited for as long as it takes, unless what answers there is something else.
 pub async fn open_store(
@@ -29,10 +30,10 @@ pub async fn open_store(
     coordinator: &SharedCoordinator,
     name: &str,
     disk: Arc<dyn Disk>,
-) -> Result<Stores, StartError> {
+) -> Result<Arc<dyn StoreAdmin>, StartError> {
     let Store::HBase(hbase) = &options.store else {
         store_kind::check(&**coordinator, &StoreKind::Log).await?;
-        return Ok((open_log(options, folder, disk)?, None));
+        return Ok(open_log(options, folder, disk)?);
     };
     if folder.has_queues() {
         return Err(StartError::HasLog { data: folder.path().display().to_string() });
@@ -60,15 +61,14 @@ pub async fn open_store(
             Err(error @ StoreError::Remote { retryable: true, .. }) => tracing::warn!("waiting for HBase: {error}"),
             Err(error) => return Err(error.into()),
         }
-        tokio::time::sleep_until(began + SAY_WAITING).await;
+        tokio::time::sleep_until(began + WAIT_LOG_INTERVAL).await;
     };
     let kind = StoreKind::HBase { cluster, namespace: store.namespace().to_owned() };
     store_kind::check(&**coordinator, &kind).await?;
-    let store = Arc::new(store);
-    Ok((Arc::clone(&store) as _, Some(store)))
+    Ok(Arc::new(store))
 }
 
-fn open_log(options: &Options, folder: &DataFolder, disk: Arc<dyn Disk>) -> Result<Arc<dyn MessageStore>, StoreError> {
+fn open_log(options: &Options, folder: &DataFolder, disk: Arc<dyn Disk>) -> Result<Arc<dyn StoreAdmin>, StoreError> {
     let log = StoreOptions {
         durability: options.durability,
         tail_cache_bytes: options.tail_cache_bytes,

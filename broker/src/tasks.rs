@@ -16,6 +16,22 @@ pub struct TaskScope {
 }
 
 impl TaskScope {
+    /// A new scope on the current runtime.
+    pub fn current() -> Self {
+        Self {
+            handle: Handle::current(),
+            tasks: TaskTracker::new(),
+            stop: CancellationToken::new(),
+            abort: CancellationToken::new(),
+        }
+    }
+
+    /// Spawns a tracked task that is cancelled when shutdown begins.
+    pub fn spawn_until_stop(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let stop = self.stop.clone();
+        self.spawn(async move { stop.run_until_cancelled(task).await.unwrap_or_default() });
+    }
+
     /// Spawns a tracked task. Callable from any thread.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn_on(task, &self.handle);

@@ -2,9 +2,13 @@
 //!
 //! A function reads all that it needs through a [`Watched`], and makes the world as it should be by what it read. When anything
 //! that it read has changed, it is run again, from the beginning. It never hears of single events, so it cannot miss any.
+//!
+//! A reader of many nodes can use [`Watched::wake_on_change`] to learn which part of its work has to be repeated.
 
 use std::collections::HashMap;
+use std::fmt;
 use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::sync::watch;
@@ -25,6 +29,7 @@ pub struct Watched {
     nodes: HashMap<String, Entry<Option<Node>>>,
     children: HashMap<String, Entry<Option<Vec<String>>>>,
     run: u64,
+    waker: Option<Waker>,
 }
 
 #[derive(Debug)]
@@ -32,6 +37,46 @@ struct Entry<T> {
     receiver: watch::Receiver<Observed<T>>,
     /// The last run that read it.
     run: u64,
+    trigger: Option<Trigger>,
+}
+
+impl<T: Clone + Send + Sync + 'static> Entry<T> {
+    /// Waits for the first snapshot, returns the latest one, and arranges for `waker` to be woken by the next.
+    async fn read(&mut self, stop: &CancellationToken, waker: Option<&Waker>) -> Result<T, Ended> {
+        let value = loop {
+            if let Observed::Seen(value) = &*self.receiver.borrow_and_update() {
+                break value.clone();
+            }
+            tokio::select! {
+                changed = self.receiver.changed() => changed.map_err(|_| Ended)?,
+                () = stop.cancelled() => return Err(Ended),
+            }
+        };
+        self.trigger = waker.map(|waker| Trigger::new(self.receiver.clone(), waker));
+        Ok(value)
+    }
+}
+
+/// Keeps a waker registered with a watch, without a task.
+struct Trigger {
+    _changed: Pin<Box<dyn Future<Output = bool> + Send + Sync>>,
+}
+
+impl Trigger {
+    fn new<T: Send + Sync + 'static>(mut receiver: watch::Receiver<T>, waker: &Waker) -> Self {
+        // Unconstrained, because Tokio would otherwise wake the waker when the task's budget is used up.
+        let mut changed = Box::pin(tokio::task::unconstrained(async move { receiver.changed().await.is_ok() }));
+        if changed.as_mut().poll(&mut Context::from_waker(waker)) == Poll::Ready(true) {
+            waker.wake_by_ref();
+        }
+        Self { _changed: changed }
+    }
+}
+
+impl fmt::Debug for Trigger {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Trigger")
+    }
 }
 
 impl Watched {
@@ -43,7 +88,14 @@ impl Watched {
     /// One that waits for nothing any more from `stop` on: with the coordinator away, a first sight may never come.
     #[must_use]
     pub fn until(coordinator: SharedCoordinator, stop: CancellationToken) -> Self {
-        Self { coordinator, stop, nodes: HashMap::new(), children: HashMap::new(), run: 0 }
+        Self { coordinator, stop, nodes: HashMap::new(), children: HashMap::new(), run: 0, waker: None }
+    }
+
+    /// Wakes `waker` when something that is read from now on changes. Each path remembers the waker of its last read, and wakes it once.
+    /// Unlike [`changed`](Self::changed), this costs nothing for the paths that stay the same.
+    pub fn wake_on_change(&mut self, waker: Waker) -> &mut Self {
+        self.waker = Some(waker);
+        self
     }
 
     /// Begins a run.
@@ -64,7 +116,7 @@ impl Watched {
     pub async fn node(&mut self, path: &str) -> Result<Option<Node>, Ended> {
         self.expect_node(path);
         match self.nodes.get_mut(path) {
-            Some(entry) => seen(&mut entry.receiver, &self.stop).await,
+            Some(entry) => entry.read(&self.stop, self.waker.as_ref()).await,
             None => Err(Ended),
         }
     }
@@ -76,9 +128,18 @@ impl Watched {
     pub async fn children(&mut self, path: &str) -> Result<Option<Vec<String>>, Ended> {
         self.expect_children(path);
         match self.children.get_mut(path) {
-            Some(entry) => seen(&mut entry.receiver, &self.stop).await,
+            Some(entry) => entry.read(&self.stop, self.waker.as_ref()).await,
             None => Err(Ended),
         }
+    }
+
+    /// Whether the latest snapshot of a list that was read earlier contains `name`. Does not count as a read.
+    #[must_use]
+    pub fn has_child(&self, path: &str, name: &str) -> bool {
+        self.children.get(path).is_some_and(|entry| match &*entry.receiver.borrow() {
+            Observed::Seen(Some(names)) => names.binary_search_by(|child| child.as_str().cmp(name)).is_ok(),
+            Observed::Seen(None) | Observed::Pending => false,
+        })
     }
 
     /// Says that a node will be read in this run: several that are new are then fetched side by side.
@@ -88,7 +149,7 @@ impl Watched {
             entry.run = run;
         } else {
             let receiver = self.coordinator.watch_node(path);
-            self.nodes.insert(path.to_owned(), Entry { receiver, run });
+            self.nodes.insert(path.to_owned(), Entry { receiver, run, trigger: None });
         }
     }
 
@@ -99,7 +160,7 @@ impl Watched {
             entry.run = run;
         } else {
             let receiver = self.coordinator.watch_children(path);
-            self.children.insert(path.to_owned(), Entry { receiver, run });
+            self.children.insert(path.to_owned(), Entry { receiver, run, trigger: None });
         }
     }
 
@@ -121,18 +182,6 @@ impl Watched {
 
 fn boxed<'a>(future: impl Future<Output = bool> + Send + 'a) -> Pin<Box<dyn Future<Output = bool> + Send + 'a>> {
     Box::pin(future)
-}
-
-async fn seen<T: Clone>(receiver: &mut watch::Receiver<Observed<T>>, stop: &CancellationToken) -> Result<T, Ended> {
-    loop {
-        if let Observed::Seen(value) = &*receiver.borrow_and_update() {
-            return Ok(value.clone());
-        }
-        tokio::select! {
-            changed = receiver.changed() => changed.map_err(|_| Ended)?,
-            () = stop.cancelled() => return Err(Ended),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 //! the newest messages take in memory.
 //! `conformance` says as tests what every store must do. It, `memory` and `disk::SimulatedDisk` need the default feature `testing`.
 
+pub mod admin;
 pub mod clock;
 #[cfg(any(test, feature = "testing"))]
 pub mod conformance;

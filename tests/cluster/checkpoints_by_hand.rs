@@ -88,13 +88,13 @@ fn moved_back_and_forward() {
     assert_eq!(scene.consumer.values(), ["9", "9"]);
 }
 
-/// Within a day ahead of the clock ids rise above it; further ahead it is a mistake.
+/// Ids rise above a checkpoint that is ahead by a plausible clock skew. Hours ahead, it is a mistake.
 #[test]
 fn moved_into_the_future() {
     let scene = scene();
     let broker = &scene.cluster.brokers[0];
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64;
-    scene.edit(0, &checkpoint(Id { timestamp: now + 2 * 86_400_000, sequence: 0 }));
+    scene.edit(0, &checkpoint(Id { timestamp: now + 2 * 3_600_000, sequence: 0 }));
     scene.check_broken(0, &["future"]);
     let id = broker.put("q", 0, &["now"])[0];
     assert!(id.timestamp < now + 3_600_000, "ids did not follow it: {id}");
@@ -110,32 +110,59 @@ fn moved_into_the_future() {
 }
 
 #[test]
-fn emptied_and_deleted() {
+fn a_timestamp_in_seconds_replays_nothing() {
     let scene = scene();
-    let broker = &scene.cluster.brokers[0];
-    scene.consumer.answer_with(|_| Answer::Value(-2));
-    let skipped = broker.put("q", 0, &["skipped"])[0];
-    wait("it was tried", PATIENCE, || scene.consumer.call_count() > 0);
-    scene.edit(0, "");
-    scene.wait_for_checkpoint(0, skipped);
-    scene.consumer.answer_all();
-    broker.put("q", 0, &["then"]);
-    wait("what comes afterwards is pushed", PATIENCE, || scene.consumer.has("then"));
-    assert!(!scene.consumer.has("skipped"), "empty means latest");
-    // One with options and a fixed endpoint keeps being a subscriber without its checkpoint.
-    let fixed = Consumer::start();
-    broker.subscribe("q", "fixed", &fixed.address(), &[]);
-    wait("it has all", PATIENCE, || fixed.count() == 14);
-    broker.wait_for_no_lag("q", "fixed");
-    let path = "/queues/q/0/fixed";
-    scene.cluster.hand.delete(path);
-    wait("it begins at latest", PATIENCE, || scene.cluster.hand.get(path).is_some());
-    fixed.forget();
-    broker.put("q", 0, &["last"]);
-    wait("it goes on", PATIENCE, || fixed.has("last"));
-    broker.wait_for_no_lag("q", "fixed");
-    // What is put while it begins anew may come twice; nothing older comes.
-    assert!(fixed.values().iter().all(|value| value == "last"), "{:?}", fixed.values());
+    scene.edit(0, &checkpoint(Id { timestamp: scene.ids[0][5].timestamp / 1000, sequence: 0 }));
+    scene.check_broken(0, &["seconds"]);
+    assert_eq!(scene.consumer.values(), ["1-meanwhile"]);
+}
+
+/// A paused subscriber that has consumed `old` and not yet `unread`, in both partitions.
+fn with_backlog() -> (Cluster, Consumer) {
+    let (cluster, consumer) = (Cluster::start(1), Consumer::start());
+    let broker = &cluster.brokers[0];
+    broker.create("q", 2);
+    broker.subscribe("q", "s", &consumer.address(), &[]);
+    (0..2).for_each(|p| drop(broker.put("q", p, &["old"])));
+    broker.wait_for_no_lag("q", "s");
+    broker.run(&["pause", "q", "s"]).text();
+    (0..2).for_each(|p| drop(broker.put("q", p, &["unread"])));
+    consumer.forget();
+    (cluster, consumer)
+}
+
+fn lose_checkpoints(cluster: &Cluster) {
+    cluster.hand.set("/queues/q/0/s", "");
+    cluster.hand.delete("/queues/q/1/s");
+}
+
+#[test]
+fn an_emptied_or_deleted_checkpoint_is_restored() {
+    let (cluster, consumer) = with_backlog();
+    let stored = || [0, 1].map(|p| cluster.hand.checkpoint("q", p, "s"));
+    let before = stored();
+    lose_checkpoints(&cluster);
+    wait("both are restored", PATIENCE, || stored() == before);
+    cluster.brokers[0].run(&["resume", "q", "s"]).text();
+    wait("both advance again", PATIENCE, || stored().iter().zip(&before).all(|(now, before)| now > before));
+    assert_eq!(consumer.values(), ["unread", "unread"]);
+}
+
+#[test]
+fn a_checkpoint_lost_while_the_broker_was_down_needs_a_seek() {
+    let (mut cluster, consumer) = with_backlog();
+    cluster.brokers[0].stop();
+    lose_checkpoints(&cluster);
+    cluster.hand.create("/queues/q/0/new", "");
+    cluster.brokers[0].restart();
+    let broker = &cluster.brokers[0];
+    broker.run(&["resume", "q", "s"]).text();
+    let status = broker.subscription("q", "s");
+    assert_eq!((status.state(), status.checkpoint(0), status.checkpoint(1)), ("broken", None, None));
+    assert!(status.last_error().contains("/queues/q/1/s") && status.last_error().contains("seek q s"), "{}", status.last_error());
+    assert_eq!(broker.subscription("q", "new").checkpoint(0), Some(broker.scan("q", 0)[1].id), "a new empty node means latest");
+    broker.run(&["seek", "q", "s", "earliest"]).text();
+    wait("everything is delivered", PATIENCE, || consumer.count() == 4 && broker.subscription("q", "s").state() == "active");
 }
 
 /// Deleted and made anew in one breath: the brokers see one change, from one node to another of a lower version.

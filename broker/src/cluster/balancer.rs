@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::stream::{self, StreamExt};
-use hqueue_coordination::{CoordinationError, Coordinator, Node, SharedCoordinator, Watched, create_all, delete_tree};
+use hqueue_coordination::{CoordinationError, Node, SharedCoordinator, Watched, create_all};
 use hqueue_metadata::{Assignment, MetadataError, MetadataStore, QueueRecord, QueueState, Record, is_balancer_on, paths};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -175,19 +175,6 @@ async fn has_owner(watched: &mut Watched, queue: &str, partitions: i16) -> Resul
         }
     }
     Ok(false)
-}
-
-/// Removes all nodes of a queue, if its own is still the one that was seen: one of the same name may have been made since, and is not to go
-/// with it. False: it is not.
-pub async fn remove_queue_nodes(coordinator: &dyn Coordinator, name: &str, seen: &Node) -> Result<bool, CoordinationError> {
-    let path = paths::queue(name);
-    match coordinator.set(&path, &seen.payload, Some(seen.version)).await {
-        Ok(_) => {}
-        Err(CoordinationError::BadVersion { .. } | CoordinationError::NoNode(_)) => return Ok(false),
-        Err(error) => return Err(error),
-    }
-    delete_tree(coordinator, &path).await?;
-    Ok(true)
 }
 
 /// Makes the nodes that everything stands below.

@@ -25,17 +25,14 @@ mod spreading;
 
 use std::sync::Arc;
 
-pub use balancer::{Balancer, make_roots, remove_queue_nodes};
+pub use balancer::{Balancer, make_roots};
 pub use claims::{Claimed, Claims, release};
-pub use hqueue_metadata::{Assignment, OwnerRecord};
 pub use lease::Lease;
 pub use marks::BrokerMarks;
 pub use members::{Members, hex};
 pub use ownership::{Ownership, Stay};
 pub use pace::Pace;
 pub use peers::Peers;
-
-pub const SWITCHED_OFF: &[u8] = b"off";
 
 /// What a broker among others works with.
 #[derive(Debug)]

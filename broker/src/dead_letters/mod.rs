@@ -1,16 +1,107 @@
-//! Dead letters: messages that a subscriber could not consume, with their story, in a queue of their own.
+//! Dead letters: messages that a subscriber could not consume.
 //!
-//! The letters of queue `q` stand in queue `q.dlq`: one partition, made with the first letter, as long-lived as the messages of `q`, gone with
-//! it. It is scanned and subscribed to as any queue. A letter is the message under the topic of its subscriber's name, with headers that
-//! tell where it was and why it is here ([`story`]). Removing a letter writes a message that says so ([`index`]): readers never see
-//! either.
+//! The dead letters of queue `q` are stored in `q.dlq`, which has one partition and the same TTL, is created on first use and is dropped
+//! with `q`. A dead letter's topic is the subscriber's name, and its headers describe the failure ([`letter_format`]).
 
-mod find;
-mod index;
-mod keep;
 mod redrive;
-mod story;
+mod store;
 
-pub use index::LetterIndex;
-pub use keep::Letters;
-pub use story::{dead_letter_queue, is_dead_letter_queue};
+use std::sync::Arc;
+
+use hqueue_coordination::BoxFuture;
+use hqueue_metadata::{MetadataStore, QueueState};
+use hqueue_protocol::generated::{TErrorCode, TKeptLetter, TMessage};
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::rpc::{AddDeadLetter, AddDeadLetterArgs, FindDeadLetters, FindDeadLettersArgs};
+pub use redrive::{drop_local, redeliver_local, redrive};
+pub use store::find_local;
+
+use crate::catalog::letter_format::{self, dead_letter_queue, is_dead_letter_queue};
+use crate::catalog::{Queue, QueueRegistry, create_queue};
+use crate::refusal::Refusal;
+use crate::routing::{Access, Origin, Peer, Router};
+use crate::subscription::{DeadLetter, DeadLetterBox};
+use crate::time::Moment;
+use crate::wire::wire_id;
+
+/// Where a queue's dead letters are.
+#[derive(Debug)]
+pub enum Location {
+    /// The queue has never had one.
+    Absent,
+    Local(Arc<Queue>),
+    Remote(Peer),
+}
+
+/// Finds, creates and writes to dead-letter queues, on whichever broker owns them.
+#[derive(Debug)]
+pub struct DeadLetters {
+    registry: Arc<QueueRegistry>,
+    router: Arc<Router>,
+    metadata: MetadataStore,
+}
+
+impl DeadLetters {
+    pub const fn new(registry: Arc<QueueRegistry>, router: Arc<Router>, metadata: MetadataStore) -> Self {
+        Self { registry, router, metadata }
+    }
+
+    pub async fn locate(&self, origin: Origin, queue: &Queue) -> Result<Location, Refusal> {
+        let letters = match self.registry.find(dead_letter_queue(queue.name.as_str()).as_bytes()).await {
+            Err(refusal) if refusal.is_not_found() => return Ok(Location::Absent),
+            other => other?,
+        };
+        let owner = self.router.owner(origin, &letters, 0, Access::Write).await?;
+        Ok(owner.map_or(Location::Local(letters), Location::Remote))
+    }
+
+    /// Returns every subscriber's dead letter for one message of `queue`.
+    pub async fn find(&self, queue: &Queue, partition: i16, id: MessageId) -> Result<Vec<TKeptLetter>, Refusal> {
+        match self.locate(Origin::Client, queue).await? {
+            Location::Absent => Ok(Vec::new()),
+            Location::Local(letters) => find_local(&letters, partition, id).await,
+            Location::Remote(owner) => {
+                let queue_name = dead_letter_queue(queue.name.as_str()).into_bytes();
+                Ok(owner.call::<FindDeadLetters>(&FindDeadLettersArgs { queue_name, partition, id: wire_id(id) }).await?)
+            }
+        }
+    }
+
+    /// Stores a dead letter durably in the dead-letter queue `letters`.
+    pub async fn add(&self, origin: Origin, letters: &Queue, letter: TMessage) -> Result<(), Refusal> {
+        match self.router.owner(origin, letters, 0, Access::Write).await? {
+            None => store::add_local(letters, letter).await,
+            Some(owner) => {
+                Ok(owner.call::<AddDeadLetter>(&AddDeadLetterArgs { queue_name: letters.wire_name(), letter }).await?)
+            }
+        }
+    }
+
+    async fn find_or_create(&self, queue: &str) -> Result<Arc<Queue>, Refusal> {
+        let name = dead_letter_queue(queue);
+        match self.registry.find(name.as_bytes()).await {
+            Err(refusal) if refusal.is_not_found() => {}
+            other => return other,
+        }
+        let parent = self.metadata.queue(queue).await?.filter(|parent| parent.record.state != QueueState::Dropping);
+        let record = parent.ok_or_else(|| Refusal::no_queue(queue))?.record.for_dead_letters(Moment::now().0);
+        match create_queue(&self.registry, &self.metadata, self.router.placement(), &name, record).await {
+            Err(refusal) if refusal.code == TErrorCode::EXISTS => self.registry.find(name.as_bytes()).await,
+            other => other,
+        }
+    }
+}
+
+impl DeadLetterBox for DeadLetters {
+    fn takes(&self, queue: &str) -> bool {
+        !is_dead_letter_queue(queue)
+    }
+
+    fn keep(&self, letter: DeadLetter) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            let message = letter_format::letter(&letter)?;
+            let letters = self.find_or_create(&letter.queue).await.map_err(|refusal| refusal.message)?;
+            self.add(Origin::Client, &letters, message).await.map_err(|refusal| refusal.message)
+        })
+    }
+}

@@ -9,10 +9,12 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{Redeliver, RedeliverArgs};
 use hqueue_protocol::stored::PutBatch;
 
-use super::story::{self, Content, Key};
-use crate::catalog::{Catalog, Queue, Route, of_peer};
+use super::store;
+use crate::catalog::Queue;
+use crate::catalog::letter_format::{self, Content, Key};
 use crate::partition::MessageScanner;
 use crate::refusal::Refusal;
+use crate::routing::{Access, Origin, Router};
 use crate::subscription::Unaccepted;
 
 /// A redrive returns after this time, or so many letters, to be called again.
@@ -28,113 +30,98 @@ const READ_BYTES: usize = 4 << 20;
 
 type Letter = (Key, TMessage);
 
-impl Catalog {
-    /// Pushes letters of a dead-letter queue that is ours to their subscriber, oldest first, and removes those that it accepts.
-    pub async fn redrive(
-        &self,
-        letters: &Arc<Queue>,
-        queue: &str,
-        subscriber: &str,
-        ids: &[TDeadLetterID],
-    ) -> Result<TRedriven, Refusal> {
-        let began = Instant::now();
-        let wanted = wanted(ids)?;
-        let mut run = Run::default();
-        let mut scanner = self.letters_of(letters, subscriber);
-        loop {
-            let found = next_letters(&mut scanner, subscriber, wanted.as_ref()).await?;
-            if found.is_empty() {
-                return Ok(run.end(false));
+/// Pushes letters of a dead-letter queue that is ours to their subscriber, oldest first, and removes those that it accepts.
+pub async fn redrive(
+    router: &Router,
+    letters: &Queue,
+    queue: &Queue,
+    subscriber: &str,
+    ids: &[TDeadLetterID],
+) -> Result<TRedriven, Refusal> {
+    let began = Instant::now();
+    let wanted = wanted(ids)?;
+    let mut run = Run::default();
+    let mut scanner = letters_of(letters, subscriber);
+    loop {
+        let found = next_letters(&mut scanner, subscriber, wanted.as_ref()).await?;
+        if found.is_empty() {
+            return Ok(run.end(false));
+        }
+        let mut rest = found.as_slice();
+        while !rest.is_empty() {
+            if began.elapsed() > TIME_LIMIT {
+                return Ok(run.end(true));
             }
-            let mut rest = found.as_slice();
-            while !rest.is_empty() {
-                if began.elapsed() > TIME_LIMIT {
-                    return Ok(run.end(true));
-                }
-                let batch = run.next_batch(rest);
-                let done = self.redeliver(queue, subscriber, batch).await;
-                let k = done.as_ref().map_or(0, |k| *k);
-                let gone: Vec<Key> = batch.iter().take(k).map(|(key, _)| key.clone()).collect();
-                self.remove_letters(letters, &gone).await?;
-                match run.after(batch.len(), done) {
-                    Some(passed) => rest = rest.get(passed..).unwrap_or_default(),
-                    None => return Ok(run.end(false)),
-                }
+            let batch = run.next_batch(rest);
+            let done = redeliver(router, queue, subscriber, batch).await;
+            let k = done.as_ref().map_or(0, |k| *k);
+            let gone: Vec<Key> = batch.iter().take(k).map(|(key, _)| key.clone()).collect();
+            store::remove(letters, &gone).await?;
+            match run.after(batch.len(), done) {
+                Some(passed) => rest = rest.get(passed..).unwrap_or_default(),
+                None => return Ok(run.end(false)),
             }
         }
     }
+}
 
-    /// Pushes letters of one partition where that is; returns how many were accepted.
-    async fn redeliver(&self, queue: &str, subscriber: &str, letters: &[Letter]) -> Result<usize, Refusal> {
-        let of = self.find(queue.as_bytes()).await?;
-        let Some((first, _)) = letters.first() else { return Ok(0) };
-        let messages: Vec<TMessage> = letters.iter().map(|(key, letter)| story::original(letter.clone(), key)).collect();
-        let accepted = match self.route(&of, first.partition) {
-            Route::Here => self.redeliver_here(&of, subscriber, first.partition, &messages).await?,
-            Route::Offline(reason) => return Err(Refusal::new(TErrorCode::OFFLINE, reason)),
-            Route::At(address) => {
-                let args = RedeliverArgs {
-                    queue_name: queue.as_bytes().to_vec(),
-                    subscriber: subscriber.as_bytes().to_vec(),
-                    partition: first.partition,
-                    messages,
-                };
-                self.peer(&address)?.call_owner::<Redeliver>(&args).await.map_err(|error| of_peer(&address, error))?
-            }
-        };
-        Ok(usize::try_from(accepted).unwrap_or_default().min(letters.len()))
-    }
-
-    /// Pushes messages to a subscriber of a partition that is ours, once. Returns how many it accepted.
-    pub async fn redeliver_here(
-        &self,
-        queue: &Arc<Queue>,
-        subscriber: &str,
-        partition: i16,
-        messages: &[TMessage],
-    ) -> Result<i32, Refusal> {
-        let subscription = queue.subscription(subscriber)?;
-        let Some(worker) = subscription.worker(partition) else {
-            return Err(Refusal::not_found(format!("subscriber {subscriber} does not read partition {partition}")));
-        };
-        let mut batch = PutBatch::with_capacity(messages.len(), 0);
-        let mut ids = Vec::with_capacity(messages.len());
-        for message in messages {
-            let id = message.id.as_ref().and_then(|id| Some(MessageId::new(id.timestamp?, id.sequence_i_d?)));
-            ids.push(id.ok_or_else(|| Refusal::invalid("a message without an id cannot be redelivered"))?);
-            story::encode(message, &mut batch).map_err(Refusal::invalid)?;
+/// Pushes letters of one partition through its owner, and returns how many were accepted.
+async fn redeliver(router: &Router, queue: &Queue, subscriber: &str, letters: &[Letter]) -> Result<usize, Refusal> {
+    let Some(partition) = letters.first().map(|(key, _)| key.partition) else { return Ok(0) };
+    let messages: Vec<TMessage> = letters.iter().map(|(key, letter)| letter_format::original(letter.clone(), key)).collect();
+    let accepted = match router.owner(Origin::Client, queue, partition, Access::Write).await? {
+        None => redeliver_local(queue, subscriber, partition, &messages).await?,
+        Some(owner) => {
+            let args = RedeliverArgs { queue_name: queue.wire_name(), subscriber: subscriber.into(), partition, messages };
+            owner.call::<Redeliver>(&args).await?
         }
-        let mut ids = ids.into_iter();
-        let Some(slice) = batch.seal(partition, || ids.next().unwrap_or(MessageId::MAX)) else { return Ok(0) };
-        let accepted = worker.redeliver(slice).await.map_err(|why| match why {
-            Unaccepted::Failed(reason) => Refusal::new(TErrorCode::FAILED, reason),
-            Unaccepted::Untried(reason) => Refusal::new(TErrorCode::WRONG_STATE, reason),
-        })?;
-        Ok(i32::try_from(accepted).unwrap_or(i32::MAX))
-    }
+    };
+    Ok(usize::try_from(accepted).unwrap_or_default().min(letters.len()))
+}
 
-    /// Removes letters of a dead-letter queue that is ours; returns how many.
-    pub async fn drop_letters(&self, letters: &Arc<Queue>, subscriber: &str, ids: &[TDeadLetterID]) -> Result<i32, Refusal> {
-        let wanted = wanted(ids)?;
-        let mut scanner = self.letters_of(letters, subscriber);
-        let mut dropped = 0;
-        loop {
-            let found = next_letters(&mut scanner, subscriber, wanted.as_ref()).await?;
-            if found.is_empty() {
-                return Ok(dropped);
-            }
-            let keys: Vec<Key> = found.into_iter().map(|(key, _)| key).collect();
-            self.remove_letters(letters, &keys).await?;
-            dropped = dropped.saturating_add(i32::try_from(keys.len()).unwrap_or(i32::MAX));
+/// Pushes messages to a subscriber of a partition that is ours, once. Returns how many it accepted.
+pub async fn redeliver_local(queue: &Queue, subscriber: &str, partition: i16, messages: &[TMessage]) -> Result<i32, Refusal> {
+    let subscription = queue.subscription(subscriber)?;
+    let Some(worker) = subscription.worker(partition) else {
+        return Err(Refusal::not_found(format!("subscriber {subscriber} does not read partition {partition}")));
+    };
+    let mut batch = PutBatch::with_capacity(messages.len(), 0);
+    let mut ids = Vec::with_capacity(messages.len());
+    for message in messages {
+        let id = message.id.as_ref().and_then(|id| Some(MessageId::new(id.timestamp?, id.sequence_i_d?)));
+        ids.push(id.ok_or_else(|| Refusal::invalid("a message without an id cannot be redelivered"))?);
+        letter_format::encode(message, &mut batch).map_err(Refusal::invalid)?;
+    }
+    let mut ids = ids.into_iter();
+    let Some(slice) = batch.seal(partition, || ids.next().unwrap_or(MessageId::MAX)) else { return Ok(0) };
+    let accepted = worker.redeliver(slice).await.map_err(|why| match why {
+        Unaccepted::Failed(reason) => Refusal::new(TErrorCode::FAILED, reason),
+        Unaccepted::Untried(reason) => Refusal::new(TErrorCode::WRONG_STATE, reason),
+    })?;
+    Ok(i32::try_from(accepted).unwrap_or(i32::MAX))
+}
+
+/// Removes letters of a dead-letter queue that is ours; returns how many.
+pub async fn drop_local(letters: &Queue, subscriber: &str, ids: &[TDeadLetterID]) -> Result<i32, Refusal> {
+    let wanted = wanted(ids)?;
+    let mut scanner = letters_of(letters, subscriber);
+    let mut dropped = 0;
+    loop {
+        let found = next_letters(&mut scanner, subscriber, wanted.as_ref()).await?;
+        if found.is_empty() {
+            return Ok(dropped);
         }
+        let keys: Vec<Key> = found.into_iter().map(|(key, _)| key).collect();
+        store::remove(letters, &keys).await?;
+        dropped = dropped.saturating_add(i32::try_from(keys.len()).unwrap_or(i32::MAX));
     }
+}
 
-    fn letters_of(&self, letters: &Arc<Queue>, subscriber: &str) -> MessageScanner {
-        let filter = letters.filter(vec![subscriber.as_bytes().to_vec()]);
-        // What is dead-lettered meanwhile has its own turn later.
-        let end = letters.store.committed(0).ok().and_then(|c| c.last).map_or(MessageId::MIN, MessageId::successor);
-        MessageScanner::new(Arc::clone(&letters.store), 0, filter, MessageId::MIN, end)
-    }
+fn letters_of(letters: &Queue, subscriber: &str) -> MessageScanner {
+    let filter = letters.filter(vec![subscriber.as_bytes().to_vec()]);
+    // What is dead-lettered meanwhile has its own turn later.
+    let end = letters.store.committed(0).ok().and_then(|c| c.last).map_or(MessageId::MIN, MessageId::successor);
+    MessageScanner::new(Arc::clone(&letters.store), 0, filter, MessageId::MIN, end)
 }
 
 /// A redrive under way. Letters go in batches; when one fails its letters go one by one, so that one that is still poison is not in the
@@ -230,8 +217,8 @@ async fn next_letters(
         let messages = slices.iter().flat_map(|slice| slice.messages()).flatten();
         let letters: Vec<Letter> = messages
             .filter_map(|message| {
-                let decoded = story::decode(&message).ok()?;
-                match story::content(&decoded) {
+                let decoded = letter_format::decode(&message).ok()?;
+                match letter_format::content(&decoded) {
                     Content::Letter(key) if key.subscriber == subscriber.as_bytes() => Some((key, decoded)),
                     _ => None,
                 }

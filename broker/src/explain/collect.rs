@@ -12,7 +12,8 @@ use super::facts::{Facts, Held, Letter, Past};
 use super::lookup::{Found, look_up};
 use super::verdict::{Verdict, explanation};
 use super::words;
-use crate::catalog::{Catalog, Queue};
+use crate::catalog::Queue;
+use crate::dead_letters::DeadLetters;
 use crate::partition::MessageScanner;
 use crate::refusal::Refusal;
 use crate::subscription::{Event, Subscription, SubscriptionState, SubscriptionWorker, What};
@@ -23,9 +24,19 @@ const LOOK_AT_MOST: u64 = 100_000;
 /// The letters of the message, by subscriber.
 type Letters = BTreeMap<Vec<u8>, Letter>;
 
-impl Catalog {
+/// Collects the facts about a message from the store, the subscriptions and the dead letters.
+#[derive(Debug)]
+pub struct Explainer<'a> {
+    dead_letters: &'a DeadLetters,
+}
+
+impl<'a> Explainer<'a> {
+    pub const fn new(dead_letters: &'a DeadLetters) -> Self {
+        Self { dead_letters }
+    }
+
     /// What became of a message of a partition that is ours. `subscriber`: for this one only.
-    pub async fn explain_here(
+    pub async fn explain(
         &self,
         queue: &Arc<Queue>,
         partition: i16,
@@ -34,14 +45,7 @@ impl Catalog {
     ) -> Result<TExplanation, Refusal> {
         let subscriptions = match subscriber {
             None => queue.subscriptions(),
-            Some(name) => match queue.subscription(name) {
-                Ok(subscription) => vec![subscription],
-                Err(_) => {
-                    // It may be there and have nothing to do with this broker.
-                    self.check_subscriber(queue, name).await?;
-                    Vec::new()
-                }
-            },
+            Some(name) => queue.subscription(name).into_iter().collect(),
         };
         let found = look_up(&*queue.store, partition, id).await?;
         let newest = queue.store.committed(partition)?.last;
@@ -72,7 +76,7 @@ impl Catalog {
 
     /// The error says why they cannot be told.
     async fn letters(&self, queue: &Queue, partition: i16, id: MessageId) -> Result<Letters, String> {
-        let all = self.letters_of_message(queue, partition, id).await.map_err(|refusal| refusal.message)?;
+        let all = self.dead_letters.find(queue, partition, id).await.map_err(|refusal| refusal.message)?;
         let letter = |kept: hqueue_protocol::generated::TKeptLetter| {
             let at = kept.id.and_then(|id| Some(MessageId::new(id.timestamp?, id.sequence_i_d?)))?;
             let attempts = u32::try_from(kept.attempts?).unwrap_or_default();

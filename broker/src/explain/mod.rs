@@ -13,5 +13,6 @@ mod verdict;
 mod verdict_tests;
 mod words;
 
+pub use collect::Explainer;
 #[cfg(test)]
 pub use collect::state_of;

@@ -1,12 +1,143 @@
-//! What a broker serves to clients on its port: puts, scanners, fetches, registrations, administration.
+//! The Thrift front end: decodes a call, passes it to [`Api`] and encodes the result.
 
-mod admin;
-mod explain;
-mod fetch;
-mod forward;
-mod put;
-mod scanners;
-mod service;
-mod steer;
+mod codec;
 
-pub use service::{Gateway, GatewayOptions};
+use std::future::ready;
+use std::sync::Arc;
+
+use hqueue_protocol::rpc::{self, Method};
+use hqueue_protocol::server::{Call, Reply, ReplyFuture, Service};
+use hqueue_protocol::stored::{self, PutShape};
+
+use crate::api::{Api, RequestContext};
+use crate::routing::Origin;
+
+/// Maps methods to `api` handlers. Returns from the enclosing function if one of them matches.
+macro_rules! dispatch {
+    ($api:ident, $context:ident, $method:ident, $call:ident; $($name:ident => $service:ident.$handler:ident,)*) => {
+        $(if is::<rpc::$name>($method) {
+            let handler = move |args| async move { $api.$service().$handler($context, args).await };
+            return codec::handle::<rpc::$name, _, _>($call, handler, codec::success::<rpc::$name>);
+        })*
+    };
+}
+
+#[derive(Debug)]
+pub struct ThriftGateway {
+    api: Arc<Api>,
+    max_message_bytes: usize,
+}
+
+impl ThriftGateway {
+    pub const fn new(api: Arc<Api>, max_message_bytes: usize) -> Self {
+        Self { api, max_message_bytes }
+    }
+}
+
+impl Service for ThriftGateway {
+    fn overlaps(&self, method: &[u8]) -> bool {
+        let (_, method) = split_origin(method);
+        PutShape::of_method(method).is_some() || is::<rpc::Fetch>(method) || is::<rpc::Commit>(method)
+    }
+
+    fn waits(&self, method: &[u8]) -> bool {
+        is::<rpc::Fetch>(split_origin(method).1)
+    }
+
+    fn call(&self, call: Call) -> ReplyFuture {
+        let (origin, method) = split_origin(&call.method);
+        let context = RequestContext { origin, peer: call.peer };
+        match PutShape::of_method(method) {
+            Some(shape) => codec::put(self.api.producer(), context, method, &call, shape, self.max_message_bytes),
+            None => routed_call(Arc::clone(&self.api), context, method, &call),
+        }
+    }
+}
+
+/// Methods that a partition's owner answers, whether a client calls it directly or another broker forwards the call.
+fn routed_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call) -> ReplyFuture {
+    if is::<rpc::Fetch>(method) {
+        let interrupt = call.hurry.clone();
+        let handler = move |args| async move { api.reader().fetch(context, args, &interrupt).await };
+        return codec::messages::<rpc::Fetch, _, _>(call, handler, |p, found| stored::fetch_result(p, &found.slices, found.next));
+    }
+    if is::<rpc::MessageScannerGet>(method) {
+        let handler = move |args| async move { api.scanners().next(context, args).await };
+        return codec::messages::<rpc::MessageScannerGet, _, _>(call, handler, |p, s| stored::scanner_get_result(p, s.first()));
+    }
+    if is::<rpc::MessageScannerGetList>(method) {
+        let handler = move |args| async move { api.scanners().next_batch(context, args).await };
+        return codec::messages::<rpc::MessageScannerGetList, _, _>(call, handler, |p, s| stored::scanner_list_result(p, &s));
+    }
+    dispatch! { api, context, method, call;
+        Commit => reader.commit,
+        MessageScannerOpen => scanners.open,
+        MessageScannerClose => scanners.close,
+        MessageScannerReport => scanners.report,
+        ExplainMessage => messages.explain,
+        RedriveDeadLetters => messages.redrive,
+        DropDeadLetters => messages.drop_dead_letters,
+    }
+    match context.origin {
+        Origin::Client => client_call(api, context, method, call),
+        Origin::Broker => owner_call(api, context, method, call),
+    }
+}
+
+/// Commands from clients.
+fn client_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call) -> ReplyFuture {
+    dispatch! { api, context, method, call;
+        CreateQueue => queues.create,
+        ListQueues => queues.list,
+        DescribeQueue => queues.describe,
+        EnableQueue => queues.enable,
+        DisableQueue => queues.disable,
+        DropQueue => queues.drop_queue,
+        TruncateQueue => queues.truncate,
+        AddSubscriber => subscriptions.add,
+        DeleteSubscriber => subscriptions.delete,
+        SetSubscriber => subscriptions.set_options,
+        PauseSubscriber => subscriptions.pause,
+        ResumeSubscriber => subscriptions.resume,
+        SeekSubscriber => positions.seek,
+        Subscribe => registrations.subscribe,
+        Renew => registrations.renew,
+        Unsubscribe => registrations.unsubscribe,
+        ListSubscribers => status.subscribers,
+        QueueStatus => status.queue,
+        ClusterStatus => status.cluster,
+        GetQueueLocations => status.locations,
+        GetDataLocations => status.data_locations,
+        MovePartition => cluster.move_partition,
+        SwitchBalancer => cluster.switch_balancer,
+        IsBalancerOn => cluster.is_balancer_on,
+    }
+    Box::pin(ready(Reply::UnknownMethod))
+}
+
+/// The `owner:` methods: this broker's part of a command that another broker is running.
+fn owner_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call) -> ReplyFuture {
+    dispatch! { api, context, method, call;
+        TruncateQueue => queues.truncate_local,
+        AddSubscriber => positions.initialize_local,
+        SeekSubscriber => positions.seek_local,
+        DeleteSubscriber => subscriptions.delete_local,
+        ResumeSubscriber => subscriptions.resume_local,
+        Renew => registrations.renew_local,
+        Unsubscribe => registrations.unsubscribe_local,
+        QueueStatus => status.queue_local,
+        ClusterStatus => status.cluster_local,
+        AddDeadLetter => messages.add_dead_letter,
+        FindDeadLetters => messages.find_dead_letters,
+        Redeliver => messages.redeliver,
+    }
+    Box::pin(ready(Reply::UnknownMethod))
+}
+
+fn split_origin(method: &[u8]) -> (Origin, &[u8]) {
+    method.strip_prefix(b"owner:").map_or((Origin::Client, method), |method| (Origin::Broker, method))
+}
+
+fn is<M: Method>(method: &[u8]) -> bool {
+    method == M::NAME.as_bytes()
+}

@@ -15,7 +15,9 @@ use prometheus_client::registry::{Registry, Unit};
 use super::cluster_figures::cluster_figures;
 use super::figures::{count, level};
 use super::sync_time::SyncTime;
-use crate::catalog::{Catalog, Queue, subscription_status};
+use crate::api::subscription_status;
+use crate::catalog::{Queue, QueueRegistry};
+use crate::routing::Router;
 
 pub(super) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
@@ -25,7 +27,8 @@ const MAX_SERIES: usize = 10_000;
 /// Where the figures come from.
 #[derive(Debug)]
 pub struct MetricsSource {
-    pub catalog: Arc<Catalog>,
+    pub registry: Arc<QueueRegistry>,
+    pub router: Arc<Router>,
     pub store: Arc<dyn MessageStore>,
     pub server: Arc<ServerCounters>,
 }
@@ -71,12 +74,12 @@ impl MetricsSource {
         let mut registry = Registry::with_prefix("hqueue");
         self.store_figures(&mut registry);
         self.server_figures(&mut registry);
-        cluster_figures(&mut registry, &self.catalog);
+        cluster_figures(&mut registry, &self.registry, &self.router);
         let mut left_out = 0;
         let queues = QueueFigures::register(&mut registry);
         let subscriptions = SubscriptionFigures::register(&mut registry);
         let mut room = MAX_SERIES;
-        for queue in self.catalog.queues() {
+        for queue in self.registry.queues() {
             left_out += queues.note(&queue, &mut room)?;
             left_out += subscriptions.note(&queue, &mut room).await?;
         }

@@ -1,5 +1,6 @@
 //! The store behind the seam: all queues of a broker, each a table of HBase.
 
+mod admin;
 mod count;
 mod gone;
 mod hold;

@@ -1,0 +1,162 @@
+//! The service layer: everything that a client can ask of a broker, independent of the transport.
+//!
+//! A command validates its arguments, writes metadata and waits until the registry shows the result. Methods named `*_local` are this
+//! broker's part of a command that another broker is running.
+
+mod cluster;
+mod leases;
+mod merge;
+mod messages;
+mod positions;
+mod producer;
+mod put_order;
+mod queues;
+mod reader;
+mod registrations;
+mod scanners;
+mod status;
+mod subscriber_records;
+mod subscription_status;
+mod subscriptions;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use hqueue_metadata::MetadataStore;
+use hqueue_protocol::stored::StoredSlice;
+use hqueue_storage::admin::StoreAdmin;
+
+use self::cluster::ClusterAdmin;
+use self::messages::MessageAdmin;
+use self::positions::Positions;
+pub use self::producer::{EncodedPut, Producer};
+use self::queues::QueueAdmin;
+use self::reader::Reader;
+use self::registrations::Registrations;
+use self::scanners::Scanners;
+pub use self::status::BrokerIdentity;
+use self::status::Status;
+use self::subscriber_records::SubscriberRecords;
+pub use self::subscription_status::subscription_status;
+use self::subscriptions::SubscriptionAdmin;
+use crate::catalog::QueueRegistry;
+use crate::dead_letters::DeadLetters;
+use crate::routing::{Origin, Router};
+use crate::subscription::CheckpointUpdater;
+use crate::tasks::TaskScope;
+
+/// The size limit of a reply with messages, unless a single message is larger.
+const MAX_REPLY_BYTES: usize = 8 * 1024 * 1024;
+/// How many metadata requests one command keeps in flight.
+const CONCURRENT_REQUESTS: usize = 32;
+
+/// Who is asking. Every request carries one.
+#[derive(Clone, Copy, Debug)]
+pub struct RequestContext {
+    pub origin: Origin,
+    pub peer: SocketAddr,
+}
+
+/// The result of a read.
+#[derive(Debug)]
+pub enum Messages<T = Vec<StoredSlice>> {
+    Local(T),
+    /// The owner's result for the same method, still in the binary encoding.
+    Relayed(Bytes),
+}
+
+/// The services of one broker.
+#[derive(Debug)]
+pub struct Api {
+    producer: Producer,
+    reader: Reader,
+    scanners: Scanners,
+    queues: QueueAdmin,
+    subscriptions: SubscriptionAdmin,
+    positions: Arc<Positions>,
+    registrations: Arc<Registrations>,
+    messages: MessageAdmin,
+    cluster: ClusterAdmin,
+    status: Status,
+}
+
+impl Api {
+    pub fn new(
+        identity: BrokerIdentity,
+        metadata: &MetadataStore,
+        registry: &Arc<QueueRegistry>,
+        router: &Arc<Router>,
+        store: &Arc<dyn StoreAdmin>,
+        checkpoints: &Arc<CheckpointUpdater>,
+        scope: &TaskScope,
+    ) -> Self {
+        let placement = router.placement();
+        let (metadata, registry, router) = (|| metadata.clone(), || Arc::clone(registry), || Arc::clone(router));
+        let (store, checkpoints) = (|| Arc::clone(store), || Arc::clone(checkpoints));
+        let records = Arc::new(SubscriberRecords::new(metadata(), registry(), placement.clone(), scope.clone()));
+        let records = || Arc::clone(&records);
+        let positions = Arc::new(Positions::new(metadata(), registry(), router(), records(), checkpoints()));
+        let registrations =
+            Registrations::start(metadata(), registry(), router(), records(), Arc::clone(&positions), checkpoints(), scope);
+        Self {
+            producer: Producer::new(registry(), router(), scope.stop.clone()),
+            reader: Reader::new(metadata(), registry(), router(), checkpoints()),
+            scanners: Scanners::new(registry(), router(), scope),
+            queues: QueueAdmin::new(metadata(), registry(), router(), store()),
+            subscriptions: SubscriptionAdmin::new(
+                registry(),
+                router(),
+                records(),
+                Arc::clone(&positions),
+                Arc::clone(&registrations),
+                checkpoints(),
+            ),
+            messages: MessageAdmin::new(registry(), router(), records(), DeadLetters::new(registry(), router(), metadata())),
+            cluster: ClusterAdmin::new(metadata(), registry(), placement.clone()),
+            status: Status::new(identity, registry(), router(), store()),
+            positions,
+            registrations,
+        }
+    }
+
+    pub fn producer(&self) -> &Producer {
+        &self.producer
+    }
+
+    pub fn reader(&self) -> &Reader {
+        &self.reader
+    }
+
+    pub fn scanners(&self) -> &Scanners {
+        &self.scanners
+    }
+
+    pub fn queues(&self) -> &QueueAdmin {
+        &self.queues
+    }
+
+    pub fn subscriptions(&self) -> &SubscriptionAdmin {
+        &self.subscriptions
+    }
+
+    pub fn positions(&self) -> &Positions {
+        &self.positions
+    }
+
+    pub fn registrations(&self) -> &Registrations {
+        &self.registrations
+    }
+
+    pub fn messages(&self) -> &MessageAdmin {
+        &self.messages
+    }
+
+    pub fn cluster(&self) -> &ClusterAdmin {
+        &self.cluster
+    }
+
+    pub fn status(&self) -> &Status {
+        &self.status
+    }
+}

@@ -1,0 +1,201 @@
+//! Queue commands. `disable` and `drop` need only the metadata, so they also work on a queue that cannot be opened.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_coordination::{CoordinationError, Observed};
+use hqueue_metadata::{MetadataStore, QueueRecord, QueueState, Record, Versioned, paths};
+use hqueue_protocol::generated::{TErrorCode, TQueueDescription};
+use hqueue_protocol::names::QueueName;
+use hqueue_protocol::rpc;
+use hqueue_storage::admin::StoreAdmin;
+use uuid::Uuid;
+
+use super::RequestContext;
+use crate::catalog::letter_format::{dead_letter_queue, is_dead_letter_queue};
+use crate::catalog::{QueueRegistry, Unavailable, create_queue};
+use crate::placement::Placement;
+use crate::reconcile::truncate_shared;
+use crate::refusal::Refusal;
+use crate::routing::Router;
+use crate::time::Moment;
+
+const APPLY_TIMEOUT: Duration = Duration::from_secs(15);
+const DROP_TIMEOUT: Duration = Duration::from_secs(30);
+const TRUNCATE_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+pub struct QueueAdmin {
+    metadata: MetadataStore,
+    registry: Arc<QueueRegistry>,
+    router: Arc<Router>,
+    store: Arc<dyn StoreAdmin>,
+}
+
+impl QueueAdmin {
+    pub(super) const fn new(
+        metadata: MetadataStore,
+        registry: Arc<QueueRegistry>,
+        router: Arc<Router>,
+        store: Arc<dyn StoreAdmin>,
+    ) -> Self {
+        Self { metadata, registry, router, store }
+    }
+
+    /// Creates a queue and returns notices about its configuration.
+    pub async fn create(&self, _: RequestContext, args: rpc::CreateQueueArgs) -> Result<Vec<String>, Refusal> {
+        let (name, record) = QueueRecord::from_spec(&args.spec, Moment::now().0).map_err(Refusal::invalid)?;
+        if self.store.is_remote() {
+            record.check_for_hbase().map_err(Refusal::invalid)?;
+        }
+        self.store.check_settings(&record.configuration).map_err(Refusal::invalid)?;
+        let notices = record.notices(self.store.is_remote());
+        create_queue(&self.registry, &self.metadata, self.router.placement(), name.as_str(), record).await?;
+        Ok(notices)
+    }
+
+    /// Lists the queues, without dead-letter queues. One that is not open has the reason among its notices.
+    pub async fn list(&self, _: RequestContext, _: rpc::ListQueuesArgs) -> Result<Vec<TQueueDescription>, Refusal> {
+        let unavailable = self.registry.unavailable().into_iter().filter(|queue| !is_dead_letter_queue(&queue.name));
+        let open = self.registry.queues().into_iter().filter(|queue| queue.letters.is_none());
+        let mut all: Vec<_> = open.map(|queue| self.description(queue.name.as_str(), queue.record().0)).collect();
+        all.extend(unavailable.filter_map(|queue| self.describe_unavailable(queue)));
+        all.sort_by(|a, b| a.name.cmp(&b.name));
+        all.dedup_by(|a, b| a.name == b.name);
+        Ok(all)
+    }
+
+    pub async fn describe(&self, _: RequestContext, args: rpc::DescribeQueueArgs) -> Result<TQueueDescription, Refusal> {
+        let queue = match self.registry.find(&args.queue_name).await {
+            Ok(queue) => queue,
+            Err(refusal) => {
+                let unavailable = self.registry.unavailable().into_iter().find(|queue| queue.name.as_bytes() == args.queue_name);
+                return unavailable.and_then(|queue| self.describe_unavailable(queue)).ok_or(refusal);
+            }
+        };
+        let stored = self.store.properties(queue.name.as_str()).await;
+        Ok(TQueueDescription { stored, ..self.description(queue.name.as_str(), queue.record().0) })
+    }
+
+    pub async fn enable(&self, _: RequestContext, args: rpc::EnableQueueArgs) -> Result<(), Refusal> {
+        self.set_state(&args.queue_name, QueueState::Enabled).await
+    }
+
+    /// Returns once no new put or push starts on this broker. Calls in flight continue.
+    pub async fn disable(&self, _: RequestContext, args: rpc::DisableQueueArgs) -> Result<(), Refusal> {
+        self.set_state(&args.queue_name, QueueState::Disabled).await
+    }
+
+    /// Deletes a disabled queue with its subscribers, dead letters and messages. Returns once nothing is left of it.
+    pub async fn drop_queue(&self, _: RequestContext, args: rpc::DropQueueArgs) -> Result<(), Refusal> {
+        let name = self.user_queue(&args.queue_name).await?;
+        // From here on no dead letters are created, and a restart completes the drop.
+        let queue = self.write_state(&name, QueueState::Dropping).await?;
+        let letters = dead_letter_queue(&name);
+        if self.metadata.queue(&letters).await?.is_some() {
+            self.wait_until_deleted(&letters, self.write_state(&letters, QueueState::Dropping).await?.record.uid).await?;
+        }
+        self.wait_until_deleted(&name, queue.record.uid).await
+    }
+
+    /// Deletes all messages on every broker. Subscribers continue with the next put.
+    pub async fn truncate(&self, context: RequestContext, args: rpc::TruncateQueueArgs) -> Result<(), Refusal> {
+        let queue = self.registry.find(&args.queue_name).await?;
+        if let Placement::Shared(cluster) = self.router.placement() {
+            return truncate_shared(&self.metadata, cluster, &*self.store, &queue).await;
+        }
+        self.router.check_online(&queue, &queue.partitions_or_all(&[]), "nothing is truncated")?;
+        self.truncate_local(context, args.clone()).await?;
+        self.router.broadcast_all::<rpc::TruncateQueue>(&args, TRUNCATE_TIMEOUT).await
+    }
+
+    pub async fn truncate_local(&self, _: RequestContext, args: rpc::TruncateQueueArgs) -> Result<(), Refusal> {
+        let queue = self.registry.find(&args.queue_name).await?;
+        if self.router.placement().partitions_move() {
+            return Err(Refusal::invalid(format!("queue {} is truncated as a whole", queue.name)));
+        }
+        queue.store.truncate().await?;
+        queue.letters.iter().for_each(|letters| letters.clear());
+        queue.subscriptions().iter().for_each(|subscription| subscription.truncated());
+        tracing::info!(queue = %queue.name, "truncated");
+        Ok(())
+    }
+
+    async fn set_state(&self, name: &[u8], state: QueueState) -> Result<(), Refusal> {
+        let name = self.user_queue(name).await?;
+        let version = self.write_state(&name, state).await?.version;
+        let is_applied = || match self.registry.get(name.as_bytes()) {
+            Some(queue) => queue.record().1 >= version,
+            None => self.registry.error(&name).is_some(),
+        };
+        if !self.registry.wait_until(APPLY_TIMEOUT, is_applied).await {
+            return Err(Refusal::in_progress(format!("queue {name} will be {}", state.name())));
+        }
+        tracing::info!(queue = %name, "{}", state.name());
+        Ok(())
+    }
+
+    /// Checks that `name` is an existing queue and not a dead-letter queue, whose state follows its parent's.
+    async fn user_queue(&self, name: &[u8]) -> Result<String, Refusal> {
+        let text = String::from_utf8_lossy(name).into_owned();
+        if QueueName::from_bytes(name).is_err() || self.metadata.queue(&text).await?.is_none() {
+            return Err(Refusal::no_queue(&text));
+        }
+        if is_dead_letter_queue(&text) {
+            return Err(Refusal::invalid(format!("queue {text} belongs to the queue whose dead letters it keeps")));
+        }
+        Ok(text)
+    }
+
+    async fn write_state(&self, name: &str, state: QueueState) -> Result<Versioned<QueueRecord>, Refusal> {
+        let change = |record: &mut QueueRecord| match (std::mem::replace(&mut record.state, state), state) {
+            (QueueState::Enabled, QueueState::Dropping) if !is_dead_letter_queue(name) => {
+                Err(Refusal::new(TErrorCode::WRONG_STATE, format!("queue {name} is enabled: disable it first")))
+            }
+            (QueueState::Dropping, QueueState::Enabled | QueueState::Disabled) => Err(Refusal::no_queue(name)),
+            _ => Ok(()),
+        };
+        self.metadata.update(&paths::queue(name), change).await?.ok_or_else(|| Refusal::no_queue(name))
+    }
+
+    async fn wait_until_deleted(&self, name: &str, uid: Uuid) -> Result<(), Refusal> {
+        let mut node = self.metadata.coordinator().watch_node(&paths::queue(name));
+        let deleted = node.wait_for(|seen| match seen {
+            Observed::Pending => false,
+            Observed::Seen(node) => {
+                node.as_ref().is_none_or(|node| QueueRecord::from_payload(&node.payload).is_ok_and(|r| r.uid != uid))
+            }
+        });
+        // An error that predates the drop, such as a failure to open the queue, does not fail it.
+        let earlier = self.registry.error(name);
+        let failed = self.registry.wait_for(DROP_TIMEOUT, || self.registry.error(name).filter(|e| Some(e) != earlier.as_ref()));
+        let timed_out =
+            || self.registry.error(name).unwrap_or_else(|| Refusal::in_progress(format!("queue {name} is still being dropped")));
+        tokio::select! {
+            deleted = deleted => deleted.map(drop).map_err(|_| CoordinationError::Closed.into()),
+            failed = failed => Err(failed.unwrap_or_else(timed_out)),
+        }
+    }
+
+    fn describe_unavailable(&self, queue: Unavailable) -> Option<TQueueDescription> {
+        let mut description = self.description(&queue.name, queue.record?);
+        description.notices.get_or_insert_default().push(format!("offline: {}", queue.reason));
+        Some(description)
+    }
+
+    fn description(&self, name: &str, record: QueueRecord) -> TQueueDescription {
+        TQueueDescription {
+            name: Some(name.into()),
+            partitions: Some(record.partitions.into()),
+            ttl_seconds: Some(record.ttl_seconds),
+            state: Some(record.state.name().to_owned()),
+            notices: Some(record.notices(self.store.is_remote())),
+            created_ms: Some(record.created),
+            configuration: Some(record.configuration),
+            max_bytes: record.retention.max_bytes,
+            when_full: record.retention.when_full.map(|policy| policy.name().to_owned()),
+            keep_unread: record.retention.max_bytes.map(|_| record.retention.keep_unread),
+            stored: None,
+        }
+    }
+}

@@ -1,0 +1,241 @@
+//! Endpoints that register through `subscribe`. Their znodes belong to this broker's session, and their leases are kept in memory.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_metadata::{AddressRecord, MetadataStore, RegistrationWriter, SubscriptionRecord, TopicsRecord, check_topics};
+use hqueue_protocol::generated::{TErrorCode, TRegistered};
+use hqueue_protocol::position::Position;
+use hqueue_protocol::rpc;
+use uuid::Uuid;
+
+use super::RequestContext;
+use super::leases::Leases;
+use super::positions::{Positions, check_name, check_partitions, parse_position};
+use super::subscriber_records::SubscriberRecords;
+use crate::catalog::{Queue, QueueRegistry};
+use crate::cluster::Lease;
+use crate::refusal::Refusal;
+use crate::routing::Router;
+use crate::subscription::CheckpointUpdater;
+use crate::tasks::TaskScope;
+use crate::wire::to_i64;
+
+/// A registration expires unless it is renewed within this time.
+const LIFETIME: Duration = Duration::from_secs(10);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
+const RENEW_TIMEOUT: Duration = Duration::from_secs(5);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_REGISTRATIONS: usize = 100_000;
+
+#[derive(Debug)]
+struct Registration {
+    id: i64,
+    queue: String,
+    queue_uid: Uuid,
+    subscriber: String,
+    address: String,
+    partitions: Vec<i16>,
+    writer: RegistrationWriter,
+}
+
+impl Registration {
+    fn belongs_to(&self, queue: &Queue, subscriber: &str) -> bool {
+        self.queue_uid == queue.uid && self.subscriber == subscriber
+    }
+
+    async fn remove_nodes(&self) {
+        if let Err(error) = self.writer.remove().await {
+            tracing::debug!(subscriber = self.subscriber, "the registration's znodes stay until the session ends: {error}");
+        }
+    }
+}
+
+#[derive(Debug)]
+pub struct Registrations {
+    metadata: MetadataStore,
+    registry: Arc<QueueRegistry>,
+    router: Arc<Router>,
+    records: Arc<SubscriberRecords>,
+    positions: Arc<Positions>,
+    checkpoints: Arc<CheckpointUpdater>,
+    leases: Arc<Leases<i64, Arc<Registration>>>,
+}
+
+impl Registrations {
+    pub(super) fn start(
+        metadata: MetadataStore,
+        registry: Arc<QueueRegistry>,
+        router: Arc<Router>,
+        records: Arc<SubscriberRecords>,
+        positions: Arc<Positions>,
+        checkpoints: Arc<CheckpointUpdater>,
+        scope: &TaskScope,
+    ) -> Arc<Self> {
+        let leases = Leases::start(LIFETIME, scope, |expired: Arc<Registration>| async move {
+            let Registration { queue, subscriber, address, .. } = &*expired;
+            tracing::warn!(%queue, subscriber, address, "the registration was not renewed and has ended");
+            expired.remove_nodes().await;
+        });
+        let registrations = Arc::new(Self { metadata, registry, router, records, positions, checkpoints, leases });
+        scope.spawn_until_stop(Arc::clone(&registrations).rewrite_in_new_sessions());
+        registrations
+    }
+
+    /// Registers an endpoint, and creates the subscriber if the name is new.
+    pub async fn subscribe(&self, _: RequestContext, args: rpc::SubscribeArgs) -> Result<TRegistered, Refusal> {
+        let (queue, request, id) = (self.registry.find(&args.queue_name).await?, args.registration, fastrand::i64(1..));
+        let name = check_name(request.subscriber.as_deref().unwrap_or_default())?;
+        let address = AddressRecord::from_registration(&request, id).map_err(Refusal::invalid)?;
+        let from = parse_position(request.start_position.as_deref())?;
+        let mut overrides = BTreeMap::new();
+        for (partition, text) in request.partition_start_positions.unwrap_or_default() {
+            queue.check_partition(partition)?;
+            overrides.insert(partition, parse_position(Some(&text))?);
+        }
+        let topics = check_topics(request.topics.unwrap_or_default()).map_err(Refusal::invalid)?;
+        let wanted =
+            SubscriptionRecord { topics, partitions: check_partitions(&queue, request.partitions)?, ..Default::default() };
+        if self.leases.count() >= MAX_REGISTRATIONS {
+            return Err(Refusal::new(TErrorCode::TOO_LARGE, format!("a broker has at most {MAX_REGISTRATIONS} registrations")));
+        }
+        let _lock = self.records.lock(&queue, &name).await?;
+        self.create_or_extend(&queue, &name, &wanted, |p| overrides.get(&p).copied().unwrap_or(from)).await?;
+        // A second registration of the same address comes from a restarted process.
+        for replaced in self.leases.remove_if(|r| r.belongs_to(&queue, &name) && r.address == address.address) {
+            replaced.remove_nodes().await;
+        }
+        let registration = Arc::new(Registration {
+            id,
+            queue: queue.name.to_string(),
+            queue_uid: queue.uid,
+            subscriber: name.clone(),
+            writer: self.metadata.registration(queue.name.as_str(), &name, &address, &TopicsRecord(wanted.topics)),
+            address: address.address,
+            partitions: queue.partitions_or_all(&wanted.partitions),
+        });
+        self.write_nodes(&registration).await?;
+        self.leases.insert(id, Arc::clone(&registration));
+        if registration.partitions.iter().any(|p| queue.owns(*p)) {
+            self.registry
+                .wait_until(APPLY_TIMEOUT, || queue.subscription(&name).is_ok_and(|s| s.endpoint_of(id).is_some()))
+                .await;
+        }
+        Ok(TRegistered { registration_i_d: Some(id), lifetime_ms: Some(to_i64(LIFETIME.as_millis())) })
+    }
+
+    /// Extends a registration's lease, on whichever broker holds it.
+    pub async fn renew(&self, context: RequestContext, args: rpc::RenewArgs) -> Result<(), Refusal> {
+        let local = self.renew_local(context, args.clone()).await;
+        if local.is_err() && self.router.broadcast_any::<rpc::Renew>(&args, RENEW_TIMEOUT).await { Ok(()) } else { local }
+    }
+
+    pub async fn renew_local(&self, _: RequestContext, args: rpc::RenewArgs) -> Result<(), Refusal> {
+        let id = args.registration_id;
+        if self.leases.renew(id).is_some_and(|registration| self.has_queue(&registration)) {
+            return Ok(());
+        }
+        self.leases.remove(id);
+        Err(no_registration(id))
+    }
+
+    /// Ends a registration. Returns once no broker has a call to its endpoint in flight.
+    pub async fn unsubscribe(&self, context: RequestContext, args: rpc::UnsubscribeArgs) -> Result<(), Refusal> {
+        let remote = self.router.broadcast_any::<rpc::Unsubscribe>(&args, DRAIN_TIMEOUT + APPLY_TIMEOUT);
+        let (local, found_remotely) = tokio::join!(self.unsubscribe_local(context, args.clone()), remote);
+        if found_remotely { Ok(()) } else { local }
+    }
+
+    /// Also serves a client that has written and removed its own znodes, and only waits for the calls to end.
+    pub async fn unsubscribe_local(&self, _: RequestContext, args: rpc::UnsubscribeArgs) -> Result<(), Refusal> {
+        let id = args.registration_id;
+        let mut result = Err(no_registration(id));
+        if let Some(registration) = self.leases.remove(id) {
+            registration.remove_nodes().await;
+            result = Ok(());
+        }
+        let subscriptions: Vec<_> = self.registry.queues().iter().flat_map(|queue| queue.subscriptions()).collect();
+        for subscription in subscriptions {
+            let Some(endpoint) = subscription.endpoint_of(id).or_else(|| subscription.leaving_of(id)) else { continue };
+            self.registry.wait_until(DRAIN_TIMEOUT, || subscription.endpoint_of(id).is_none()).await;
+            endpoint.drained(DRAIN_TIMEOUT).await;
+            result = Ok(());
+        }
+        if result.is_ok() {
+            self.checkpoints.flush().await;
+        }
+        result
+    }
+
+    /// Drops the leases of a subscriber that is being deleted.
+    pub(super) fn forget(&self, queue: &Queue, subscriber: &str) {
+        self.leases.remove_if(|registration| registration.belongs_to(queue, subscriber));
+    }
+
+    /// Creates the subscriber, or adds the wanted partitions to it and stores the wanted topics.
+    async fn create_or_extend(
+        &self,
+        queue: &Queue,
+        name: &str,
+        wanted: &SubscriptionRecord,
+        position_of: impl Fn(i16) -> Position,
+    ) -> Result<(), Refusal> {
+        let mut added = queue.partitions_or_all(&wanted.partitions);
+        let Some(stored) = self.records.stored(queue, name).await? else {
+            self.positions.initialize(queue, name, &added, position_of).await?;
+            return self.records.create(queue, name, wanted).await;
+        };
+        if !stored.addresses.is_empty() {
+            let (queue, addresses) = (&queue.name, stored.addresses.join(", "));
+            let message = format!("subscriber {name} of queue {queue} has fixed endpoints ({addresses}): delete it first");
+            return Err(Refusal::new(TErrorCode::EXISTS, message));
+        }
+        added.retain(|p| !stored.reads(*p));
+        self.positions.initialize(queue, name, &added, position_of).await?;
+        let all: BTreeSet<i16> = added.into_iter().chain(stored.partitions).collect();
+        let extend = |record: &mut SubscriptionRecord| {
+            let reads_all = all.iter().copied().eq(0..queue.partitions());
+            record.partitions = if reads_all { Vec::new() } else { all.iter().copied().collect() };
+            record.topics.clone_from(&wanted.topics);
+            Ok(())
+        };
+        self.records.update(queue, name, extend).await.map(drop)
+    }
+
+    async fn write_nodes(&self, registration: &Registration) -> Result<(), Refusal> {
+        let was_ours = |session| self.router.placement().cluster().is_some_and(|cluster| cluster.claims.book.contains(session));
+        let written = registration.writer.write(&registration.partitions, was_ours).await;
+        if written.is_err() {
+            registration.remove_nodes().await;
+        }
+        Ok(written?)
+    }
+
+    /// False once the registration's queue has been dropped.
+    fn has_queue(&self, registration: &Registration) -> bool {
+        self.registry.get(registration.queue.as_bytes()).is_some_and(|queue| queue.uid == registration.queue_uid)
+    }
+
+    async fn rewrite_in_new_sessions(self: Arc<Self>) {
+        let lease = Lease::new(&**self.metadata.coordinator());
+        loop {
+            let session = lease.last_session();
+            for registration in self.leases.values() {
+                if session.is_some()
+                    && self.has_queue(&registration)
+                    && let Err(refusal) = self.write_nodes(&registration).await
+                {
+                    tracing::warn!(subscriber = registration.subscriber, "its registration could not be restored: {refusal}");
+                    // The next renewal fails, and the client subscribes again.
+                    self.leases.remove(registration.id);
+                }
+            }
+            lease.other_than(session).await;
+        }
+    }
+}
+
+fn no_registration(id: i64) -> Refusal {
+    Refusal::not_found(format!("there is no registration {id}: it has ended, subscribe again"))
+}

@@ -1,0 +1,91 @@
+//! The status and lag of a subscription, over this broker's partitions.
+
+use std::sync::atomic::Ordering;
+
+use hqueue_protocol::generated::{TCheckpoint, TSubscriptionStatus};
+use hqueue_storage::store::StoreError;
+
+use crate::catalog::Queue;
+use crate::refusal::Refusal;
+use crate::subscription::Subscription;
+use crate::time::Moment;
+use crate::wire::{to_i32, to_i64};
+
+/// How many messages may be inspected for one subscription's filtered lag, in a store without topic metadata.
+const MAX_INSPECTED: u64 = 100_000;
+
+pub(super) struct Lag {
+    pub(super) messages: u64,
+    exact: bool,
+    /// When the oldest unfinished message arrived.
+    oldest: Option<Moment>,
+    /// Messages that expired unread and that no worker has counted yet.
+    expired: u64,
+}
+
+/// One subscription, as `status` and `list_subscribers` show it.
+pub async fn subscription_status(queue: &Queue, subscription: &Subscription) -> Result<TSubscriptionStatus, Refusal> {
+    let lag = lag(queue, subscription).await?;
+    let shared = subscription.shared();
+    let counters = &shared.counters;
+    let read = |counter: &std::sync::atomic::AtomicU64| Some(to_i64(counter.load(Ordering::Relaxed)));
+    let workers = subscription.workers();
+    let checkpoints =
+        workers.iter().map(|w| TCheckpoint { partition: Some(w.partition()), id: Some(w.checkpoint().id.to_string()) }).collect();
+    let last_error = shared.last_error();
+    Ok(TSubscriptionStatus {
+        name: Some(shared.name.as_bytes().to_vec()),
+        state: Some(subscription.state().name().to_owned()),
+        endpoints: Some(subscription.endpoint_addresses()),
+        topics: Some(shared.filter().topics().to_vec()),
+        lag_messages: Some(to_i64(lag.messages)),
+        lag_exact: Some(lag.exact),
+        lag_seconds: Some(lag.oldest.map_or(0.0, seconds_since).into()),
+        in_flight: Some(to_i64(workers.iter().map(|w| w.in_flight()).sum::<u64>())),
+        attempts: Some(workers.iter().map(|w| to_i32(w.checkpoint().attempts)).max().unwrap_or(0)),
+        delivered: read(&counters.delivered),
+        failed: read(&counters.failed),
+        expired_messages: Some(to_i64(counters.expired.load(Ordering::Relaxed) + lag.expired)),
+        dead_lettered: Some(to_i64(counters.dead_lettered.load(Ordering::Relaxed))),
+        last_error: last_error.as_ref().map(|e| e.text.clone()),
+        last_error_time: last_error.map(|e| e.at.to_string()),
+        checkpoints: Some(checkpoints),
+        warnings: None,
+        blocked_keys: None,
+        connections: None,
+    })
+}
+
+pub(super) async fn lag(queue: &Queue, subscription: &Subscription) -> Result<Lag, Refusal> {
+    let mut total = Lag { messages: 0, exact: true, oldest: None, expired: 0 };
+    for worker in subscription.workers() {
+        let checkpoint = worker.checkpoint();
+        if or_default_if_unowned(queue.store.committed(worker.partition()))?.last <= Some(checkpoint.id) {
+            continue;
+        }
+        if let Some(number) = checkpoint.number
+            && let Some(first) = queue.number_after(worker.partition(), checkpoint.id).await?
+        {
+            total.expired += first.saturating_sub(number.max(queue.store.truncated_below(worker.partition())));
+        }
+        let inspected = if subscription.shared().filter().is_all() { 0 } else { total.messages };
+        let backlog = queue.backlog(&worker, MAX_INSPECTED.saturating_sub(inspected)).await?;
+        total.messages += backlog.count.messages;
+        total.exact &= backlog.count.exact || backlog.count.messages == 0;
+        total.oldest = total.oldest.into_iter().chain(backlog.oldest.map(|id| Moment(id.timestamp))).min();
+    }
+    Ok(total)
+}
+
+/// A partition that is being handed over is reported by its next owner.
+pub(super) fn or_default_if_unowned<T: Default>(found: Result<T, StoreError>) -> Result<T, StoreError> {
+    match found {
+        Err(StoreError::NotHeld { .. }) => Ok(T::default()),
+        other => other,
+    }
+}
+
+fn seconds_since(moment: Moment) -> f64 {
+    let milliseconds = Moment::now().0.saturating_sub(moment.0).max(0);
+    std::time::Duration::from_millis(milliseconds.unsigned_abs()).as_secs_f64()
+}

@@ -1,0 +1,188 @@
+//! Subscriber commands: add, delete, reconfigure, pause and resume.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_metadata::{OPTION_NAMES, OptionError, SubscriptionRecord, check_address, check_topics};
+use hqueue_protocol::rpc;
+
+use super::RequestContext;
+use super::positions::{Positions, check_name, check_partitions, parse_position};
+use super::registrations::Registrations;
+use super::subscriber_records::{SubscriberRecords, already_exists};
+use crate::catalog::{Queue, QueueRegistry};
+use crate::reconcile::drain;
+use crate::refusal::Refusal;
+use crate::routing::Router;
+use crate::subscription::CheckpointUpdater;
+
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+const RESUME_TIMEOUT: Duration = Duration::from_secs(10);
+/// Includes the time that another broker needs to drain the subscriber's calls.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(20);
+
+#[derive(Debug)]
+pub struct SubscriptionAdmin {
+    registry: Arc<QueueRegistry>,
+    router: Arc<Router>,
+    records: Arc<SubscriberRecords>,
+    positions: Arc<Positions>,
+    registrations: Arc<Registrations>,
+    checkpoints: Arc<CheckpointUpdater>,
+}
+
+impl SubscriptionAdmin {
+    pub(super) const fn new(
+        registry: Arc<QueueRegistry>,
+        router: Arc<Router>,
+        records: Arc<SubscriberRecords>,
+        positions: Arc<Positions>,
+        registrations: Arc<Registrations>,
+        checkpoints: Arc<CheckpointUpdater>,
+    ) -> Self {
+        Self { registry, router, records, positions, registrations, checkpoints }
+    }
+
+    /// Adds a subscriber. One that so far has only checkpoints keeps them, but cannot be given fixed addresses.
+    pub async fn add(&self, _: RequestContext, args: rpc::AddSubscriberArgs) -> Result<(), Refusal> {
+        let (queue, spec) = (self.registry.find(&args.queue_name).await?, args.spec);
+        let (name, from) = (check_name(&spec.name.unwrap_or_default())?, parse_position(spec.start_position.as_deref())?);
+        let mut record = SubscriptionRecord {
+            addresses: spec.addresses.unwrap_or_default(),
+            topics: check_topics(spec.topics.unwrap_or_default()).map_err(Refusal::invalid)?,
+            partitions: check_partitions(&queue, spec.partitions)?,
+            ..Default::default()
+        };
+        record.addresses.iter().try_for_each(|address| check_address(address)).map_err(Refusal::invalid)?;
+        apply_options(&mut record, &spec.options.unwrap_or_default()).map_err(Refusal::invalid)?;
+        let _lock = self.records.lock(&queue, &name).await?;
+        let is_fixed = !record.addresses.is_empty();
+        let existing = if is_fixed { self.records.find(&queue, &name).await } else { self.records.stored(&queue, &name).await };
+        if existing?.is_some() {
+            return Err(already_exists(&queue, &name));
+        }
+        let partitions = queue.partitions_or_all(&record.partitions);
+        let mut added = self.positions.initialize(&queue, &name, &partitions, |_| from).await;
+        if added.is_ok() {
+            added = self.records.create(&queue, &name, &record).await;
+        }
+        // The name was unused, so a failed attempt leaves no checkpoints behind.
+        if is_fixed
+            && added.is_err()
+            && self.records.stored(&queue, &name).await == Ok(None)
+            && let Err(refusal) = self.positions.delete(&queue, &name, partitions).await
+        {
+            tracing::warn!(queue = %queue.name, subscriber = name, "not added, but some of its checkpoints remain: {refusal}");
+        }
+        added
+    }
+
+    /// Deletes a subscriber and its checkpoints. Returns once no broker has a call to it in flight.
+    pub async fn delete(&self, _: RequestContext, args: rpc::DeleteSubscriberArgs) -> Result<(), Refusal> {
+        let queue = self.registry.find(&args.queue_name).await?;
+        let name = &*String::from_utf8_lossy(&args.subscriber);
+        let _lock = self.records.lock(&queue, name).await?;
+        let _suspended = queue.inbox.suspend(name);
+        // The record goes first: while it exists, the reconcilers restore deleted checkpoints.
+        let mut existed = self.records.delete(&queue, name).await?;
+        self.stop(&queue, name).await?;
+        existed |= self.router.broadcast_any::<rpc::DeleteSubscriber>(&args, DELETE_TIMEOUT).await;
+        existed |= self.positions.delete(&queue, name, queue.partitions_or_all(&[])).await?;
+        if !existed {
+            return Err(Refusal::no_subscriber(queue.name.as_str(), name));
+        }
+        tracing::info!(queue = %queue.name, subscriber = name, "deleted");
+        Ok(())
+    }
+
+    pub async fn delete_local(&self, _: RequestContext, args: rpc::DeleteSubscriberArgs) -> Result<(), Refusal> {
+        let (queue, name) = (self.registry.find(&args.queue_name).await?, check_name(&args.subscriber)?);
+        let _suspended = queue.inbox.suspend(&name);
+        let mut existed = self.stop(&queue, &name).await?;
+        let owned = (0..queue.partitions()).filter(|p| queue.owns(*p)).collect();
+        existed |= self.positions.delete(&queue, &name, owned).await?;
+        if existed { Ok(()) } else { Err(Refusal::no_subscriber(queue.name.as_str(), &name)) }
+    }
+
+    /// Changes the named options. Once this returns, this broker starts no call with the old ones.
+    pub async fn set_options(&self, _: RequestContext, args: rpc::SetSubscriberArgs) -> Result<(), Refusal> {
+        let queue = self.registry.find(&args.queue_name).await?;
+        let name = &*String::from_utf8_lossy(&args.subscriber);
+        if args.options.is_empty() {
+            let names = OPTION_NAMES.join(", ");
+            return Err(Refusal::invalid(format!("no option is named, so nothing is to be changed; the options are {names}")));
+        }
+        let _lock = self.records.lock(&queue, name).await?;
+        let invalid = |error| Refusal::invalid(format!("nothing is changed: {error}"));
+        let record = self.records.update(&queue, name, |record| apply_options(record, &args.options).map_err(invalid)).await?;
+        let is_applied = || queue.subscription(name).map_or(true, |s| s.is_retiring() || s.record().options == record.options);
+        self.registry.wait_until(APPLY_TIMEOUT, is_applied).await;
+        tracing::info!(queue = %queue.name, subscriber = name, options = ?args.options, "options set by command");
+        Ok(())
+    }
+
+    pub async fn pause(&self, _: RequestContext, args: rpc::PauseSubscriberArgs) -> Result<(), Refusal> {
+        self.set_paused(&args.queue_name, &args.subscriber, true).await?;
+        self.checkpoints.flush().await;
+        Ok(())
+    }
+
+    /// Resumes delivery, and retries blocked messages on every broker.
+    pub async fn resume(&self, context: RequestContext, args: rpc::ResumeSubscriberArgs) -> Result<(), Refusal> {
+        self.set_paused(&args.queue_name, &args.subscriber, false).await?;
+        self.resume_local(context, args.clone()).await?;
+        self.router.broadcast_all::<rpc::ResumeSubscriber>(&args, RESUME_TIMEOUT).await
+    }
+
+    pub async fn resume_local(&self, _: RequestContext, args: rpc::ResumeSubscriberArgs) -> Result<(), Refusal> {
+        let queue = self.registry.find(&args.queue_name).await?;
+        queue.subscription(&String::from_utf8_lossy(&args.subscriber)).iter().for_each(|subscription| subscription.resume());
+        Ok(())
+    }
+
+    async fn set_paused(&self, queue: &[u8], name: &[u8], paused: bool) -> Result<(), Refusal> {
+        let (queue, name) = (self.registry.find(queue).await?, &*String::from_utf8_lossy(name));
+        let _lock = self.records.lock(&queue, name).await?;
+        let change = |record: &mut SubscriptionRecord| {
+            record.paused = paused;
+            Ok(())
+        };
+        self.records.update(&queue, name, change).await?;
+        self.registry.wait_until(APPLY_TIMEOUT, || queue.subscription(name).map_or(true, |s| s.record().paused == paused)).await;
+        tracing::info!(queue = %queue.name, subscriber = name, "{}", if paused { "paused" } else { "resumed" });
+        Ok(())
+    }
+
+    /// Stops a suspended subscription on this broker and drains its calls. Returns whether it was running.
+    async fn stop(&self, queue: &Queue, name: &str) -> Result<bool, Refusal> {
+        self.registrations.forget(queue, name);
+        let timed_out = |_| Refusal::busy(format!("subscriber {name} of queue {} has not stopped yet: try again", queue.name));
+        let removed = tokio::time::timeout(DELETE_TIMEOUT, queue.inbox.request_stop(name)).await.map_err(timed_out)?;
+        let Some(subscription) = removed else { return Ok(false) };
+        drain(subscription).await;
+        Ok(true)
+    }
+}
+
+/// Sets the named options and validates them together with the others.
+fn apply_options(record: &mut SubscriptionRecord, options: &BTreeMap<String, String>) -> Result<(), OptionError> {
+    options.iter().try_for_each(|(name, value)| record.options.set(name, value))?;
+    record.options.check()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_are_validated_together_with_those_that_keep_their_value() {
+        let mut record = SubscriptionRecord::default();
+        let mut set = |name: &str, value: &str| apply_options(&mut record, &[(name.to_owned(), value.to_owned())].into());
+        set("retry-max", "2s").unwrap();
+        let error = set("retry-min", "3s").unwrap_err().to_string();
+        assert!(error.contains("retry-min") && error.contains("retry-max"), "{error}");
+        set("retry-max", "3s").unwrap();
+        assert!(set("colour", "red").is_err());
+    }
+}

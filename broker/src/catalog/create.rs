@@ -1,0 +1,92 @@
+//! Creates a queue by writing its record and waiting for the reconcilers.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_coordination::Observed;
+use hqueue_metadata::{MetadataError, MetadataStore, QueueRecord, QueueState, paths};
+use hqueue_protocol::generated::TErrorCode;
+
+use super::{Queue, QueueRegistry};
+use crate::cluster::Cluster;
+use crate::placement::Placement;
+use crate::refusal::Refusal;
+
+const TIMEOUT: Duration = Duration::from_secs(15);
+const TIMEOUT_PER_PARTITION: Duration = Duration::from_millis(2);
+
+/// Returns once every partition has an owner. If the queue cannot be opened, its record is removed again.
+pub async fn create_queue(
+    registry: &QueueRegistry,
+    metadata: &MetadataStore,
+    placement: &Placement,
+    name: &str,
+    record: QueueRecord,
+) -> Result<Arc<Queue>, Refusal> {
+    if !metadata.create_queue(name, &record).await? {
+        return Err(Refusal::new(TErrorCode::EXISTS, format!("queue {name} exists already")));
+    }
+    let timeout = TIMEOUT + TIMEOUT_PER_PARTITION * u32::from(record.partitions.unsigned_abs());
+    let opened = || registry.get_opening(name.as_bytes()).filter(|queue| queue.uid == record.uid);
+    let queue = match registry.wait_for(timeout, || opened().map(Ok).or_else(|| registry.error(name).map(Err))).await {
+        Some(Ok(queue)) => queue,
+        Some(Err(refusal)) => {
+            roll_back(metadata, placement, name).await?;
+            return Err(refusal);
+        }
+        None => {
+            let why = match placement.cluster() {
+                Some(cluster) if cluster.claims.lease.session().is_none() => "is cut off from ZooKeeper",
+                _ => "is opening other queues, is still removing a dropped queue of this name, or has a slow disk",
+            };
+            return Err(Refusal::in_progress(format!("queue {name} is created, but not open yet: this broker {why}")));
+        }
+    };
+    if let Some(cluster) = placement.cluster() {
+        wait_for_owners(metadata, cluster, &queue).await?;
+        // The caller's next request must find a route.
+        let is_routable = |p| queue.assigned_broker(p).is_some_and(|b| *b != *cluster.members.name() || queue.owns(p));
+        registry.wait_until(TIMEOUT, || (0..queue.partitions()).all(is_routable)).await;
+    }
+    registry.wait_until(timeout, || registry.get(name.as_bytes()).is_some()).await;
+    tracing::info!(queue = %queue.name, partitions = queue.partitions(), "created");
+    Ok(queue)
+}
+
+async fn roll_back(metadata: &MetadataStore, placement: &Placement, name: &str) -> Result<(), MetadataError> {
+    if !placement.partitions_move() {
+        return metadata.delete(&paths::queue(name)).await.map(drop);
+    }
+    // Another broker may have created the table by now.
+    let drop_queue = |record: &mut QueueRecord| {
+        record.state = QueueState::Dropping;
+        Ok(())
+    };
+    metadata.update(&paths::queue(name), drop_queue).await.map(drop)
+}
+
+/// Waits for as long as the claims make progress.
+async fn wait_for_owners(metadata: &MetadataStore, cluster: &Cluster, queue: &Queue) -> Result<(), Refusal> {
+    let name = queue.name.as_str();
+    let mut owners: Vec<_> = (0..queue.partitions()).map(|p| metadata.coordinator().watch_node(&paths::owner(name, p))).collect();
+    let exists = |seen: &Observed<_>| matches!(seen, Observed::Seen(Some(_)));
+    for owner in &mut owners {
+        if tokio::time::timeout(TIMEOUT, owner.wait_for(exists)).await.is_err() {
+            break;
+        }
+    }
+    let missing: Vec<i16> = (0..).zip(&owners).filter(|(_, seen)| !exists(&seen.borrow())).map(|(p, _)| p).collect();
+    let Some(first) = missing.first() else { return Ok(()) };
+    let live = cluster.members.brokers();
+    let brokers: BTreeSet<_> = missing.iter().map(|p| queue.assigned_broker(*p)).collect();
+    let describe = |broker: Option<Arc<str>>| match broker {
+        None => "the balancer to assign them".to_owned(),
+        Some(broker) if live.contains_key(&*broker) => format!("broker {broker}, which has not claimed them"),
+        Some(broker) => format!("broker {broker}, which is down"),
+    };
+    let (count, blockers) = (missing.len(), brokers.into_iter().map(describe).collect::<Vec<_>>().join("; for "));
+    Err(Refusal::in_progress(format!(
+        "queue {name} is created, but {count} of its partitions (first: {first}) have no owner yet: it waits for {blockers}"
+    )))
+}

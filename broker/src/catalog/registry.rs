@@ -1,0 +1,159 @@
+//! The queues known to this broker, by name.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_metadata::{MetadataStore, QueueRecord, QueueState};
+use hqueue_protocol::names::QueueName;
+use parking_lot::RwLock;
+use tokio::sync::watch;
+
+use super::Queue;
+use crate::refusal::Refusal;
+
+/// How long a request waits for a queue that is being opened.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(15);
+
+#[derive(Debug, Default)]
+struct Entry {
+    queue: Option<Arc<Queue>>,
+    /// Set until the first reconciliation pass has ended.
+    opening: bool,
+    record: Option<QueueRecord>,
+    /// Why the last pass failed.
+    error: Option<Refusal>,
+}
+
+/// A queue that exists in the metadata but is not open on this broker.
+#[derive(Debug)]
+pub struct Unavailable {
+    pub name: String,
+    /// `None` if it has not been read.
+    pub record: Option<QueueRecord>,
+    pub reason: Refusal,
+}
+
+/// Holds the open queues and signals the end of every reconciliation pass.
+#[derive(Debug)]
+pub struct QueueRegistry {
+    metadata: MetadataStore,
+    entries: RwLock<BTreeMap<String, Entry>>,
+    changed: watch::Sender<()>,
+}
+
+impl QueueRegistry {
+    pub fn new(metadata: MetadataStore) -> Self {
+        Self { metadata, entries: RwLock::default(), changed: watch::Sender::default() }
+    }
+
+    /// Returns the queue if it is ready for requests. Never waits.
+    pub fn get(&self, name: &[u8]) -> Option<Arc<Queue>> {
+        self.entries.read().get(std::str::from_utf8(name).ok()?).filter(|entry| !entry.opening)?.queue.clone()
+    }
+
+    /// Like [`get`](Self::get), but includes a queue whose partitions are still being claimed.
+    pub fn get_opening(&self, name: &[u8]) -> Option<Arc<Queue>> {
+        self.entries.read().get(std::str::from_utf8(name).ok()?)?.queue.clone()
+    }
+
+    /// Returns the queue, waiting for one that is being opened or that another broker has just created.
+    pub async fn find(&self, name: &[u8]) -> Result<Arc<Queue>, Refusal> {
+        let text = String::from_utf8_lossy(name);
+        let outcome = || self.get(name).map(Ok).or_else(|| self.error(&text).map(Err));
+        if let Some(outcome) = outcome() {
+            return outcome;
+        }
+        let exists = QueueName::from_bytes(name).is_ok()
+            && self.metadata.queue(&text).await?.is_some_and(|found| found.record.state != QueueState::Dropping);
+        if !exists {
+            return Err(Refusal::no_queue(&text));
+        }
+        self.wait_for(OPEN_TIMEOUT, outcome).await.unwrap_or_else(|| Err(still_opening(&text)))
+    }
+
+    /// The open queues, sorted by name.
+    pub fn queues(&self) -> Vec<Arc<Queue>> {
+        self.entries.read().values().filter_map(|entry| entry.queue.clone()).collect()
+    }
+
+    /// The queues that failed to open or are still being opened, sorted by name.
+    pub fn unavailable(&self) -> Vec<Unavailable> {
+        let describe = |(name, entry): (&String, &Entry)| {
+            let reason = entry.error.clone().or_else(|| entry.opening.then(|| still_opening(name)))?;
+            Some(Unavailable { name: name.clone(), record: entry.record.clone(), reason })
+        };
+        self.entries.read().iter().filter(|(_, entry)| entry.queue.is_none()).filter_map(describe).collect()
+    }
+
+    pub fn contains(&self, name: &str) -> bool {
+        self.entries.read().contains_key(name)
+    }
+
+    pub fn is_opening(&self) -> bool {
+        self.entries.read().values().any(|entry| entry.opening)
+    }
+
+    /// Why the queue's last reconciliation pass failed.
+    pub fn error(&self, name: &str) -> Option<Refusal> {
+        self.entries.read().get(name)?.error.clone()
+    }
+
+    /// Evaluates `probe` now and after every change, until it returns a value or the timeout expires.
+    pub async fn wait_for<T>(&self, timeout: Duration, mut probe: impl FnMut() -> Option<T>) -> Option<T> {
+        let mut changed = self.changed.subscribe();
+        let wait = async {
+            loop {
+                if let Some(found) = probe() {
+                    return Some(found);
+                }
+                changed.changed().await.ok()?;
+            }
+        };
+        tokio::time::timeout(timeout, wait).await.ok().flatten()
+    }
+
+    /// Like [`wait_for`](Self::wait_for). Returns false on timeout.
+    pub async fn wait_until(&self, timeout: Duration, mut condition: impl FnMut() -> bool) -> bool {
+        self.wait_for(timeout, || condition().then_some(())).await.is_some()
+    }
+
+    /// Wakes the waiters after a change outside the registry, such as a broker joining.
+    pub fn notify(&self) {
+        self.changed.send_replace(());
+    }
+
+    /// Announces that the reconciler is about to open a queue. An error from an earlier attempt on the same queue stays visible.
+    pub fn begin_open(&self, name: &str, record: Option<QueueRecord>) {
+        self.update(name, |entry| {
+            let error = entry.error.take().filter(|_| entry.record == record);
+            *entry = Entry { queue: None, opening: error.is_none(), record, error };
+        });
+    }
+
+    /// Adds a queue. Requests see it once the current pass has ended.
+    pub fn insert(&self, queue: &Arc<Queue>) {
+        self.update(queue.name.as_str(), |entry| {
+            *entry = Entry { queue: Some(Arc::clone(queue)), opening: true, ..Entry::default() }
+        });
+        self.notify();
+    }
+
+    pub fn end_pass(&self, name: &str, error: Option<Refusal>) {
+        self.update(name, |entry| (entry.opening, entry.error) = (false, error));
+        self.notify();
+    }
+
+    pub fn remove(&self, name: &str) {
+        self.entries.write().remove(name);
+        self.notify();
+    }
+
+    fn update(&self, name: &str, change: impl FnOnce(&mut Entry)) {
+        change(self.entries.write().entry(name.to_owned()).or_default());
+    }
+}
+
+fn still_opening(name: &str) -> Refusal {
+    Refusal::in_progress(format!("queue {name} is still being opened"))
+}

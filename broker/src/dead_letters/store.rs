@@ -1,0 +1,83 @@
+//! Reads and writes a dead-letter queue that this broker owns.
+
+use std::sync::Arc;
+
+use hqueue_protocol::generated::{TKeptLetter, TMessage};
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::PutBatch;
+use hqueue_storage::store::StoreError;
+
+use crate::catalog::letter_format::{self, Content, Key};
+use crate::catalog::{LetterIndex, Queue};
+use crate::partition::{MessageScanner, TopicFilter};
+use crate::refusal::Refusal;
+use crate::wire::{to_i32, wire_id};
+
+/// Stores a dead letter durably, unless it is already there.
+pub async fn add_local(queue: &Queue, letter: TMessage) -> Result<(), Refusal> {
+    let index = index_of(queue)?;
+    let Content::Letter(key) = letter_format::content(&letter) else {
+        return Err(Refusal::invalid("invalid dead letter: its headers do not name a partition and an id"));
+    };
+    let _writing = index.writing.lock().await;
+    if !index.contains(&key)
+        && let Some(id) = append(queue, &[letter]).await?.pop()
+    {
+        index.add(key, id);
+    }
+    Ok(())
+}
+
+/// Removes dead letters durably, by appending a tombstone for each.
+pub(super) async fn remove(queue: &Queue, keys: &[Key]) -> Result<(), Refusal> {
+    let index = index_of(queue)?;
+    let _writing = index.writing.lock().await;
+    let tombstone = |key: &Key| Some(letter_format::removal(&key.subscriber, index.id_of(key)?));
+    let tombstones: Vec<TMessage> = keys.iter().filter_map(tombstone).collect();
+    if !tombstones.is_empty() {
+        index.hide(append(queue, &tombstones).await?);
+        index.removed(keys);
+    }
+    Ok(())
+}
+
+/// Returns every subscriber's dead letter for one message.
+pub async fn find_local(queue: &Queue, partition: i16, id: MessageId) -> Result<Vec<TKeptLetter>, Refusal> {
+    let mut found = Vec::new();
+    for (subscriber, at) in index_of(queue)?.of_message(partition, id) {
+        let mut scanner = MessageScanner::new(Arc::clone(&queue.store), 0, TopicFilter::default(), at, at.successor());
+        scanner.fill_cold(1, 1).await?;
+        let slices = scanner.take(1, usize::MAX)?;
+        // The index still lists an expired letter for a while.
+        let Some(Ok(message)) = slices.first().and_then(|slice| slice.messages().next()) else { continue };
+        let (attempts, error) =
+            letter_format::decode(&message).map(|m| letter_format::attempts_and_error(&m)).unwrap_or_default();
+        let (id, attempts) = (Some(wire_id(at)), Some(to_i32(attempts)));
+        found.push(TKeptLetter { subscriber: Some(subscriber), id, attempts, error: Some(error) });
+    }
+    Ok(found)
+}
+
+fn index_of(queue: &Queue) -> Result<&Arc<LetterIndex>, Refusal> {
+    queue.letters.as_ref().ok_or_else(|| Refusal::invalid(format!("queue {} is not a dead-letter queue", queue.name)))
+}
+
+/// Appends messages and returns their ids once they are durable.
+async fn append(queue: &Queue, messages: &[TMessage]) -> Result<Vec<MessageId>, Refusal> {
+    let Some(guard) = queue.ownership.enter(0) else {
+        return Err(Refusal::offline(format!("queue {} is not owned by this broker", queue.name)));
+    };
+    let mut batch = PutBatch::with_capacity(messages.len(), 0);
+    for message in messages {
+        letter_format::encode(message, &mut batch).map_err(Refusal::invalid)?;
+    }
+    if let Some(ready) = queue.store.ready(0, messages.len()) {
+        ready.await?;
+    }
+    let append = queue.store.append(0, batch)?;
+    append.done.await.unwrap_or(Err(StoreError::Closed))?;
+    if !guard.still() {
+        return Err(Refusal::offline(format!("queue {} went offline during the put", queue.name)));
+    }
+    Ok(append.ids.iter().collect())
+}

@@ -1,0 +1,100 @@
+//! Decoding of arguments and encoding of results.
+
+use std::future::ready;
+
+use bytes::Bytes;
+use futures_util::FutureExt;
+use hqueue_protocol::rpc::{self, Method};
+use hqueue_protocol::server::{Call, Reply, ReplyFuture};
+use hqueue_protocol::stored::{PutShape, queue_of_put, read_put};
+use hqueue_protocol::wire::{Protocol, WireError};
+
+use crate::api::{EncodedPut, Messages, Producer, RequestContext};
+use crate::refusal::Refusal;
+
+/// The result of a successful void method in either protocol: an empty struct.
+const VOID_RESULT: Bytes = Bytes::from_static(&[0]);
+
+/// Decodes the arguments, runs `handler` and encodes its result.
+pub(super) fn handle<M: Method, T, F>(
+    call: &Call,
+    handler: impl FnOnce(M::Args) -> F,
+    encode: impl FnOnce(Protocol, T) -> Reply + Send + 'static,
+) -> ReplyFuture
+where
+    F: Future<Output = Result<T, Refusal>> + Send + 'static,
+{
+    let protocol = call.protocol;
+    match M::decode_args(protocol, &call.args) {
+        Ok(args) => Box::pin(handler(args).map(move |result| match result {
+            Ok(value) => encode(protocol, value),
+            Err(refusal) => failure(protocol, refusal),
+        })),
+        Err(error) => Box::pin(ready(Reply::BadArguments(error.to_string()))),
+    }
+}
+
+/// Like [`handle`], for a method that returns messages. In the binary protocol they are neither copied nor decoded.
+pub(super) fn messages<M: Method, T: 'static, F>(
+    call: &Call,
+    handler: impl FnOnce(M::Args) -> F,
+    encode: fn(Protocol, T) -> Result<Vec<Bytes>, WireError>,
+) -> ReplyFuture
+where
+    F: Future<Output = Result<Messages<T>, Refusal>> + Send + 'static,
+{
+    handle::<M, _, _>(call, handler, move |protocol, messages| match messages {
+        Messages::Local(found) => encode(protocol, found)
+            .map_or_else(|error| Reply::Failed(format!("stored messages cannot be read: {error}")), Reply::Result),
+        Messages::Relayed(body) if protocol == Protocol::Binary => Reply::Result(vec![body]),
+        Messages::Relayed(body) => match M::decode_result(Protocol::Binary, &body) {
+            Ok(result) => Reply::Result(vec![M::encode_result(protocol, &result).into()]),
+            Err(error) => Reply::Failed(format!("another broker's reply cannot be read: {error}")),
+        },
+    })
+}
+
+/// Handles all five put methods. The messages are copied once, from the request into the batch.
+pub(super) fn put(
+    producer: &Producer,
+    context: RequestContext,
+    method: &[u8],
+    call: &Call,
+    shape: PutShape,
+    max_message_bytes: usize,
+) -> ReplyFuture {
+    let protocol = call.protocol;
+    let mut request = match read_put(protocol, &call.args, shape, max_message_bytes) {
+        Ok(request) => request,
+        Err(error) if error.is_malformed() => return Box::pin(ready(Reply::BadArguments(error.to_string()))),
+        Err(error) => {
+            producer.count_rejected(context, queue_of_put(protocol, &call.args).unwrap_or_default());
+            return Box::pin(ready(failure(protocol, Refusal::new(error.code(), error.to_string()))));
+        }
+    };
+    let wants_ids = method == rpc::PutMessagesForIds::NAME.as_bytes();
+    // Only `putMessagesForIds` reads a negative partition as "any".
+    request.partition = request.partition.filter(|partition| !wants_ids || *partition >= 0);
+    let owner_method = match shape {
+        PutShape::Message => rpc::PutMessage::AT_OWNER,
+        PutShape::List => rpc::PutMessages::AT_OWNER,
+        PutShape::PartitionAndMessage => rpc::PutMessageWithPid::AT_OWNER,
+        PutShape::PartitionAndList if wants_ids => rpc::PutMessagesForIds::AT_OWNER,
+        PutShape::PartitionAndList => rpc::PutMessagesWithPid::AT_OWNER,
+    };
+    let encoded = (protocol == Protocol::Binary).then(|| EncodedPut { owner_method, args: call.args.clone() });
+    Box::pin(producer.put(context, request, encoded).map(move |result| match result {
+        Ok(receipt) if wants_ids => success::<rpc::PutMessagesForIds>(protocol, receipt.into()),
+        Ok(_) => Reply::Result(vec![VOID_RESULT]),
+        Err(refusal) => failure(protocol, refusal),
+    }))
+}
+
+pub(super) fn success<M: Method>(protocol: Protocol, value: M::Success) -> Reply {
+    Reply::Result(vec![M::encode_result(protocol, &Ok(value)).into()])
+}
+
+/// Every method declares the same exception in the same field, so one encoding serves all.
+fn failure(protocol: Protocol, refusal: Refusal) -> Reply {
+    Reply::Result(vec![rpc::PutMessage::encode_result(protocol, &Err(refusal.into())).into()])
+}

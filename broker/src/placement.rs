@@ -1,0 +1,30 @@
+//! How partitions are placed on brokers.
+
+use std::sync::Arc;
+
+use crate::cluster::Cluster;
+
+/// The deployment mode, chosen once at startup.
+#[derive(Clone, Debug)]
+pub enum Placement {
+    /// A single broker owns every partition.
+    Standalone,
+    /// Each partition stays with the broker whose local log holds its messages.
+    Pinned(Arc<Cluster>),
+    /// The brokers share one store, so partitions can move between them.
+    Shared(Arc<Cluster>),
+}
+
+impl Placement {
+    pub fn cluster(&self) -> Option<&Cluster> {
+        match self {
+            Self::Standalone => None,
+            Self::Pinned(cluster) | Self::Shared(cluster) => Some(cluster),
+        }
+    }
+
+    /// Whether another broker may have owned one of our partitions a moment ago, or may own it next.
+    pub const fn partitions_move(&self) -> bool {
+        matches!(self, Self::Shared(_))
+    }
+}

@@ -1,0 +1,135 @@
+//! Applies a checkpoint node to its worker. A lost or implausible checkpoint never makes a subscriber skip messages.
+
+use std::ops::Range;
+
+use hqueue_coordination::Node;
+use hqueue_metadata::{Checkpoint, MetadataStore, paths};
+use hqueue_protocol::id::MessageId;
+
+use crate::catalog::Queue;
+use crate::placement::Placement;
+use crate::refusal::Refusal;
+use crate::subscription::Subscription;
+use crate::time::Moment;
+
+/// New ids have to rise above a checkpoint, so it may be ahead of the clock and the last id only by a plausible clock skew.
+const MAX_AHEAD_MS: i64 = 10 * 60 * 1000;
+/// The years 2001 to 2286 in seconds, which are early 1970 in milliseconds.
+const SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
+
+/// The subscription that a checkpoint belongs to.
+pub(super) struct Target<'a> {
+    pub(super) metadata: &'a MetadataStore,
+    pub(super) placement: &'a Placement,
+    pub(super) queue: &'a Queue,
+    pub(super) subscription: &'a Subscription,
+}
+
+/// Why a checkpoint node is unusable. The partition is not delivered until the node is fixed.
+type Fault = Option<String>;
+
+pub(super) struct CheckpointSlot {
+    partition: i16,
+    path: String,
+    /// The subscriber began to read this partition while we were watching, so a missing node was never written.
+    is_new: bool,
+    /// The last valid content of the node.
+    stored: Option<Checkpoint>,
+}
+
+impl CheckpointSlot {
+    pub(super) const fn new(partition: i16, path: String, is_new: bool) -> Self {
+        Self { partition, path, is_new, stored: None }
+    }
+
+    pub(super) fn path(&self) -> &str {
+        &self.path
+    }
+
+    pub(super) fn first_unread(&self) -> MessageId {
+        self.stored.map_or(MessageId::MIN, |stored| stored.id.successor())
+    }
+
+    /// Starts, moves or stops the worker according to `node`, the latest snapshot from the watch.
+    pub(super) async fn apply(&mut self, target: &Target<'_>, mut node: Option<Node>) -> Result<Fault, Refusal> {
+        let worker = target.subscription.worker(self.partition);
+        let has_position = |node: &Node| !Checkpoint::is_blank(&node.payload);
+        // A snapshot can lag behind our own repair, or behind the previous owner's last write.
+        if !node.as_ref().is_some_and(has_position) || (worker.is_none() && target.placement.partitions_move()) {
+            node = target.metadata.coordinator().get(&self.path).await?;
+        }
+        let node = match node {
+            Some(node) if has_position(&node) => node,
+            blank => return Box::pin(self.initialize(target, blank)).await,
+        };
+        let last = target.queue.store.committed(self.partition)?.last;
+        let checkpoint = match Checkpoint::from_payload(&node.payload, node.version).and_then(|c| check_plausible(c, last)) {
+            Ok(checkpoint) => checkpoint,
+            Err(fault) => {
+                target.subscription.end(self.partition);
+                return Ok(Some(fault));
+            }
+        };
+        target.queue.store.raise_ids(self.partition, checkpoint.id)?;
+        self.stored = Some(checkpoint);
+        match worker {
+            Some(worker) => drop(worker.seen(checkpoint)),
+            None => target.subscription.start(self.partition, checkpoint),
+        }
+        Ok(None)
+    }
+
+    /// Handles a missing or blank node: restores the last known position, or starts a new subscriber at the latest message.
+    async fn initialize(&mut self, target: &Target<'_>, blank: Option<Node>) -> Result<Fault, Refusal> {
+        let Target { metadata, queue, subscription, .. } = *target;
+        let (partition, name) = (self.partition, subscription.shared().name.as_str());
+        // `delete_subscriber` removes the record before the checkpoints.
+        let record_path = paths::subscriber(queue.name.as_str(), name);
+        let is_deleted = async || Ok::<_, Refusal>(blank.is_none() && metadata.coordinator().get(&record_path).await?.is_none());
+        if is_deleted().await? {
+            return Ok(None);
+        }
+        if !queue.owns(partition) {
+            return Err(Refusal::offline(format!("{} cannot be written until this broker owns the partition", self.path)));
+        }
+        let worker = subscription.worker(partition);
+        let last = queue.store.committed(partition)?.last;
+        let checkpoint = match worker.as_ref().map(|worker| worker.checkpoint()).or(self.stored) {
+            Some(known) => {
+                tracing::warn!(path = self.path, "the checkpoint was deleted or emptied, restoring position {}", known.id);
+                known
+            }
+            None if last.is_none() || blank.as_ref().map_or(self.is_new, |node| node.version == 0) => {
+                queue.initial_checkpoint(name, partition, last.unwrap_or(MessageId::MIN)).await?
+            }
+            None => {
+                let advice = format!("choose one, for example with: seek {} {name} earliest --partition {partition}", queue.name);
+                return Ok(Some(format!("the checkpoint was deleted or emptied and its position is unknown; {advice}")));
+            }
+        };
+        let written = metadata.create_checkpoint(&self.path, checkpoint).await?;
+        if is_deleted().await? {
+            metadata.coordinator().delete(&self.path, Some(written.version)).await?;
+        } else if written.id == checkpoint.id {
+            self.stored = Some(written);
+            worker.map_or_else(|| subscription.start(partition, written), |worker| worker.moved(written));
+        } else {
+            // Someone else wrote a position first. The watch reports it, and it is validated like any other.
+            subscription.end(partition);
+        }
+        Ok(None)
+    }
+}
+
+/// Rejects the usual mistakes in a hand-written checkpoint. `last` is the partition's last id.
+fn check_plausible(checkpoint: Checkpoint, last: Option<MessageId>) -> Result<Checkpoint, String> {
+    let id = checkpoint.id;
+    if id.timestamp > Moment::now().0.max(last.map_or(0, |last| last.timestamp)).saturating_add(MAX_AHEAD_MS) {
+        let time = Moment(id.timestamp);
+        return Err(format!("the checkpoint {id} ({time}) is in the future: timestamps are milliseconds since 1970 UTC"));
+    }
+    if SECONDS.contains(&id.timestamp) && last.is_none_or(|last| last.timestamp >= SECONDS.end) {
+        return Err(format!("the checkpoint {id} seems to be in seconds: write {}000, or 0 to replay everything", id.timestamp));
+    }
+    Ok(checkpoint)
+}

@@ -1,0 +1,132 @@
+//! Makes this broker match the metadata. Nothing else opens or closes queues, claims partitions, or starts and stops subscriptions.
+//!
+//! Each level watches its own znodes, and a change repeats only the level that read them:
+//!
+//! ```text
+//! Reconciler               the list of queues
+//!   QueueReconciler        a queue's record, assignment and owners
+//!     Subscribers          which subscribers exist
+//!       Subscriber         one subscriber's record and registrations
+//!         CheckpointSlot   its checkpoint in one partition
+//! ```
+
+mod checkpoint;
+mod exclusive;
+mod members;
+mod partitions;
+mod queue;
+mod session;
+mod subscriber;
+mod subscribers;
+mod watchdog;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub use exclusive::truncate_shared;
+use futures_util::future::join_all;
+use futures_util::stream::{FuturesUnordered, StreamExt};
+use hqueue_coordination::Watched;
+use hqueue_metadata::{MetadataStore, paths};
+use hqueue_storage::admin::StoreAdmin;
+use partitions::Partitions;
+use queue::QueueReconciler;
+pub use subscriber::{SubscriptionFactory, drain};
+use tokio::sync::{Semaphore, watch};
+use tokio_util::sync::CancellationToken;
+
+use crate::catalog::QueueRegistry;
+use crate::cluster::Lease;
+use crate::placement::Placement;
+use crate::tasks::TaskScope;
+
+const CONCURRENT_OPENS: usize = 8;
+
+/// Runs one [`QueueReconciler`] per queue.
+#[derive(Debug)]
+pub struct Reconciler {
+    metadata: MetadataStore,
+    registry: Arc<QueueRegistry>,
+    store: Arc<dyn StoreAdmin>,
+    placement: Placement,
+    lease: Lease,
+    subscriptions: SubscriptionFactory,
+    scope: TaskScope,
+    opens: Semaphore,
+    /// Set once the list of queues has been read.
+    listed: watch::Sender<bool>,
+}
+
+impl Reconciler {
+    /// Starts reconciling. A queue that cannot be opened is reported and retried, and does not hold up the others.
+    pub fn start(
+        metadata: MetadataStore,
+        registry: Arc<QueueRegistry>,
+        store: Arc<dyn StoreAdmin>,
+        placement: Placement,
+        subscriptions: SubscriptionFactory,
+        scope: TaskScope,
+    ) -> Arc<Self> {
+        let lease = Lease::new(&**metadata.coordinator());
+        scope.spawn_until_stop(watchdog::run(Arc::clone(&registry)));
+        if let Placement::Pinned(cluster) | Placement::Shared(cluster) = &placement {
+            scope.spawn_until_stop(session::log_outages(lease.clone(), Arc::clone(&registry)));
+            scope.spawn_until_stop(session::track_members(Arc::clone(cluster), Arc::clone(&registry)));
+        }
+        let (opens, listed) = (Semaphore::new(CONCURRENT_OPENS), watch::Sender::new(false));
+        let reconciler = Arc::new(Self { metadata, registry, store, placement, lease, subscriptions, scope, opens, listed });
+        reconciler.scope.spawn(Arc::clone(&reconciler).run());
+        reconciler
+    }
+
+    /// Waits for the list of queues, and then up to `timeout` until each queue is open or has failed to open.
+    pub async fn loaded(&self, timeout: Duration) {
+        // Cannot fail: `self` holds the sender.
+        let _ = self.listed.subscribe().wait_for(|listed| *listed).await;
+        self.registry.wait_until(timeout, || !self.registry.is_opening()).await;
+    }
+
+    /// Hands over the partitions that can move and drains all subscriptions. Call it after the scope's stop signal.
+    pub async fn shut_down(&self, timeout: Duration) {
+        let queues = self.registry.queues();
+        let handovers = queues.iter().map(|queue| async { self.partitions(queue).hand_over_all().await });
+        // Whatever is left is released when the session closes.
+        let _ = tokio::time::timeout(timeout, join_all(handovers)).await;
+        let subscriptions: Vec<_> = queues.iter().flat_map(|queue| queue.subscriptions()).collect();
+        join_all(subscriptions.iter().map(|subscription| subscription.stop(timeout))).await;
+    }
+
+    fn partitions<'a>(&'a self, queue: &'a crate::catalog::Queue) -> Partitions<'a> {
+        Partitions::new(queue, &self.placement, &self.lease, &*self.store, self.subscriptions.checkpoints())
+    }
+
+    fn watched(&self) -> Watched {
+        Watched::until(Arc::clone(self.metadata.coordinator()), self.scope.stop.clone())
+    }
+
+    async fn run(self: Arc<Self>) {
+        let mut watched = self.watched();
+        let mut running = FuturesUnordered::new();
+        // One reconciler per name, so a recreated queue is opened only after its predecessor has been cleaned up.
+        let mut unlisted: HashMap<String, CancellationToken> = HashMap::new();
+        while let Ok(names) = watched.children(paths::QUEUES).await {
+            let names = names.unwrap_or_default();
+            unlisted.iter().filter(|(name, _)| names.binary_search(name).is_err()).for_each(|(_, token)| token.cancel());
+            for name in names {
+                unlisted.entry(name).or_insert_with_key(|name| {
+                    let token = CancellationToken::new();
+                    running.push(QueueReconciler::new(&self, name.clone()).run(token.clone()));
+                    token
+                });
+            }
+            self.listed.send_replace(true);
+            tokio::select! {
+                changed = watched.changed() => if changed.is_err() { break },
+                Some(name) = running.next() => drop(unlisted.remove(&name)),
+                () = self.scope.stop.cancelled() => break,
+            }
+        }
+        while running.next().await.is_some() {}
+    }
+}

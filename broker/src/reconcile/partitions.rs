@@ -1,0 +1,169 @@
+//! Claims the partitions assigned to this broker, and hands over those that have moved.
+//!
+//! A handover stops new work, drains puts and calls in flight, writes the checkpoints, releases the partition in the store and only
+//! then deletes the owner node. The next owner therefore delivers nothing twice.
+
+use std::time::Duration;
+
+use futures_util::stream::{self, StreamExt};
+use hqueue_coordination::{Node, Watched};
+use hqueue_metadata::{Assignment, paths};
+use hqueue_storage::admin::StoreAdmin;
+use std::sync::Arc;
+
+use crate::catalog::Queue;
+use crate::cluster::{Claimed, Claims, Lease, release};
+use crate::placement::Placement;
+use crate::refusal::Refusal;
+use crate::subscription::CheckpointUpdater;
+
+/// How long work in flight may delay a handover. What is unanswered by then is delivered again by the next owner.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
+const CONCURRENT_HANDOVERS: usize = 32;
+
+/// Partitions in ascending order, each with its owner node.
+type Owners = Vec<(i16, Option<Node>)>;
+
+pub(super) struct Partitions<'a> {
+    queue: &'a Queue,
+    placement: &'a Placement,
+    lease: &'a Lease,
+    store: &'a dyn StoreAdmin,
+    checkpoints: &'a Arc<CheckpointUpdater>,
+}
+
+impl<'a> Partitions<'a> {
+    pub(super) const fn new(
+        queue: &'a Queue,
+        placement: &'a Placement,
+        lease: &'a Lease,
+        store: &'a dyn StoreAdmin,
+        checkpoints: &'a Arc<CheckpointUpdater>,
+    ) -> Self {
+        Self { queue, placement, lease, store, checkpoints }
+    }
+
+    /// Returns the partitions whose subscriptions run here, in ascending order, and the first error of the claims.
+    pub(super) async fn reconcile(&self, watched: &mut Watched) -> Result<(Vec<i16>, Result<(), Refusal>), Refusal> {
+        let (queue, session) = (self.queue, self.lease.last_session());
+        let (name, all) = (queue.name.as_str(), 0..queue.partitions());
+        let before: Vec<_> = all.clone().map(|p| queue.ownership.claim_of(p)).collect();
+        let outcome = match self.placement {
+            Placement::Standalone => {
+                if let Some(session) = session {
+                    all.clone().for_each(|p| queue.ownership.claimed(p, session));
+                }
+                (all.collect(), Ok(()))
+            }
+            Placement::Pinned(cluster) => {
+                let owners = self.assigned(&cluster.claims, watched).await?;
+                let assigned: Vec<i16> = owners.iter().map(|(p, _)| *p).collect();
+                queue.store.set_share(i16::try_from(assigned.len()).unwrap_or(i16::MAX));
+                if let Some(unread) = &queue.unread {
+                    assigned.iter().filter(|p| queue.ownership.claim_of(**p).is_none()).for_each(|p| unread.unknown(*p));
+                }
+                (assigned, cluster.claims.claim_all(name, &queue.ownership, owners).await.map_err(Refusal::from))
+            }
+            Placement::Shared(cluster) => {
+                let is_locked = watched.node(&paths::emptying(name)).await?.is_some();
+                let mut owners = self.assigned(&cluster.claims, watched).await?;
+                // A partition that its previous owner is still draining is claimed when that owner node disappears.
+                let is_ours = |owner: i64| Some(owner) == session || cluster.claims.book.contains(owner);
+                owners.retain(|(_, node)| !is_locked && node.as_ref().and_then(|node| node.owner_session).is_none_or(is_ours));
+                let leaving = all.clone().filter(|p| owners.binary_search_by_key(p, |(p, _)| *p).is_err()).collect();
+                let ((), claimed) =
+                    tokio::join!(self.hand_over(&cluster.claims, leaving), self.take_over(&cluster.claims, owners));
+                (all.filter(|p| session.is_some() && queue.ownership.claim_of(*p) == session).collect(), claimed)
+            }
+        };
+        let subscriptions = queue.subscriptions();
+        for (p, _) in (0..queue.partitions()).zip(before).filter(|(p, before)| queue.ownership.claim_of(*p) != *before) {
+            subscriptions.iter().for_each(|subscription| subscription.wake(p));
+        }
+        Ok(outcome)
+    }
+
+    /// Hands over every partition, if partitions can move.
+    pub(super) async fn hand_over_all(&self) {
+        if let Placement::Shared(cluster) = self.placement {
+            self.hand_over(&cluster.claims, self.queue.partitions_or_all(&[])).await;
+        }
+    }
+
+    /// Deletes this broker's owner nodes.
+    pub(super) async fn release_all(&self) {
+        if let Some(cluster) = self.placement.cluster() {
+            release(&cluster.claims, self.queue.name.as_str(), &self.queue.ownership, 0..self.queue.partitions()).await;
+        }
+    }
+
+    /// Reads the assignment and the owner nodes of our partitions. If the assignment is lost or unreadable, the last one applies.
+    async fn assigned(&self, claims: &Claims, watched: &mut Watched) -> Result<Owners, Refusal> {
+        let name = self.queue.name.as_str();
+        let path = paths::assignment(name);
+        match watched.node(&path).await?.map(|node| Assignment::from_payload(&node.payload, self.queue.partitions())) {
+            Some(Ok(assignment)) => self.queue.set_assignment(assignment),
+            Some(Err(reason)) => tracing::error!(queue = name, "its node {path} cannot be read: {reason}"),
+            None => {}
+        }
+        let assignment = self.queue.assignment().unwrap_or_default();
+        let mut owners: Owners = assignment.partitions_of(&claims.broker).map(|p| (p, None)).collect();
+        owners.iter().for_each(|(p, _)| watched.expect_node(&paths::owner(name, *p)));
+        for (p, owner) in &mut owners {
+            *owner = watched.node(&paths::owner(name, *p)).await?;
+        }
+        Ok(owners)
+    }
+
+    async fn take_over(&self, claims: &Claims, owners: Owners) -> Result<(), Refusal> {
+        let (name, ownership) = (self.queue.name.as_str(), &self.queue.ownership);
+        if owners.iter().any(|(p, _)| ownership.claim_of(*p) != self.lease.last_session()) {
+            self.store.ensure_writable(name).await?;
+        }
+        claims.claim_all_with(name, ownership, owners, |claimed| self.acquire(claims, claimed)).await
+    }
+
+    /// Loads a partition from the shared store once its owner node is ours.
+    async fn acquire(&self, claims: &Claims, Claimed { partition, epoch, .. }: Claimed) -> Result<(), Refusal> {
+        let queue = self.queue;
+        // Read after the claim: either we see the lock, or its holder sees our owner node.
+        if claims.coordinator.get(&paths::emptying(queue.name.as_str())).await?.is_some() {
+            release(claims, queue.name.as_str(), &queue.ownership, [partition]).await;
+            return Err(Refusal::offline(format!("queue {} is being truncated or dropped", queue.name)));
+        }
+        if !queue.ownership.note_epoch(partition, epoch) {
+            // Another broker may have owned it since we did, so the workers restart from the stored checkpoints.
+            queue.subscriptions().iter().for_each(|subscription| subscription.end(partition));
+        }
+        queue.store.acquire(partition).await?;
+        if let Some(letters) = &queue.letters {
+            letters.reload(&queue.store).await?;
+        }
+        Ok(())
+    }
+
+    async fn hand_over(&self, claims: &Claims, mut partitions: Vec<i16>) {
+        let ownership = &self.queue.ownership;
+        partitions.retain(|p| ownership.claim_of(*p).or_else(|| ownership.node_of(*p)).is_some());
+        stream::iter(partitions).for_each_concurrent(CONCURRENT_HANDOVERS, |p| self.hand_over_one(claims, p)).await;
+    }
+
+    async fn hand_over_one(&self, claims: &Claims, partition: i16) {
+        let (queue, ownership) = (self.queue.name.as_str(), &self.queue.ownership);
+        ownership.leave(partition);
+        if ownership.owned(partition).is_some() {
+            if tokio::time::timeout(DRAIN_TIMEOUT, ownership.left(partition)).await.is_err() {
+                tracing::warn!(queue, partition, "handed over before all calls and puts under way had ended: expect duplicates");
+            }
+            let workers: Vec<_> = self.queue.subscriptions().iter().filter_map(|s| s.worker(partition)).collect();
+            for worker in &workers {
+                self.checkpoints.write_now(worker).await;
+            }
+        }
+        self.queue.subscriptions().iter().for_each(|subscription| subscription.end(partition));
+        if let Err(error) = self.queue.store.release(partition).await {
+            tracing::warn!(queue, partition, "handed over, but the next owner has to search for the last messages: {error}");
+        }
+        release(claims, queue, ownership, [partition]).await;
+    }
+}

@@ -1,0 +1,211 @@
+//! Reconciles one queue: opens, updates and drops it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use hqueue_coordination::{Node, Watched};
+use hqueue_metadata::{QueueRecord, QueueState, Record, paths};
+use hqueue_protocol::names::QueueName;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use super::subscribers::Subscribers;
+use super::{Reconciler, drain, exclusive};
+use crate::catalog::{Change, Inbox, Queue, StopRequest, store_spec};
+use crate::cluster::Pace;
+use crate::partition::CommitWaiters;
+use crate::placement::Placement;
+use crate::refusal::Refusal;
+
+/// A pass is followed by a pause of the same length, up to this limit, so that a burst of changes is handled in few passes.
+const MAX_PAUSE: Duration = Duration::from_millis(250);
+
+pub(super) struct QueueReconciler<'a> {
+    parent: &'a Reconciler,
+    name: String,
+    watched: Watched,
+    inbox: Arc<Inbox>,
+    stop_requests: mpsc::Receiver<StopRequest>,
+    open: Option<(Arc<Queue>, Subscribers<'a>)>,
+    /// The result of the last pass over the queue's own znodes.
+    outcome: Result<(), Refusal>,
+}
+
+impl<'a> QueueReconciler<'a> {
+    pub(super) fn new(parent: &'a Reconciler, name: String) -> Self {
+        parent.registry.begin_open(&name, None);
+        let (inbox, stop_requests) = Inbox::new();
+        let mut watched = parent.watched();
+        watched.wake_on_change(inbox.waker(Change::Queue));
+        inbox.push(Change::Queue);
+        Self { parent, name, watched, inbox, stop_requests, open: None, outcome: Ok(()) }
+    }
+
+    /// Runs until the broker stops, or until the queue is both closed and `unlisted`. Returns the queue's name.
+    pub(super) async fn run(mut self, unlisted: CancellationToken) -> String {
+        let Reconciler { registry, store, lease, scope, .. } = self.parent;
+        let mut pace = Pace::new("reconciling a queue");
+        let (mut session, mut retry_at) = (lease.last_session(), None);
+        while !scope.stop.is_cancelled() {
+            let (started, changes) = (Instant::now(), self.inbox.take());
+            let is_full = changes.contains(&Change::Queue);
+            let result = tokio::select! {
+                result = self.pass(changes) => result,
+                // A remote store may hang. Unfinished work ends with our session, or is completed by the next owner.
+                () = scope.stop.cancelled(), if store.is_remote() => break,
+            };
+            registry.end_pass(&self.name, result.clone().err());
+            // A failure is retried by a full pass, and only a full pass cancels the retry.
+            if is_full || (result.is_err() && retry_at.is_none()) {
+                let delay = pace.after(&result.map_err(|refusal| format!("queue {}: {refusal}", self.name)));
+                retry_at = delay.map(|delay| Instant::now() + delay);
+            }
+            sleep(started.elapsed().min(MAX_PAUSE)).await;
+            tokio::select! {
+                () = self.inbox.changed() => {}
+                Some(StopRequest { subscriber, ack }) = self.stop_requests.recv() => {
+                    let removed = self.open.as_mut().and_then(|(_, subscribers)| subscribers.remove(&subscriber));
+                    if let Err(Some(abandoned)) = ack.send(removed) {
+                        scope.spawn(drain(abandoned));
+                    }
+                }
+                () = lease.other_than(session) => {
+                    session = lease.last_session();
+                    self.inbox.push(Change::Queue);
+                }
+                () = sleep_until(retry_at.unwrap_or(started)), if retry_at.is_some() => self.inbox.push(Change::Queue),
+                () = unlisted.cancelled(), if self.open.is_none() => {
+                    registry.remove(&self.name);
+                    break;
+                }
+                () = scope.stop.cancelled() => {}
+            }
+        }
+        self.name
+    }
+
+    async fn pass(&mut self, changes: BTreeSet<Change>) -> Result<(), Refusal> {
+        if changes.contains(&Change::Queue) {
+            self.watched.begin();
+            self.outcome = self.reconcile_queue().await;
+            self.watched.end();
+        }
+        // An unreadable record or a failed claim does not hold up the partitions that are already served.
+        let subscribers = match &mut self.open {
+            Some((_, subscribers)) => subscribers.reconcile(changes).await,
+            None => Ok(()),
+        };
+        self.outcome.clone().and(subscribers)
+    }
+
+    async fn reconcile_queue(&mut self) -> Result<(), Refusal> {
+        let path = paths::queue(&self.name);
+        let Some(node) = self.watched.node(&path).await? else {
+            if let Some(queue) = self.close().await {
+                self.parent.partitions(&queue).release_all().await;
+                tracing::error!(
+                    queue = self.name,
+                    "its node is gone although nobody dropped it: it is not served any more; its messages are kept"
+                );
+            }
+            return Ok(());
+        };
+        if node.payload.is_empty() {
+            // Not a queue: a client created this node as the parent of another.
+            return Ok(());
+        }
+        let record = QueueRecord::from_node(&path, &node)?;
+        if self.open.as_ref().is_some_and(|(queue, _)| queue.uid != record.uid) {
+            // Dropped and recreated between two passes.
+            self.close().await;
+        }
+        let count = record.partitions;
+        match &self.open {
+            _ if count < 1 => return Err(Refusal::failed(format!("node {path} is invalid: it has {count} partitions"))),
+            Some((queue, _)) if queue.partitions() != count && record.state != QueueState::Dropping => {
+                let actual = queue.partitions();
+                return Err(Refusal::failed(format!("node {path} says {count} partitions, but the queue has {actual}")));
+            }
+            Some((queue, _)) if queue.record().1 != node.version => queue.set_record(record.clone(), node.version),
+            _ => {}
+        }
+        if record.state == QueueState::Dropping {
+            return self.drop_queue(&record, &node).await;
+        }
+        let (queue, subscribers) = match &mut self.open {
+            Some(open) => open,
+            None => {
+                let queue = self.open_queue(record, node.version).await?;
+                self.open.insert((Arc::clone(&queue), Subscribers::new(self.parent, queue)))
+            }
+        };
+        let (served, claimed) = self.parent.partitions(queue).reconcile(&mut self.watched).await?;
+        subscribers.set_partitions(served);
+        claimed
+    }
+
+    async fn open_queue(&self, record: QueueRecord, version: i32) -> Result<Arc<Queue>, Refusal> {
+        let Reconciler { metadata, registry, store, placement, lease, opens, .. } = self.parent;
+        let name = QueueName::from_bytes(self.name.as_bytes()).map_err(Refusal::invalid)?;
+        registry.begin_open(&self.name, Some(record.clone()));
+        let _permit = opens.acquire().await;
+        if placement.partitions_move() {
+            // The queue may have been dropped while we waited, and its table must not be created again.
+            let current = metadata.queue(&self.name).await?.map(|found| found.record);
+            if !current.is_some_and(|current| current.uid == record.uid && current.state != QueueState::Dropping) {
+                return Err(Refusal::no_queue(&self.name));
+            }
+        }
+        let waiters = Arc::new(CommitWaiters::new(record.partitions));
+        let log =
+            store.open_configured(store_spec(&self.name, &record), &record.configuration, Arc::clone(&waiters) as _).await?;
+        let queue = Arc::new(Queue::new(name, record, version, log, waiters, lease.clone(), Arc::clone(&self.inbox)));
+        // A partition that moves is indexed each time it is acquired.
+        if let Some(letters) = queue.letters.as_ref().filter(|_| !placement.partitions_move()) {
+            letters.reload(&queue.store).await?;
+        }
+        registry.insert(&queue);
+        Ok(queue)
+    }
+
+    /// Stops serving the queue and keeps its messages. Returns it if it was open.
+    async fn close(&mut self) -> Option<Arc<Queue>> {
+        let (queue, _) = self.open.take()?;
+        self.parent.registry.remove(&self.name);
+        self.parent.partitions(&queue).hand_over_all().await;
+        join_all(queue.take_subscriptions().into_iter().map(drain)).await;
+        self.parent.store.detach(&self.name, queue.uid).await;
+        Some(queue)
+    }
+
+    /// Deletes the messages first and the znodes last, so that an interrupted drop resumes.
+    async fn drop_queue(&mut self, record: &QueueRecord, node: &Node) -> Result<(), Refusal> {
+        let Reconciler { metadata, store, placement, .. } = self.parent;
+        let closed = self.close().await;
+        let name = self.name.as_str();
+        match placement {
+            Placement::Standalone => {
+                store.destroy(name, record.uid, record.partitions).await?;
+                metadata.delete_queue(name, node).await?;
+            }
+            // The balancer deletes the znodes once every broker has released its partitions.
+            Placement::Pinned(_) => {
+                let destroyed = store.destroy(name, record.uid, record.partitions).await;
+                if let Some(queue) = &closed {
+                    self.parent.partitions(queue).release_all().await;
+                }
+                destroyed?;
+            }
+            Placement::Shared(cluster) => {
+                exclusive::drop_shared(metadata, cluster, &**store, name, record, node, &mut self.watched).await?
+            }
+        }
+        if closed.is_some() {
+            tracing::info!(queue = name, "dropped");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,207 @@
+//! Makes one running subscription match its record, registrations and checkpoints.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{self, StreamExt};
+use hqueue_coordination::{Node, Watched};
+use hqueue_metadata::{Record, SubscriptionRecord, paths};
+use hqueue_protocol::id::MessageId;
+
+use super::Reconciler;
+use super::checkpoint::{CheckpointSlot, Target};
+use super::members::Members;
+use crate::catalog::{Change, Queue};
+use crate::refusal::Refusal;
+use crate::subscription::{
+    CallLog, Calls, CheckpointUpdater, EndpointSpec, SharedDeadLetterBox, Subscription, SubscriptionShared,
+};
+use crate::tasks::TaskScope;
+
+/// How long a removed subscription may take to finish its calls.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+const CONCURRENT_CHECKPOINTS: usize = 32;
+
+/// Waits for a removed subscription's calls in flight. It writes no checkpoints afterwards.
+pub async fn drain(subscription: Arc<Subscription>) {
+    subscription.stop(DRAIN_TIMEOUT).await;
+    subscription.forget();
+}
+
+/// Holds what all subscriptions of a broker share.
+#[derive(Debug)]
+pub struct SubscriptionFactory {
+    checkpoints: Arc<CheckpointUpdater>,
+    dead_letters: SharedDeadLetterBox,
+    calls: Arc<CallLog>,
+    scope: TaskScope,
+}
+
+impl SubscriptionFactory {
+    pub fn new(checkpoints: Arc<CheckpointUpdater>, dead_letters: SharedDeadLetterBox, scope: TaskScope) -> Self {
+        Self { checkpoints, dead_letters, calls: Arc::default(), scope }
+    }
+
+    pub(super) const fn checkpoints(&self) -> &Arc<CheckpointUpdater> {
+        &self.checkpoints
+    }
+
+    fn shared(&self, queue: &Queue, name: &str, record: &SubscriptionRecord) -> SubscriptionShared {
+        SubscriptionShared::new(
+            queue.name.as_str().to_owned(),
+            name.to_owned(),
+            queue.partitions(),
+            record.options.clone(),
+            queue.filter(record.topics.clone()),
+            Arc::clone(&self.checkpoints),
+            self.scope.clone(),
+            Arc::clone(&queue.disabled),
+            Arc::clone(&queue.ownership),
+            Arc::clone(&self.dead_letters),
+            queue.unread.clone(),
+            Calls::new(&self.calls),
+        )
+    }
+}
+
+/// What the listing of a served partition says about a subscriber.
+pub(super) struct Listed {
+    pub(super) partition: i16,
+    pub(super) has_checkpoint: bool,
+    /// This broker has not seen the partition's earlier state.
+    pub(super) just_acquired: bool,
+}
+
+pub(super) struct Subscriber<'a> {
+    parent: &'a Reconciler,
+    queue: Arc<Queue>,
+    name: Arc<str>,
+    watched: Watched,
+    slots: BTreeMap<i16, CheckpointSlot>,
+    /// What is wrong with each unusable znode, by path.
+    faults: BTreeMap<String, String>,
+}
+
+impl<'a> Subscriber<'a> {
+    pub(super) fn new(parent: &'a Reconciler, queue: Arc<Queue>, name: Arc<str>) -> Self {
+        Self { parent, queue, name, watched: parent.watched(), slots: BTreeMap::new(), faults: BTreeMap::new() }
+    }
+
+    /// The first message that the stored checkpoint leaves unread, if the subscriber reads this partition.
+    pub(super) fn first_unread(&self, partition: i16) -> Option<MessageId> {
+        self.slots.get(&partition).map(CheckpointSlot::first_unread)
+    }
+
+    /// Rereads and applies all of the subscriber's znodes.
+    pub(super) async fn reconcile(&mut self, has_record: bool, partitions: Vec<Listed>) -> Result<(), Refusal> {
+        self.faults.clear();
+        self.watched.wake_on_change(self.queue.inbox.waker(Change::Subscriber(Arc::clone(&self.name)))).begin();
+        let record = if has_record { self.read_record().await? } else { None };
+        let mut previous = std::mem::take(&mut self.slots);
+        let mut checkpoints = Vec::new();
+        for Listed { partition, has_checkpoint, just_acquired } in partitions {
+            if has_checkpoint || record.as_ref().is_some_and(|record| record.reads(partition)) {
+                let path = paths::checkpoint(self.queue.name.as_str(), partition, &self.name);
+                self.watched.expect_node(&path);
+                let slot =
+                    previous.remove(&partition).unwrap_or_else(|| CheckpointSlot::new(partition, path.clone(), !just_acquired));
+                self.slots.insert(partition, slot);
+                checkpoints.push((partition, path));
+            }
+        }
+        let members = Members::read(&mut self.watched, &checkpoints, &mut self.faults).await?;
+        self.watched.end();
+        // A subscriber that was registered by hand has no record and gets the defaults.
+        let record = record.unwrap_or_default();
+        let Some(subscription) = self.subscription_for(&record).await else { return Ok(()) };
+        subscription.set_paused(record.paused);
+        // Topics come before endpoints, so that nothing unwanted is pushed.
+        if let Some(topics) = members.topics().or_else(|| Some(record.topics).filter(|topics| !topics.is_empty())) {
+            subscription.set_topics(&topics);
+        }
+        let fixed: Vec<_> = record.addresses.into_iter().map(|address| (EndpointSpec::fixed(address), None)).collect();
+        subscription.set_endpoints(if fixed.is_empty() { members.into_endpoints() } else { fixed });
+        for worker in subscription.workers().iter().filter(|worker| !self.slots.contains_key(&worker.partition())) {
+            subscription.end(worker.partition());
+        }
+        self.apply_checkpoints(&subscription, 0..=i16::MAX).await
+    }
+
+    /// Applies a change to one checkpoint. The cost does not depend on the size of the queue.
+    pub(super) async fn reconcile_checkpoint(&mut self, partition: i16) -> Result<(), Refusal> {
+        match self.queue.subscription(&self.name) {
+            Ok(subscription) if !subscription.is_retiring() => self.apply_checkpoints(&subscription, partition..=partition).await,
+            // Its replacement reads all checkpoints.
+            _ => Ok(()),
+        }
+    }
+
+    async fn apply_checkpoints(
+        &mut self,
+        subscription: &Subscription,
+        partitions: std::ops::RangeInclusive<i16>,
+    ) -> Result<(), Refusal> {
+        let Reconciler { metadata, placement, .. } = self.parent;
+        let target = &Target { metadata, placement, queue: &self.queue, subscription };
+        let mut updates = Vec::new();
+        for (partition, slot) in self.slots.range_mut(partitions) {
+            let waker = self.queue.inbox.waker(Change::Checkpoint(Arc::clone(&self.name), *partition));
+            let node = self.watched.wake_on_change(waker).node(slot.path()).await?;
+            updates.push(async move { (slot.apply(target, node).await, slot.path()) });
+        }
+        let (mut updates, mut result) = (stream::iter(updates).buffer_unordered(CONCURRENT_CHECKPOINTS), Ok(()));
+        while let Some((outcome, path)) = updates.next().await {
+            match outcome {
+                Ok(Some(fault)) => drop(self.faults.insert(path.to_owned(), fault)),
+                Ok(None) => drop(self.faults.remove(path)),
+                Err(refusal) => result = Err(refusal),
+            }
+        }
+        subscription.set_faults(self.faults.clone());
+        result
+    }
+
+    async fn read_record(&mut self) -> Result<Option<SubscriptionRecord>, Refusal> {
+        let path = paths::subscriber(self.queue.name.as_str(), &self.name);
+        let parse = |node: Node| {
+            let record =
+                SubscriptionRecord::from_payload(&node.payload).map_err(|e| format!("the options cannot be read: {e}"))?;
+            record.check(self.queue.partitions()).map(|()| record)
+        };
+        let parsed = self.watched.node(&path).await?.map(parse);
+        Ok(parsed.and_then(|parsed| parsed.map_err(|fault| self.faults.insert(path, fault)).ok()))
+    }
+
+    /// Returns the running subscription. Options are fixed for its lifetime, so new options replace it. Returns `None` while the old
+    /// one is finishing its calls; the subscriber is reconciled again when it has.
+    async fn subscription_for(&self, record: &SubscriptionRecord) -> Option<Arc<Subscription>> {
+        let (queue, name) = (&self.queue, &*self.name);
+        let shared = || self.parent.subscriptions.shared(queue, name, record);
+        let subscription = match queue.subscription(name) {
+            Ok(current) if current.record().options == record.options => {
+                current.set_record(record.clone());
+                current.stay();
+                current
+            }
+            Ok(old) if old.retire() => {
+                tracing::info!(queue = %queue.name, subscriber = name, "subscription reconfigured");
+                old.replaced(shared(), record.clone()).await
+            }
+            Ok(old) => {
+                if !old.is_awaited() {
+                    let waker = queue.inbox.waker(Change::Subscriber(Arc::clone(&self.name)));
+                    self.parent.scope.spawn_until_stop(async move {
+                        old.idle().await;
+                        old.awaited();
+                        waker.wake();
+                    });
+                }
+                return None;
+            }
+            Err(_) => Arc::new(Subscription::new(shared(), record.clone(), Arc::clone(&queue.store), Arc::clone(&queue.waiters))),
+        };
+        queue.insert_subscription(name, Arc::clone(&subscription));
+        Some(subscription)
+    }
+}

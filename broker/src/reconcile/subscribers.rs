@@ -1,0 +1,162 @@
+//! Tracks which subscribers a queue has, and passes each change to the one that it concerns.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures_util::stream::{self, StreamExt};
+use hqueue_coordination::Watched;
+use hqueue_metadata::paths;
+
+use super::subscriber::{Listed, Subscriber};
+use super::{Reconciler, drain};
+use crate::catalog::{Change, Queue};
+use crate::refusal::Refusal;
+use crate::subscription::{Readers, Subscription};
+
+/// Subscribers reconciled at once, so that their metadata requests are pipelined.
+const CONCURRENCY: usize = 16;
+
+pub(super) struct Subscribers<'a> {
+    parent: &'a Reconciler,
+    queue: Arc<Queue>,
+    watched: Watched,
+    /// The partitions served here, in ascending order.
+    partitions: Vec<i16>,
+    /// The names last seen in each [`Change::Listing`], sorted.
+    listings: BTreeMap<Option<i16>, Vec<String>>,
+    by_name: BTreeMap<Arc<str>, Subscriber<'a>>,
+}
+
+impl<'a> Subscribers<'a> {
+    pub(super) fn new(parent: &'a Reconciler, queue: Arc<Queue>) -> Self {
+        Self {
+            parent,
+            queue,
+            watched: parent.watched(),
+            partitions: Vec::new(),
+            listings: BTreeMap::new(),
+            by_name: BTreeMap::new(),
+        }
+    }
+
+    /// Takes effect with the next [`Change::Queue`].
+    pub(super) fn set_partitions(&mut self, partitions: Vec<i16>) {
+        self.listings.retain(|listing, _| listing.is_none_or(|p| partitions.binary_search(&p).is_ok()));
+        self.partitions = partitions;
+    }
+
+    /// Forgets a subscriber and returns its subscription, which still has to be drained.
+    pub(super) fn remove(&mut self, name: &str) -> Option<Arc<Subscription>> {
+        self.by_name.remove(name);
+        self.queue.remove_subscription(name)
+    }
+
+    /// Applies the changes. A failing subscriber does not hold up the others; one of the errors is returned.
+    pub(super) async fn reconcile(&mut self, changes: BTreeSet<Change>) -> Result<(), Refusal> {
+        let stamp = self.queue.unread.as_ref().map(|unread| unread.stamp());
+        let is_full = changes.contains(&Change::Queue);
+        let (mut changed, mut acquired, mut result) = (BTreeSet::new(), Vec::new(), Ok(()));
+        // Changes are sorted from the widest to the narrowest.
+        for change in changes {
+            match change {
+                Change::Queue => {
+                    acquired.extend(self.partitions.iter().filter(|p| !self.listings.contains_key(&Some(**p))));
+                    self.read_all_listings(&mut changed).await?;
+                }
+                Change::Listing(listing) if self.listings.contains_key(&listing) => {
+                    self.read_listing(listing, &mut changed).await?
+                }
+                Change::Subscriber(name) => drop(changed.insert(name)),
+                Change::Checkpoint(name, partition) if !changed.contains(&name) && !self.queue.inbox.is_suspended(&name) => {
+                    if let Some(subscriber) = self.by_name.get_mut(&name) {
+                        result = result.and(subscriber.reconcile_checkpoint(partition).await);
+                    }
+                }
+                Change::Listing(_) | Change::Checkpoint(..) => {}
+            }
+        }
+        if is_full || !changed.is_empty() {
+            result = result.and(self.reconcile_subscribers(changed, &acquired).await);
+            if let (Some(unread), Some(stamp), Ok(())) = (&self.queue.unread, stamp, &result) {
+                unread.seen(&self.readers(), stamp, |name| self.queue.inbox.is_suspended(name));
+            }
+        }
+        result
+    }
+
+    async fn reconcile_subscribers(&mut self, names: BTreeSet<Arc<str>>, acquired: &[i16]) -> Result<(), Refusal> {
+        let mut passes = Vec::new();
+        for name in names {
+            if self.queue.inbox.is_suspended(&name) {
+                continue;
+            }
+            let has_node = |listing| self.watched.has_child(&self.path(listing), &name);
+            let listed = |&partition: &i16| Listed {
+                partition,
+                has_checkpoint: has_node(Some(partition)),
+                just_acquired: acquired.binary_search(&partition).is_ok(),
+            };
+            let (has_record, partitions) = (has_node(None), self.partitions.iter().map(listed).collect::<Vec<_>>());
+            if has_record || partitions.iter().any(|listed| listed.has_checkpoint) {
+                let new = || Subscriber::new(self.parent, Arc::clone(&self.queue), Arc::clone(&name));
+                let mut subscriber = self.by_name.remove(&name).unwrap_or_else(new);
+                passes.push(async move { (name, subscriber.reconcile(has_record, partitions).await, subscriber) });
+            } else if let Some(subscription) = self.remove(&name) {
+                subscription.forget();
+                self.parent.scope.spawn(drain(subscription));
+            }
+        }
+        let (mut passes, mut result) = (stream::iter(passes).buffer_unordered(CONCURRENCY), Ok(()));
+        while let Some((name, outcome, subscriber)) = passes.next().await {
+            self.by_name.insert(name, subscriber);
+            result = result.and(outcome);
+        }
+        result
+    }
+
+    async fn read_all_listings(&mut self, changed: &mut BTreeSet<Arc<str>>) -> Result<(), Refusal> {
+        let all: Vec<_> = self.partitions.iter().copied().map(Some).chain([None]).collect();
+        self.watched.begin();
+        all.iter().for_each(|listing| self.watched.expect_children(&self.path(*listing)));
+        self.watched.end();
+        for listing in all {
+            self.read_listing(listing, changed).await?;
+        }
+        changed.extend(self.by_name.keys().cloned());
+        Ok(())
+    }
+
+    /// Adds the names that have appeared in a listing, or disappeared from it, to `changed`.
+    async fn read_listing(&mut self, listing: Option<i16>, changed: &mut BTreeSet<Arc<str>>) -> Result<(), Refusal> {
+        let (path, waker) = (self.path(listing), self.queue.inbox.waker(Change::Listing(listing)));
+        let names = self.watched.wake_on_change(waker).children(&path).await?.unwrap_or_default();
+        let known = self.listings.entry(listing).or_default();
+        changed.extend(difference(known, &names).filter(|name| paths::is_subscriber(name)).map(Arc::from));
+        *known = names;
+        Ok(())
+    }
+
+    fn path(&self, listing: Option<i16>) -> String {
+        let queue = self.queue.name.as_str();
+        listing.map_or_else(|| paths::subscribers(queue), |partition| paths::partition(queue, partition))
+    }
+
+    /// For each partition, the first message that each subscriber still needs.
+    fn readers(&self) -> BTreeMap<i16, Readers<'_>> {
+        let readers = |p| self.by_name.iter().filter_map(|(name, s)| Some((&**name, s.first_unread(p)?))).collect();
+        self.partitions.iter().map(|p| (*p, readers(*p))).collect()
+    }
+}
+
+/// The names that are in exactly one of two sorted lists.
+fn difference<'a>(mut old: &'a [String], mut new: &'a [String]) -> impl Iterator<Item = &'a str> {
+    std::iter::from_fn(move || {
+        while let ([a, old_rest @ ..], [b, new_rest @ ..]) = (old, new)
+            && a == b
+        {
+            (old, new) = (old_rest, new_rest);
+        }
+        let lower = if new.is_empty() || old.first().is_some_and(|a| Some(a) < new.first()) { &mut old } else { &mut new };
+        lower.split_off_first().map(String::as_str)
+    })
+}

@@ -1,0 +1,67 @@
+//! Periodic checks for failures that would otherwise be silent: stalled workers, and messages that are about to expire unread.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::catalog::{Queue, QueueRegistry};
+use crate::subscription::{Subscription, SubscriptionWorker};
+use crate::time::Moment;
+
+/// A worker that is idle in two consecutive checks although it has work is restarted.
+const INTERVAL: Duration = Duration::from_secs(30);
+/// The lag that triggers a warning, as a percentage of the TTL.
+const WARN_AT_PERCENT: i64 = 80;
+
+pub(super) async fn run(registry: Arc<QueueRegistry>) {
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        for queue in registry.queues() {
+            if let Some(letters) = &queue.letters
+                && let Err(error) = letters.forget_gone(&queue.store).await
+            {
+                tracing::warn!(queue = %queue.name, "expired dead letters could not be removed from the index: {error}");
+            }
+            for subscription in queue.subscriptions() {
+                check(&queue, &subscription).await;
+            }
+        }
+    }
+}
+
+async fn check(queue: &Queue, subscription: &Subscription) {
+    let (name, subscriber, now) = (&queue.name, &subscription.shared().name, Moment::now().0);
+    let mut behind_seconds = 0;
+    for worker in subscription.workers() {
+        let partition = worker.partition();
+        let last = queue.store.committed(partition).ok().and_then(|committed| committed.last);
+        let is_stalled = SubscriptionWorker::rests_on_work(&worker, last);
+        // Store errors are reported by the next read.
+        let Some(oldest) = queue.backlog(&worker, 0).await.ok().and_then(|backlog| backlog.oldest) else { continue };
+        behind_seconds = behind_seconds.max(now.saturating_sub(oldest.timestamp) / 1000);
+        if is_stalled {
+            tracing::error!(queue = %name, subscriber, partition, "it rested although there are messages for it, and is started again");
+            SubscriptionWorker::wake(&worker);
+        }
+    }
+    let ttl_seconds = queue.record().0.ttl_seconds;
+    if subscription.warned_of_expiry(is_late(behind_seconds, ttl_seconds)) {
+        tracing::warn!(
+            queue = %name, subscriber, behind_seconds, ttl_seconds,
+            "it is so far behind that messages are about to expire unread"
+        );
+    }
+}
+
+const fn is_late(behind_seconds: i64, ttl_seconds: i64) -> bool {
+    behind_seconds.saturating_mul(100) >= ttl_seconds.saturating_mul(WARN_AT_PERCENT)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn late_is_eighty_percent_of_the_time_to_live() {
+        assert!(!is_late(0, 1) && !is_late(79, 100) && is_late(80, 100) && is_late(i64::MAX, i64::MAX));
+    }
+}

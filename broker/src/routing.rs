@@ -1,0 +1,225 @@
+//! Decides which broker serves a partition, and calls other brokers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use hqueue_protocol::client::{ClientError, ClientOptions, RpcClient};
+use hqueue_protocol::rpc::Method;
+use hqueue_protocol::wire::Protocol;
+
+use crate::catalog::{Queue, QueueRegistry};
+use crate::cluster::Lease;
+use crate::placement::Placement;
+use crate::refusal::Refusal;
+
+/// How long a request waits for a partition that is about to be claimed.
+pub const CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a put waits for a handover. The previous owner may spend 8 seconds draining its calls.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(12);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Who sent a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    Client,
+    /// Another broker. Its requests are never forwarded again.
+    Broker,
+}
+
+/// What a request does to a partition. Reads of the local log continue without a ZooKeeper session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    Read,
+    Write,
+}
+
+/// Where a partition is served.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Route {
+    Local,
+    /// By the broker at this address.
+    Remote(String),
+    /// Nowhere, for the given reason, but a broker is expected to claim it shortly.
+    Pending(String),
+    /// Nowhere, for the given reason.
+    Offline(String),
+}
+
+impl Route {
+    /// Why no broker serves the partition, if none does.
+    pub fn offline_reason(self) -> Option<String> {
+        match self {
+            Self::Pending(reason) | Self::Offline(reason) => Some(reason),
+            Self::Local | Self::Remote(_) => None,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub struct Router {
+    registry: Arc<QueueRegistry>,
+    placement: Placement,
+    lease: Lease,
+}
+
+impl Router {
+    pub const fn new(registry: Arc<QueueRegistry>, placement: Placement, lease: Lease) -> Self {
+        Self { registry, placement, lease }
+    }
+
+    pub const fn placement(&self) -> &Placement {
+        &self.placement
+    }
+
+    /// Whether this broker's metadata session is certain to be alive.
+    pub fn has_session(&self) -> bool {
+        self.lease.session().is_some()
+    }
+
+    /// The partition's route at this moment.
+    pub fn route(&self, queue: &Queue, partition: i16, access: Access) -> Route {
+        if queue.owns(partition) {
+            return Route::Local;
+        }
+        let unserved = |expected: bool, why: &str| {
+            let reason = format!("partition {partition} of queue {} is offline: {why}", queue.name);
+            if expected && self.has_session() { Route::Pending(reason) } else { Route::Offline(reason) }
+        };
+        let moves = self.placement.partitions_move();
+        if let Some(cluster) = self.placement.cluster() {
+            let Some(broker) = queue.assigned_broker(partition) else { return unserved(true, "no broker has it yet") };
+            if *broker != *cluster.members.name() {
+                return match cluster.members.brokers().get(&*broker) {
+                    Some(info) => Route::Remote(info.address.clone()),
+                    None => unserved(moves, &format!("its broker {broker} is away")),
+                };
+            }
+        }
+        match self.placement {
+            _ if access == Access::Read && !moves => Route::Local,
+            Placement::Standalone => unserved(false, "the broker is stopping"),
+            _ if self.has_session() => unserved(true, "it is assigned to this broker, which has not claimed it yet"),
+            _ => unserved(false, "this broker has it, but is cut off from ZooKeeper and may not act"),
+        }
+    }
+
+    /// The broker to forward a request to, or `None` to serve it here. Waits briefly for a pending partition.
+    pub async fn owner(&self, origin: Origin, queue: &Queue, partition: i16, access: Access) -> Result<Option<Peer>, Refusal> {
+        queue.check_partition(partition)?;
+        let route = || self.route(queue, partition, access);
+        let settled = self.registry.wait_for(CLAIM_TIMEOUT, || Some(route()).filter(|r| !matches!(r, Route::Pending(_))));
+        match settled.await.unwrap_or_else(route) {
+            Route::Local => Ok(None),
+            Route::Remote(address) if origin == Origin::Client => self.peer(&address).map(Some),
+            Route::Remote(_) => Err(not_owner(queue, partition)),
+            Route::Pending(reason) | Route::Offline(reason) => Err(Refusal::offline(reason)),
+        }
+    }
+
+    /// How long a put may wait for one of the queue's partitions to get an owner.
+    pub fn put_timeout(&self, queue: &Queue) -> Duration {
+        let is_healthy = self.registry.error(queue.name.as_str()).is_none();
+        if self.placement.partitions_move() && is_healthy { HANDOVER_TIMEOUT } else { CLAIM_TIMEOUT }
+    }
+
+    /// Fails unless all `partitions` are served. The error starts with `consequence`.
+    pub fn check_online(&self, queue: &Queue, partitions: &[i16], consequence: &str) -> Result<(), Refusal> {
+        let reason = partitions.iter().find_map(|p| self.route(queue, *p, Access::Write).offline_reason());
+        reason.map_or(Ok(()), |reason| Err(Refusal::offline(format!("{consequence}: {reason}"))))
+    }
+
+    pub fn peer(&self, address: &str) -> Result<Peer, Refusal> {
+        let cluster = self.placement.cluster().ok_or_else(|| Refusal::offline("there are no other brokers"))?;
+        Ok(Peer { client: cluster.peers.client(address), address: address.to_owned() })
+    }
+
+    /// Calls every other live broker and returns each one's name and result.
+    pub async fn broadcast<M: Method>(&self, args: &M::Args, timeout: Duration) -> Vec<(String, Result<M::Success, Refusal>)> {
+        let Some(cluster) = self.placement.cluster() else { return Vec::new() };
+        let brokers = cluster.members.brokers();
+        let calls = brokers.iter().filter(|(name, _)| *name != cluster.members.name()).map(|(name, info)| async move {
+            let result = cluster.peers.client(&info.address).with_call_timeout(timeout).call_owner::<M>(args).await;
+            (name.clone(), result.map_err(|error| PeerError::new(name, error).refusal))
+        });
+        join_all(calls).await
+    }
+
+    /// Broadcasts a call that every broker has to complete.
+    pub async fn broadcast_all<M: Method<Success = ()>>(&self, args: &M::Args, timeout: Duration) -> Result<(), Refusal> {
+        self.broadcast::<M>(args, timeout).await.into_iter().try_for_each(|(_, result)| result)
+    }
+
+    /// Broadcasts a call about something that only some brokers have, and returns whether any had it. Failures are logged.
+    pub async fn broadcast_any<M: Method<Success = ()>>(&self, args: &M::Args, timeout: Duration) -> bool {
+        let results = self.broadcast::<M>(args, timeout).await;
+        for (broker, result) in &results {
+            if let Some(refusal) = result.as_ref().err().filter(|refusal| !refusal.is_not_found()) {
+                tracing::warn!(broker, "{refusal}");
+            }
+        }
+        results.iter().any(|(_, result)| result.is_ok())
+    }
+}
+
+/// The answer to a request that was forwarded to the wrong broker, which has done nothing. Part of the protocol between brokers:
+/// the sender recognizes this exact value and routes a put again.
+pub fn not_owner(queue: &Queue, partition: i16) -> Refusal {
+    let name = &queue.name;
+    Refusal::offline(format!("partition {partition} of queue {name} is offline: the broker that was asked does not hold it"))
+}
+
+/// A connection to another broker. Calls use the `owner:` method names.
+#[derive(Clone, Debug)]
+pub struct Peer {
+    client: RpcClient,
+    address: String,
+}
+
+impl Peer {
+    pub async fn call<M: Method>(&self, args: &M::Args) -> Result<M::Success, PeerError> {
+        self.client.call_owner::<M>(args).await.map_err(|error| PeerError::new(&self.address, error))
+    }
+
+    /// Returns the binary-encoded result without decoding it.
+    pub async fn relay<M: Method>(&self, args: &M::Args) -> Result<Bytes, PeerError> {
+        self.call_encoded(M::AT_OWNER, M::encode_args(Protocol::Binary, args).into()).await
+    }
+
+    pub async fn call_encoded(&self, method: &'static str, args: Bytes) -> Result<Bytes, PeerError> {
+        self.client.call_encoded(method, args).await.map_err(|error| PeerError::new(&self.address, error))
+    }
+
+    /// A separate connection for a long poll, which would otherwise delay every reply on the shared one.
+    pub fn dedicated(&self, call_timeout: Duration) -> Self {
+        let defaults = ClientOptions::new(vec![self.address.clone()]);
+        let client = RpcClient::new(ClientOptions { connect_timeout: CONNECT_TIMEOUT, call_timeout, ..defaults });
+        Self { client, address: self.address.clone() }
+    }
+}
+
+/// A failed call to another broker.
+#[derive(Debug)]
+pub struct PeerError {
+    pub refusal: Refusal,
+    /// The request never left this broker, so it is safe to send it elsewhere.
+    pub unsent: bool,
+}
+
+impl PeerError {
+    fn new(broker: &str, error: ClientError) -> Self {
+        let unsent = matches!(error, ClientError::Connect { .. } | ClientError::Lost { sent: false, .. });
+        let refusal = match error {
+            ClientError::Refused { code, message } => Refusal::new(code, message),
+            other => Refusal::offline(format!("broker {broker}: {other}")),
+        };
+        Self { refusal, unsent }
+    }
+}
+
+impl From<PeerError> for Refusal {
+    fn from(error: PeerError) -> Self {
+        error.refusal
+    }
+}

@@ -1,0 +1,47 @@
+//! Wires together the parts of a broker that need no socket.
+
+use std::sync::Arc;
+
+use hqueue_coordination::CoordinationError;
+use hqueue_metadata::{MetadataStore, paths};
+use hqueue_storage::admin::StoreAdmin;
+
+use crate::api::{Api, BrokerIdentity};
+use crate::catalog::QueueRegistry;
+use crate::cluster::Lease;
+use crate::dead_letters::DeadLetters;
+use crate::placement::Placement;
+use crate::reconcile::{Reconciler, SubscriptionFactory};
+use crate::routing::Router;
+use crate::subscription::CheckpointUpdater;
+use crate::tasks::TaskScope;
+
+#[derive(Debug)]
+pub struct Services {
+    pub api: Arc<Api>,
+    pub reconciler: Arc<Reconciler>,
+    pub registry: Arc<QueueRegistry>,
+    pub router: Arc<Router>,
+    pub checkpoints: Arc<CheckpointUpdater>,
+}
+
+impl Services {
+    /// Starts the background tasks. Queues are opened after this returns.
+    pub async fn start(
+        identity: BrokerIdentity,
+        metadata: MetadataStore,
+        store: Arc<dyn StoreAdmin>,
+        placement: Placement,
+        scope: &TaskScope,
+    ) -> Result<Self, CoordinationError> {
+        metadata.create_node(paths::QUEUES, &[]).await?;
+        let registry = Arc::new(QueueRegistry::new(metadata.clone()));
+        let router = Arc::new(Router::new(Arc::clone(&registry), placement.clone(), Lease::new(&**metadata.coordinator())));
+        let checkpoints = Arc::new(CheckpointUpdater::new(Arc::clone(metadata.coordinator()), scope.clone()));
+        let dead_letters = Arc::new(DeadLetters::new(Arc::clone(&registry), Arc::clone(&router), metadata.clone()));
+        let subscriptions = SubscriptionFactory::new(Arc::clone(&checkpoints), dead_letters, scope.clone());
+        let api = Arc::new(Api::new(identity, &metadata, &registry, &router, &store, &checkpoints, scope));
+        let reconciler = Reconciler::start(metadata, Arc::clone(&registry), store, placement, subscriptions, scope.clone());
+        Ok(Self { api, reconciler, registry, router, checkpoints })
+    }
+}

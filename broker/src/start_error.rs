@@ -1,0 +1,49 @@
+//! The errors of [`Broker::start`](super::Broker::start).
+
+use std::io;
+use std::net::SocketAddr;
+
+use hqueue_coordination::CoordinationError;
+use hqueue_storage::journal::JournalError;
+use hqueue_storage::store::StoreError;
+
+use crate::advertised::AdvertiseError;
+use crate::data_folder::DataFolderError;
+use crate::identity;
+use crate::options::OptionsError;
+use crate::store_kind::StoreKindError;
+
+/// Why a broker did not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    #[error(transparent)]
+    Options(#[from] OptionsError),
+    #[error(transparent)]
+    DataFolder(#[from] DataFolderError),
+    #[error("coordination cannot be opened: {0}")]
+    Journal(#[from] JournalError),
+    #[error(
+        "the data folder {data} has queues, but what is known of them ({journal}) is gone: put a copy of that file back, or move \
+         {data}/queues away to begin with nothing"
+    )]
+    CoordinationLost { data: String, journal: String },
+    #[error(
+        "the data folder {data} has messages of queues, and this broker was started to keep messages in HBase: start it with \
+         --store log, or with another folder"
+    )]
+    HasLog { data: String },
+    #[error("coordination cannot be used: {0}")]
+    Coordination(#[from] CoordinationError),
+    #[error(transparent)]
+    Identity(#[from] identity::IdentityError),
+    #[error(transparent)]
+    StoreKind(#[from] StoreKindError),
+    #[error(transparent)]
+    Advertise(#[from] AdvertiseError),
+    #[error("the store cannot be opened: {0}")]
+    Store(#[from] StoreError),
+    #[error("cannot listen on {address}: {error}")]
+    Listen { address: SocketAddr, error: io::Error },
+    #[error("the server's options: {0}")]
+    Server(#[from] hqueue_protocol::server::BadServerOption),
+}

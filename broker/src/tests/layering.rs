@@ -1,0 +1,59 @@
+//! Modules import only from lower layers, as described in `ARCHITECTURE.md`.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// From the top down. Modules on the same line may not import each other.
+const LAYERS: &[&str] = &[
+    "lib",
+    "broker",
+    "services stores",
+    "gateway http",
+    "api",
+    "reconcile",
+    "explain",
+    "dead_letters",
+    "routing",
+    "catalog",
+    "subscription placement",
+    "cluster",
+    "partition",
+    "start_error",
+    "advertised identity store_kind wire",
+    "options data_folder",
+    "backoff descriptors refusal tasks time trace",
+];
+
+fn layer(module: &str) -> usize {
+    let found = LAYERS.iter().position(|layer| layer.split(' ').any(|name| name == module));
+    found.unwrap_or_else(|| panic!("add module {module:?} to LAYERS, and import one module per `use crate::` line"))
+}
+
+fn sources(path: &Path) -> Vec<PathBuf> {
+    let name = path.file_stem().unwrap().to_str().unwrap();
+    match fs::read_dir(path) {
+        _ if name.ends_with("tests") || name == "simulation" => Vec::new(),
+        Ok(entries) => entries.flat_map(|entry| sources(&entry.unwrap().path())).collect(),
+        Err(_) => vec![path.to_owned()],
+    }
+}
+
+#[test]
+fn imports_point_down() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let mut violations = Vec::new();
+    for path in sources(&root) {
+        let module = path.strip_prefix(&root).unwrap().iter().next().unwrap().to_str().unwrap().trim_end_matches(".rs");
+        let code = fs::read_to_string(&path).unwrap();
+        for rest in code.split("crate::").skip(1) {
+            let imported = rest.split(|c: char| !c.is_alphanumeric() && c != '_').next().unwrap();
+            if imported != module && layer(imported) <= layer(module) {
+                violations.push(format!("{} imports {imported}", path.display()));
+            }
+        }
+        if code.contains("hqueue_hbase") && !["lib", "options", "stores"].contains(&module) {
+            violations.push(format!("{} names hqueue_hbase", path.display()));
+        }
+    }
+    assert!(violations.is_empty(), "{violations:#?}");
+}

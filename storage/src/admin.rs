@@ -1,0 +1,80 @@
+//! Queue-level administration of a store.
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use uuid::Uuid;
+
+use crate::log::SegmentStore;
+use crate::store::{CommitListener, MessageStore, QueueSpec, QueueStore, StoreError};
+
+/// Store-specific settings or properties of a queue, by key.
+pub type Properties = BTreeMap<String, String>;
+
+/// The operations that depend on how a store lays out a queue. The defaults suit a store that is private to one broker.
+pub trait StoreAdmin: MessageStore {
+    /// Whether messages are stored on other machines. Calls to such a store may hang, and are safe to cancel.
+    fn is_remote(&self) -> bool {
+        false
+    }
+
+    /// Validates the store-specific settings of a new queue.
+    fn check_settings(&self, _settings: &Properties) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Like [`MessageStore::open_queue`], applying `settings` if the queue is created.
+    fn open_configured<'a>(
+        &'a self,
+        spec: QueueSpec,
+        _settings: &'a Properties,
+        listener: Arc<dyn CommitListener>,
+    ) -> BoxFuture<'a, Result<Arc<dyn QueueStore>, StoreError>> {
+        self.open_queue(spec, listener)
+    }
+
+    /// Releases this broker's handle to a queue and keeps its messages.
+    fn detach<'a>(&'a self, _name: &'a str, _uid: Uuid) -> BoxFuture<'a, ()> {
+        Box::pin(ready(()))
+    }
+
+    /// Deletes a queue's messages, whether or not it is open on this broker.
+    fn destroy<'a>(&'a self, name: &'a str, uid: Uuid, _partitions: i16) -> BoxFuture<'a, Result<(), StoreError>> {
+        self.remove_queue(name, uid)
+    }
+
+    /// Makes a queue writable again after an interrupted [`truncate_unowned`](Self::truncate_unowned).
+    fn ensure_writable<'a>(&'a self, _name: &'a str) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(ready(Ok(())))
+    }
+
+    /// Deletes all messages of a shared queue while no broker owns a partition. Aborts once `has_lock` returns false.
+    fn truncate_unowned<'a>(
+        &'a self,
+        name: &'a str,
+        _uid: Uuid,
+        _has_lock: &'a (dyn Fn() -> bool + Send + Sync),
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
+        let reason = format!("the store of queue {name} is not shared between brokers");
+        Box::pin(ready(Err(StoreError::Remote { what: "truncating a shared queue", reason, retryable: false })))
+    }
+
+    /// Store-specific properties for `describe`.
+    fn properties<'a>(&'a self, _name: &'a str) -> BoxFuture<'a, Option<Properties>> {
+        Box::pin(ready(None))
+    }
+
+    /// Problems to show in the status of an open queue.
+    fn warnings(&self, _name: &str) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// The host that stores each partition, or `None` if that is the owning broker.
+    fn data_hosts<'a>(&'a self, _name: &'a str, _partitions: i16) -> BoxFuture<'a, Result<Option<Vec<String>>, StoreError>> {
+        Box::pin(ready(Ok(None)))
+    }
+}
+
+impl StoreAdmin for SegmentStore {}
