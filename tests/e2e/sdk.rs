@@ -257,7 +257,7 @@ async fn refusals_and_wrong_words() {
     ] {
         assert!(!error.is_retryable() && !error.may_have_been_carried_out(), "{error}");
     }
-    for url in ["", "hqueue://", "hqueue://host", "hqueue://host:99999", "http://127.0.0.1:1", "127.0.0.1:1"] {
+    for url in ["", "hqueue://", "hqueue://host", "hqueue://host:99999", "http://127.0.0.1:1", "127.0.0.1"] {
         assert!(matches!(HQueue::connect(url).await.unwrap_err(), hqueue::Error::Invalid(_)), "{url}");
     }
     let nobody = format!("hqueue://127.0.0.1:{}", hqueue_tests::free_port());

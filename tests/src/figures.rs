@@ -8,6 +8,8 @@ use std::path::PathBuf;
 pub struct Figures {
     /// Resident memory.
     pub rss_bytes: u64,
+    /// The most resident memory so far.
+    pub peak_rss_bytes: u64,
     pub threads: u64,
     pub descriptors: u64,
     /// User and system time.
@@ -31,6 +33,7 @@ impl Figures {
         let ticks: u64 = fields[11..=12].iter().map(|f| f.parse::<u64>().expect("ticks")).sum();
         Self {
             rss_bytes: field(&status, "VmRSS:") * 1024,
+            peak_rss_bytes: field(&status, "VmHWM:") * 1024,
             threads: field(&status, "Threads:"),
             descriptors: fs::read_dir(process.join("fd")).expect("the process is ours").count() as u64,
             cpu_millis: ticks * 10,
