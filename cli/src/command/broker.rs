@@ -36,8 +36,7 @@ pub(crate) struct Broker {
 }
 
 fn zookeeper(text: &str) -> Result<ZooKeeperOptions, String> {
-    // The URL that clients use works here too.
-    ZooKeeperOptions::parse(text.strip_prefix("zk://").unwrap_or(text)).map_err(|error| error.to_string())
+    ZooKeeperOptions::parse(text).map_err(|error| error.to_string())
 }
 
 impl Broker {
