@@ -10,6 +10,7 @@ pub mod admin;
 pub mod clock;
 #[cfg(any(test, feature = "testing"))]
 pub mod conformance;
+pub mod data_format;
 pub mod disk;
 pub mod expiry;
 pub mod file_queue;

@@ -24,6 +24,7 @@ pub use real::RealDisk;
 #[cfg(any(test, feature = "testing"))]
 pub use simulated::{PowerCut, SimulatedDisk};
 pub use whole::{create_dir_durably, read_exact_at, read_file, write_all_at, write_file_atomically, zeros};
+pub(crate) use whole::{is_no_space, list_if_exists};
 
 /// One name in a folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,6 +40,11 @@ pub trait Disk: Debug + Send + Sync + 'static {
 
     /// Opens a file that is there for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
+
+    /// Opens an existing file for reading. Needs no write permission.
+    fn open_read_only(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        self.open(path)
+    }
 
     /// Gives a file or folder another name, in place of what may have that name.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
@@ -107,6 +113,9 @@ pub trait DiskFile: Debug + Send + Sync + 'static {
 
     /// Says that these bytes, which are durable, are not going to be read soon: whatever keeps them in memory may let go of them.
     fn let_go(&self, _bytes: Range<u64>) {}
+
+    /// Advises that these bytes will be read soon.
+    fn prefetch(&self, _bytes: Range<u64>) {}
 
     /// Cuts the file, or extends it with zeros. Bytes.
     fn set_len(&self, len: u64) -> io::Result<()>;

@@ -27,6 +27,10 @@ impl Disk for RealDisk {
         Ok(Arc::new(RealFile { file }))
     }
 
+    fn open_read_only(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        Ok(Arc::new(RealFile { file: File::open(path)? }))
+    }
+
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         fs::rename(from, to)
     }
@@ -126,6 +130,12 @@ impl DiskFile for RealFile {
         if let Some(len) = NonZeroU64::new(bytes.end.saturating_sub(bytes.start)) {
             // Advice: where it is not taken, memory is used as if it had not been given.
             let _ = rustix::fs::fadvise(&self.file, bytes.start, Some(len), Advice::DontNeed);
+        }
+    }
+
+    fn prefetch(&self, bytes: Range<u64>) {
+        if let Some(len) = NonZeroU64::new(bytes.end.saturating_sub(bytes.start)) {
+            let _ = rustix::fs::fadvise(&self.file, bytes.start, Some(len), Advice::WillNeed);
         }
     }
 

@@ -53,7 +53,7 @@ pub fn zeros<'a>(len: u64) -> impl Iterator<Item = IoSlice<'a>> {
 
 /// All of a small file; `FileTooLarge` if it has more than `limit` bytes.
 pub fn read_file(disk: &dyn Disk, path: &Path, limit: u64) -> io::Result<Vec<u8>> {
-    let file = disk.open(path)?;
+    let file = disk.open_read_only(path)?;
     let len = file.len()?;
     if len > limit {
         return Err(ErrorKind::FileTooLarge.into());
@@ -61,6 +61,14 @@ pub fn read_file(disk: &dyn Disk, path: &Path, limit: u64) -> io::Result<Vec<u8>
     let mut bytes = vec![0; usize::try_from(len).map_err(|_| ErrorKind::FileTooLarge)?];
     read_exact_at(&*file, &mut bytes, 0)?;
     Ok(bytes)
+}
+
+/// Lists a directory that need not exist.
+pub(crate) fn list_if_exists(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<String>> {
+    match disk.list(dir) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        entries => Ok(entries?.into_iter().filter_map(|entry| entry.name.into_string().ok()).collect()),
+    }
 }
 
 /// Puts a small file in place of what may have its name, durably: after a power cut there is the old one or the new one.
@@ -100,4 +108,9 @@ fn holder_of(path: &Path) -> &Path {
         Some(parent) => parent,
         None => path,
     }
+}
+
+/// Is the disk, or what we may have of it, full?
+pub(crate) fn is_no_space(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
 }

@@ -7,12 +7,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 const SMALLEST: usize = 64 << 10;
 /// Larger ones are rare. Bytes.
 const LARGEST: usize = 2 << 20;
-/// So much is kept at most. Bytes.
-const KEPT: usize = 8 << 20;
 
 /// Free buffers, each of a power of two of bytes.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Buffers {
+    limit_bytes: usize,
     free: Mutex<Vec<Box<[u8]>>>,
 }
 
@@ -25,6 +24,10 @@ pub(super) struct Buffer {
 }
 
 impl Buffers {
+    pub(super) fn new(limit_bytes: usize) -> Self {
+        Self { limit_bytes, free: Mutex::default() }
+    }
+
     pub(super) fn take(buffers: &Arc<Self>, len: usize) -> Buffer {
         if !(SMALLEST..=LARGEST).contains(&len) {
             return Buffer::new(len);
@@ -43,7 +46,7 @@ impl Buffers {
     fn give_back(&self, memory: Box<[u8]>) {
         let mut free = self.lock();
         let kept: usize = free.iter().map(|memory| memory.len()).sum();
-        if kept + memory.len() <= KEPT {
+        if kept + memory.len() <= self.limit_bytes {
             free.push(memory);
         }
     }
@@ -88,13 +91,15 @@ impl Drop for Buffer {
 mod tests {
     use super::*;
 
+    const KEPT: usize = 8 << 20;
+
     fn address(buffer: &Buffer) -> *const u8 {
         buffer.as_ref().as_ptr()
     }
 
     #[test]
     fn memory_that_is_free_again_is_used_again() {
-        let buffers = Arc::new(Buffers::default());
+        let buffers = Arc::new(Buffers::new(KEPT));
         let first = Buffers::take(&buffers, 100_000);
         let (at, other) = (address(&first), Buffers::take(&buffers, 100_000));
         assert_ne!(at, address(&other), "both are in use");
@@ -106,7 +111,7 @@ mod tests {
 
     #[test]
     fn what_is_kept_has_a_limit() {
-        let buffers = Arc::new(Buffers::default());
+        let buffers = Arc::new(Buffers::new(KEPT));
         let many: Vec<_> = (0..20).map(|_| Buffers::take(&buffers, 1 << 20)).collect();
         drop(many);
         assert_eq!(buffers.lock().len(), KEPT >> 20);

@@ -1,110 +1,150 @@
-//! Where in a window the blocks of each partition begin, so that of a thousand partitions only the first to come by goes along all
-//! blocks.
+//! A summary of the block headers in one window of a segment. The first reader builds it, and the readers of all partitions then use
+//! it to skip or count blocks without I/O.
 
-use super::format::block::Place;
-use super::source::WINDOW;
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-/// The blocks that begin in some stretch of one window.
-#[derive(Debug, PartialEq, Eq)]
+use hqueue_protocol::stored::TopicTable;
+
+use super::format::block::BlockHeader;
+
+/// The estimated overhead of a heap allocation and of a cache entry, in bytes.
+const ALLOCATION: usize = 32;
+const CACHE_ENTRY: usize = 256;
+
+/// The index that stands for [`TopicTable::Many`].
+const UNKNOWN_TOPICS: u16 = u16::MAX;
+
+#[derive(Debug)]
 pub(super) struct Directory {
-    /// A block begins here: what is before is not known.
-    start: u64,
-    /// What begins here is not known any more: the next window, or something that is no block.
-    end: u64,
-    /// Partition and offset in the window of each block between, in order.
-    blocks: Vec<(i16, u32)>,
+    /// Covered by consecutive blocks.
+    range: Range<u64>,
+    /// Sorted by partition, then offset.
+    entries: Vec<Entry>,
+    /// Shared by the blocks that have the same topics and counts.
+    tables: Vec<TopicTable>,
+    memory: usize,
+    is_prefetched: AtomicBool,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Entry {
+    partition: i16,
+    table: u16,
+    /// Relative to the start of the range.
+    offset: u32,
+    len: u32,
+    count: u32,
+}
+
+#[derive(Debug)]
+pub(super) struct BlockSummary<'a> {
+    pub(super) offset: u64,
+    pub(super) len: u64,
+    pub(super) count: u32,
+    pub(super) topics: &'a TopicTable,
 }
 
 impl Directory {
-    /// Goes along the blocks from `start` on, where one begins. `window` is the window that holds it, `limit` the end of what may be
-    /// looked at.
-    pub(super) fn build(window: &[u8], place: &Place, start: u64, limit: u64) -> Self {
-        let begin = start - start % WINDOW;
-        let limit = limit.min(begin + window.len() as u64);
-        let mut blocks = Vec::new();
-        let mut at = start;
-        while at < limit {
-            let within = usize::try_from(at - begin).unwrap_or(usize::MAX);
-            let Some((partition, len)) = place.pass(window.get(within..).unwrap_or_default(), at) else { break };
-            blocks.push((partition, u32::try_from(within).unwrap_or(u32::MAX)));
-            at = at.saturating_add(len);
+    /// Summarizes consecutive blocks. They follow those of `base`, or else begin at `start`.
+    pub(super) fn build(base: Option<&Self>, start: u64, headers: Vec<BlockHeader>) -> Self {
+        let (mut range, mut entries, mut tables) = match base {
+            Some(base) => (base.range.clone(), base.entries.clone(), base.tables.clone()),
+            None => (start..start, Vec::new(), Vec::new()),
+        };
+        let narrow = |bytes: u64| u32::try_from(bytes).unwrap_or(u32::MAX);
+        let mut interned = HashMap::new();
+        entries.reserve_exact(headers.len());
+        for header in headers {
+            let (offset, len) = (narrow(range.end - range.start), narrow(header.total_len()));
+            range.end += header.total_len();
+            let table = match header.topics {
+                TopicTable::Many => UNKNOWN_TOPICS,
+                TopicTable::Few(topics) => *interned.entry(topics).or_insert_with_key(|topics| {
+                    tables.push(TopicTable::Few(topics.clone()));
+                    u16::try_from(tables.len() - 1).unwrap_or(UNKNOWN_TOPICS)
+                }),
+            };
+            entries.push(Entry { partition: header.partition, table, offset, len, count: header.count });
         }
-        blocks.sort_unstable();
-        blocks.shrink_to_fit();
-        Self { start, end: at, blocks }
+        entries.sort_by_key(|entry| entry.partition);
+        let memory = CACHE_ENTRY + entries.len() * size_of::<Entry>() + tables.iter().map(table_memory).sum::<usize>();
+        Self { range, entries, tables, memory, is_prefetched: AtomicBool::new(false) }
     }
 
-    /// What is before is not known.
-    pub(super) fn start(&self) -> u64 {
-        self.start
+    pub(super) fn range(&self) -> &Range<u64> {
+        &self.range
     }
 
-    /// Where a reader of the partition goes on that has come to the block at `offset`: to its next block, or to where the directory
-    /// ends. `None` if the directory does not know that place.
-    pub(super) fn next(&self, partition: i16, offset: u64) -> Option<u64> {
-        if !(self.start..self.end).contains(&offset) {
-            return None;
-        }
-        let within = u32::try_from(offset % WINDOW).ok()?;
-        let next = self.blocks.partition_point(|block| *block < (partition, within));
-        let found = self.blocks.get(next).filter(|(p, _)| *p == partition);
-        Some(found.map_or(self.end, |(_, within)| offset - offset % WINDOW + u64::from(*within)))
+    /// The blocks of a partition that begin at or after `offset`.
+    pub(super) fn blocks(&self, partition: i16, offset: u64) -> impl Iterator<Item = BlockSummary<'_>> {
+        let offset_of = |entry: &Entry| self.range.start + u64::from(entry.offset);
+        let first = self.entries.partition_point(|entry| (entry.partition, offset_of(entry)) < (partition, offset));
+        self.entries.iter().skip(first).take_while(move |entry| entry.partition == partition).map(move |entry| BlockSummary {
+            offset: offset_of(entry),
+            len: entry.len.into(),
+            count: entry.count,
+            topics: self.tables.get(usize::from(entry.table)).unwrap_or(&TopicTable::Many),
+        })
     }
 
-    /// Memory in bytes.
-    pub(super) fn byte_len(&self) -> usize {
-        self.blocks.len() * size_of::<(i16, u32)>()
+    /// Returns true for the first caller only.
+    pub(super) fn claim_prefetch(&self) -> bool {
+        !self.is_prefetched.swap(true, Relaxed)
     }
+
+    /// In bytes.
+    pub(super) fn memory(&self) -> usize {
+        self.memory
+    }
+}
+
+fn table_memory(table: &TopicTable) -> usize {
+    let TopicTable::Few(topics) = table else { return 0 };
+    size_of::<TopicTable>()
+        + ALLOCATION
+        + topics.iter().map(|topic| size_of_val(topic) + ALLOCATION + topic.0.len()).sum::<usize>()
 }
 
 #[cfg(test)]
 mod tests {
     use hqueue_protocol::id::MessageId;
-    use hqueue_protocol::stored::TopicTable;
-    use uuid::Uuid;
 
-    use super::super::format::block::{BlockHeader, Kind};
     use super::*;
+    use crate::log::format::block::Kind;
+
+    fn header(n: u32) -> BlockHeader {
+        let topics = if n.is_multiple_of(5) { TopicTable::Many } else { TopicTable::Few(vec![([n as u8 % 2].into(), 1)]) };
+        BlockHeader {
+            kind: Kind::Messages,
+            header_len: 90,
+            body_len: 10,
+            body_crc: 0,
+            in_group: 0,
+            group: 1,
+            partition: n as i16 % 7 % 3,
+            count: n,
+            number: 0,
+            bytes_before: 0,
+            first: MessageId::MIN,
+            last: MessageId::MIN,
+            arrival_ms: 0,
+            topics,
+        }
+    }
 
     #[test]
-    fn a_reader_goes_from_block_to_block_of_its_partition() {
-        let place = Place::new(Uuid::nil(), 1);
-        let begin = 3 * WINDOW;
-        let mut window = vec![0; 1000];
-        let mut offsets = Vec::new();
-        for n in 0..30_i16 {
-            let at = begin + window.len() as u64;
-            let id = MessageId::MIN;
-            let header = BlockHeader {
-                kind: Kind::Messages,
-                header_len: 0,
-                body_len: 10,
-                body_crc: 0,
-                in_group: 0,
-                group: 1,
-                partition: n % 7 % 3,
-                count: 1,
-                number: 0,
-                bytes_before: 0,
-                first: id,
-                last: id,
-                arrival_ms: 0,
-                topics: TopicTable::Many,
-            };
-            place.encode(&header, at, &mut window);
-            window.extend_from_slice(&[7; 10]);
-            offsets.push((header.partition, at));
+    fn an_extended_directory_lists_the_blocks_of_each_partition() {
+        let base = Directory::build(None, 1000, (10..25).map(header).collect());
+        assert_eq!(base.tables.len(), 2);
+        let directory = Directory::build(Some(&base), 2500, (25..40).map(header).collect());
+        assert_eq!(*directory.range(), 1000..4000);
+        for (from, partition) in (10..=40).flat_map(|from| (0..4).map(move |partition| (from, partition))) {
+            let found =
+                directory.blocks(partition, u64::from(from) * 100).map(|block| (block.offset, block.count, block.topics.clone()));
+            let wanted = (from..40).map(header).filter(|header| header.partition == partition);
+            assert!(found.eq(wanted.map(|header| (u64::from(header.count) * 100, header.count, header.topics))));
         }
-        let end = begin + window.len() as u64;
-        window.extend_from_slice(b"HQB1 and what is no block");
-        let directory = Directory::build(&window, &place, offsets[2].1, u64::MAX);
-        for (n, (_, at)) in offsets.iter().enumerate() {
-            for partition in 0..4 {
-                let next = offsets[n..].iter().find(|(p, _)| *p == partition).map_or(end, |(_, at)| *at);
-                assert_eq!(directory.next(partition, *at), (n >= 2).then_some(next));
-            }
-        }
-        assert_eq!(directory.next(0, end), None);
-        assert_eq!(Directory::build(&window, &place, offsets[2].1, offsets[9].1).next(5, offsets[2].1), Some(offsets[9].1));
     }
 }

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
 use super::format::header::{FIXED_LEN, SegmentHeader};
-use crate::disk::{Disk, create_dir_durably, read_file, write_file_atomically};
+use crate::disk::{Disk, create_dir_durably, read_exact_at, read_file, write_file_atomically};
 
 const UID_FILE: &str = "uid";
 const SEGMENT: &str = ".segment";
@@ -29,14 +29,26 @@ pub(super) struct Listing {
     pub(super) spares: Vec<PathBuf>,
 }
 
-/// Whose folder it is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Owner {
-    /// There is no folder.
-    Nobody,
-    /// A folder without a word of its queue, and without a message.
-    Unknown,
-    Queue(Uuid),
+/// Which queues the files of a directory belong to.
+#[derive(Debug, Default)]
+pub(super) struct Contents {
+    /// What the uid file says.
+    pub(super) label: Option<Uuid>,
+    /// The epoch of each segment, in order, and the uid in its header if that is readable.
+    pub(super) segments: Vec<(u64, Option<Uuid>)>,
+    /// The size of the segments.
+    pub(super) bytes: u64,
+}
+
+impl Contents {
+    /// Headers have a checksum, so they count before the uid file.
+    pub(super) fn owner(&self) -> Option<Uuid> {
+        self.segments.iter().rev().find_map(|(_, uid)| *uid).or(self.label)
+    }
+
+    pub(super) fn has_files_of(&self, uid: Uuid) -> bool {
+        self.label == Some(uid) || self.segments.iter().any(|(_, owner)| *owner == Some(uid))
+    }
 }
 
 /// The folder of all queues.
@@ -45,7 +57,11 @@ pub(super) fn queues_dir(data: &Path) -> PathBuf {
 }
 
 pub(super) fn segment_path(dir: &Path, epoch: u64) -> PathBuf {
-    dir.join(format!("{epoch:016x}{SEGMENT}"))
+    dir.join(segment_name(epoch))
+}
+
+pub(super) fn segment_name(epoch: u64) -> String {
+    format!("{epoch:016x}{SEGMENT}")
 }
 
 pub(super) fn spare_path(dir: &Path, epoch: u64) -> PathBuf {
@@ -79,30 +95,25 @@ fn epoch_of(name: &str, ending: &str) -> Option<u64> {
     is_hex.then(|| u64::from_str_radix(digits, 16).ok()).flatten()
 }
 
-/// Whose folder is it? By its file, and if that is not there or says nothing, by the headers of the segments.
-pub(super) fn owner(disk: &dyn Disk, dir: &Path) -> io::Result<Owner> {
+/// Reads the uid file and the segment headers. `None` if the directory does not exist.
+pub(super) fn contents(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Contents>> {
     if !disk.exists(dir)? {
-        return Ok(Owner::Nobody);
+        return Ok(None);
     }
-    match read_file(disk, &dir.join(UID_FILE), 100) {
-        Ok(text) => {
-            if let Some(uid) = std::str::from_utf8(&text).ok().and_then(|text| Uuid::try_parse(text.trim()).ok()) {
-                return Ok(Owner::Queue(uid));
-            }
-        }
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::FileTooLarge) => {}
+    let label = match read_file(disk, &dir.join(UID_FILE), 100) {
+        Ok(text) => Uuid::try_parse_ascii(text.trim_ascii()).ok(),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::FileTooLarge) => None,
         Err(error) => return Err(error),
+    };
+    let mut contents = Contents { label, ..Contents::default() };
+    for epoch in list(disk, dir)?.epochs {
+        let file = disk.open_read_only(&segment_path(dir, epoch))?;
+        contents.bytes += file.len()?;
+        let mut bytes = [0; FIXED_LEN];
+        let header = read_exact_at(&*file, &mut bytes, 0).ok().and_then(|()| SegmentHeader::decode(&bytes));
+        contents.segments.push((epoch, header.map(|header| header.uid)));
     }
-    for epoch in list(disk, dir)?.epochs.into_iter().rev() {
-        let path = segment_path(dir, epoch);
-        let file = disk.open(&path)?;
-        let mut header = vec![0; FIXED_LEN];
-        let read = file.read_at(&mut header, 0)?;
-        if let Some(header) = header.get(..read).and_then(SegmentHeader::decode) {
-            return Ok(Owner::Queue(header.uid));
-        }
-    }
-    Ok(Owner::Unknown)
+    Ok(Some(contents))
 }
 
 /// Makes the folder of a queue, or says in it whose it is.
@@ -155,8 +166,8 @@ mod tests {
             disk.cut_power_after(Some(cut));
             let made = make(&disk, Path::new(DIR), Uuid::from_u128(7)).is_ok();
             let after = disk.power_cut(PowerCut::Random(cut));
-            let found = owner(&after, Path::new(DIR)).unwrap();
-            assert!(found == Owner::Queue(Uuid::from_u128(7)) || !made, "cut {cut}: {found:?}");
+            let found = contents(&after, Path::new(DIR)).unwrap().and_then(|contents| contents.owner());
+            assert!(found == Some(Uuid::from_u128(7)) || !made, "cut {cut}: {found:?}");
         }
     }
 
@@ -169,7 +180,7 @@ mod tests {
             disk.cut_power_after(Some(cut));
             let removed = remove(&disk, dir).is_ok();
             let after = disk.power_cut(PowerCut::LoseUnsynced);
-            assert_eq!(owner(&after, dir).unwrap() == Owner::Nobody, removed, "cut {cut}");
+            assert_eq!(contents(&after, dir).unwrap().is_none(), removed, "cut {cut}");
             delete_removed(&after, dir.parent().unwrap()).unwrap();
             let left = after.list(dir.parent().unwrap()).unwrap().len();
             assert_eq!(left, usize::from(!removed), "cut {cut}");

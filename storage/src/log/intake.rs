@@ -6,6 +6,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{PutBatch, StoredSlice, TopicTable};
 use tokio::sync::oneshot;
 
+use super::retention::Command;
 use crate::store::{IdRun, IdRuns, StoreError};
 
 /// A clock that is further behind the last id is reported. Milliseconds.
@@ -17,7 +18,7 @@ pub(super) type Answer = oneshot::Sender<Result<(), StoreError>>;
 /// Held under the log's short lock.
 #[derive(Debug)]
 pub(super) struct Intake {
-    pub(super) status: Status,
+    pub(super) is_closed: bool,
     /// The last id given, committed or not, and the floor; by partition.
     last_ids: Vec<Option<MessageId>>,
     pub(super) waiting: Waiting,
@@ -29,14 +30,6 @@ pub(super) struct Intake {
     pub(super) last_look: Option<Instant>,
     /// When it was last reported that the clock is behind, by the monotonic clock.
     clock_reported_ms: Option<i64>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Status {
-    Open,
-    /// A write or a sync failed; reading goes on.
-    Poisoned(String),
-    Closed,
 }
 
 /// What the next group consists of.
@@ -55,40 +48,16 @@ pub(super) struct WaitingPart {
     pub(super) answer: Answer,
 }
 
-/// What is to be done between two groups.
-#[derive(Debug)]
-pub(super) enum Command {
-    /// Remove all messages.
-    Truncate,
-    /// Make the trims durable.
-    KeepTrims,
-    /// Give back segments of a lower epoch, all of which has expired.
-    DropBelow(u64),
-    /// Begin a new segment, since all of the last one has expired, and give back the others.
-    DropAll,
-    /// Keep or delete the files of segments that are gone.
-    GiveBack,
-}
-
 impl Waiting {
     pub(super) fn is_empty(&self) -> bool {
         self.parts.is_empty() && self.commands.is_empty()
-    }
-
-    /// Answers everything with an error.
-    pub(super) fn refuse(self, error: &StoreError) {
-        let parts = self.parts.into_iter().map(|part| part.answer);
-        for answer in parts.chain(self.commands.into_iter().map(|(_, answer)| answer)) {
-            // Nobody may be waiting any more.
-            let _ = answer.send(Err(error.clone()));
-        }
     }
 }
 
 impl Intake {
     pub(super) fn new(last_ids: Vec<Option<MessageId>>) -> Self {
         Self {
-            status: Status::Open,
+            is_closed: false,
             last_ids,
             waiting: Waiting::default(),
             waiting_bytes: 0,
@@ -96,6 +65,10 @@ impl Intake {
             last_look: None,
             clock_reported_ms: None,
         }
+    }
+
+    pub(super) fn last_ids(&self) -> Vec<Option<MessageId>> {
+        self.last_ids.clone()
     }
 
     /// New ids of the partition will be above `floor`.

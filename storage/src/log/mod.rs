@@ -1,44 +1,44 @@
 //! Messages in segment files: the store that a broker has by default.
+//!
+//! An open queue (`queue`) consists of a `committer`, which batches appends and drives the `writer` and `retention`, and a `reader`.
+//! They share only `state`, the in-memory view of what is committed. `recovery` builds that view from the files.
 
-mod at_once;
 mod buffers;
-mod commit;
-mod count;
+mod committer;
 mod counters;
 mod directory;
 mod files;
 mod folder;
 mod format;
-mod group;
+mod health;
 mod index;
 mod indexing;
 mod intake;
-mod locate;
+mod manifest;
 mod options;
 mod partition;
 mod pool;
 mod queue;
+mod queue_dirs;
 mod read_behind;
+mod read_cache;
 mod reader;
 mod recovery;
 mod replay;
 mod retention;
-mod retire;
 mod scan;
 mod segment;
 mod segments;
 mod shared;
 mod source;
+mod state;
 mod store;
-mod sweep;
-mod sync;
-mod walk;
-mod windows;
-mod write;
+mod verify;
 mod writer;
 
 pub use options::{BadOption, StoreOptions};
 pub use store::SegmentStore;
+pub use verify::{Finding, Report, VerifiedQueue, verify};
 
 #[cfg(test)]
 mod tests;

@@ -26,13 +26,13 @@ pub struct StoreOptions {
     pub read_threads: usize,
     /// Recent messages of all queues that stay in memory, in bytes. Default: 192 MiB.
     pub tail_cache_bytes: usize,
-    /// Windows of 1 MiB of the log that stay in memory for readers of old messages, in bytes. Default: 64 MiB; at least 4 MiB.
+    /// Bounds all caches for reading old messages (windows, block directories, free buffers), in bytes. Default: 64 MiB; at least 4 MiB.
     pub window_cache_bytes: usize,
     /// Segment files that are kept open. Default: 256; at least 8.
     pub open_files: usize,
     /// What the index may keep in memory, in bytes. Default: 16 MiB; at least 1 MiB.
     pub index_cache_bytes: u64,
-    /// How often expired messages are looked for and their files given back. Default: 10 s.
+    /// How often expired messages are looked for and their files given back, and a failed log is retried. Default: 10 s.
     pub sweep: Duration,
 }
 

@@ -8,7 +8,7 @@ use hqueue_protocol::id::MessageId;
 
 use super::format::header::LogPosition;
 use super::format::table::{PartitionMark, Trim};
-use crate::store::{Block, TailRead};
+use crate::store::{Block, MissingReason, TailRead};
 
 /// Held under a lock of its own, so that readers of one partition meet nobody else.
 #[derive(Debug, Default)]
@@ -16,6 +16,8 @@ pub(super) struct Partition {
     pub(super) mark: PartitionMark,
     /// The trim that the log has on the disk.
     pub(super) durable_trim: u64,
+    /// The running number of the last truncation that is known.
+    pub(super) truncated_below: u64,
     /// The highest id of a message that is not in `tail`.
     below: Option<MessageId>,
     tail: VecDeque<TailBlock>,
@@ -39,7 +41,17 @@ impl Partition {
     pub(super) fn found(mark: PartitionMark, live_bytes: Arc<AtomicU64>) -> Self {
         live_bytes.fetch_add(mark.live_bytes(), Relaxed);
         let (durable_trim, below) = (mark.trim.number, mark.committed.last);
-        Self { mark, durable_trim, below, tail: VecDeque::new(), live_bytes, keep_from: None }
+        let truncated_below = if mark.trim.why == MissingReason::Truncated { mark.trim.number } else { 0 };
+        Self { mark, durable_trim, truncated_below, below, tail: VecDeque::new(), live_bytes, keep_from: None }
+    }
+
+    /// Takes over what the partition had only in memory before its log was reopened.
+    pub(super) fn inherit(&mut self, old: &Self) {
+        self.keep_from = old.keep_from;
+        self.truncated_below = self.truncated_below.max(old.truncated_below);
+        if old.mark.trim.number <= self.mark.committed.next_number {
+            self.trim(old.mark.trim);
+        }
     }
 
     /// A block is committed: it can be read from now on.
@@ -67,6 +79,9 @@ impl Partition {
         if more > 0 {
             let live_before = self.mark.live_bytes();
             self.mark.trim = trim;
+            if trim.why == MissingReason::Truncated {
+                self.truncated_below = trim.number;
+            }
             self.live_bytes.fetch_sub(live_before.saturating_sub(self.mark.live_bytes()), Relaxed);
             while self.tail.front().is_some_and(|front| front.block.number < trim.number) {
                 self.tail.pop_front();

@@ -1,368 +1,211 @@
-//! One open queue: its log, its partitions, and the calls of the seam.
+//! An open queue: implements [`QueueStore`] on a committer and a reader, and replaces both after a failed write.
 
-use std::collections::{BTreeMap, HashSet};
 use std::io;
-use std::path::PathBuf;
-use std::sync::atomic::{
-    AtomicBool, AtomicI16, AtomicU64,
-    Ordering::{Acquire, Relaxed, Release},
-};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 
 use futures_util::future::BoxFuture;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::PutBatch;
-use tokio::sync::oneshot;
+use parking_lot::{RwLock, RwLockReadGuard};
 
-use super::files::FileKey;
-use super::format::block::Place;
-use super::format::header::LogPosition;
-use super::format::table::Trim;
-use super::intake::{Command, Intake, Status};
-use super::partition::Partition;
-use super::segment::Segment;
-use super::segments::Segments;
+use super::committer::Committer;
+use super::manifest::Expected;
+use super::queue_dirs::QueueDirs;
+use super::reader::{Counter, LogReader};
+use super::recovery::{Ending, Scan};
+use super::retention::Command;
 use super::shared::Shared;
-use super::writer::Writer;
-use crate::disk::DiskFile;
+use super::state::LogState;
+use super::{health, indexing};
 use crate::store::{
-    Append, Block, CommitListener, Committed, Count, Cursor, IdRuns, PartitionStatistics, QueueSpec, QueueStore, ReadBatch,
-    StoreError, TailRead,
+    Append, Backlog, CommitListener, Committed, Count, Cursor, PartitionStatistics, QueueSpec, QueueStore, ReadBatch, StoreError,
+    TailRead,
 };
-use crate::tails::Tail;
 
-/// Places of damage that are remembered, so that each is counted and reported once.
-const DAMAGES: usize = 10_000;
-
-/// Locks are taken in this order: writer, syncing, intake, segments, a partition. None is held while another thread is waited for, the
-/// first two while a disk is.
-#[derive(Debug)]
-pub(super) struct QueueLog {
-    pub(super) spec: QueueSpec,
-    /// Another one for every log that this process opens.
-    pub(super) number: u64,
-    pub(super) dir: PathBuf,
-    pub(super) shared: Arc<Shared>,
-    intake: Mutex<Intake>,
-    /// Signalled when no thread is at work on this log any more.
-    pub(super) idle: Condvar,
-    partitions: Box<[Mutex<Partition>]>,
-    /// Bytes of all messages that are there.
-    pub(super) live_bytes: Arc<AtomicU64>,
-    /// So many of the partitions are here.
-    share: AtomicI16,
-    pub(super) segments: Segments,
-    /// Segments of a lower epoch are gone.
-    floor_epoch: AtomicU64,
-    /// The last block that arrived, by the clock, before its predecessor: behind it arrivals rise.
-    last_step: Mutex<LogPosition>,
-    pub(super) writer: Mutex<Writer>,
-    /// Held while what was written before is synced.
-    pub(super) syncing: Mutex<()>,
-    listener: RwLock<Arc<dyn CommitListener>>,
-    /// What `Intake::status` says, for those who only read.
-    closed: AtomicBool,
-    /// Files of segments that are gone wait for readers to let go of them.
-    pub(super) has_retired: AtomicBool,
-    /// Somebody has read what memory does not hold, since this was last looked at.
-    pub(super) is_read_cold: AtomicBool,
-    damages: Mutex<HashSet<LogPosition>>,
-}
-
-/// What a log was found to be.
-#[derive(Debug)]
-pub(super) struct Found {
-    pub(super) partitions: Vec<Partition>,
-    pub(super) live_bytes: Arc<AtomicU64>,
-    pub(super) segments: BTreeMap<u64, Arc<Segment>>,
-    pub(super) floor_epoch: u64,
-    pub(super) last_step: LogPosition,
-    pub(super) writer: Writer,
-    pub(super) damages: Vec<LogPosition>,
-}
-
-impl Tail for QueueLog {
-    fn evict(&self, partition: i16, number: u64) {
-        if let Some(mut partition) = self.partition(partition) {
-            partition.evict(number);
-        }
-    }
+/// The parts of a log, from one recovery to the next.
+#[derive(Clone, Debug)]
+struct QueueLog {
+    state: Arc<LogState>,
+    committer: Arc<Committer>,
+    reader: LogReader,
+    counter: Arc<Counter>,
 }
 
 impl QueueLog {
-    pub(super) fn new(
-        spec: QueueSpec,
-        number: u64,
-        dir: PathBuf,
-        shared: Arc<Shared>,
-        listener: Arc<dyn CommitListener>,
-        found: Found,
-    ) -> Arc<Self> {
-        shared.counters.add(|c| &c.damaged_blocks, found.damages.len() as u64);
-        let mut last_ids: Vec<_> = found.partitions.iter().map(|partition| partition.mark.committed.last).collect();
-        if !found.damages.is_empty() {
-            // Damage may have taken the last ids of a partition: new ones begin above all that are known.
-            let highest = last_ids.iter().max().copied().flatten();
-            last_ids.fill(highest);
-        }
-        Arc::new(Self {
-            live_bytes: found.live_bytes,
-            share: AtomicI16::new(spec.partitions),
-            spec,
-            number,
-            dir,
-            shared,
-            intake: Mutex::new(Intake::new(last_ids)),
-            idle: Condvar::new(),
-            partitions: found.partitions.into_iter().map(Mutex::new).collect(),
-            segments: Segments::new(found.segments),
-            floor_epoch: AtomicU64::new(found.floor_epoch),
-            last_step: Mutex::new(found.last_step),
-            writer: Mutex::new(found.writer),
-            syncing: Mutex::new(()),
-            listener: RwLock::new(listener),
-            closed: AtomicBool::new(false),
-            has_retired: AtomicBool::new(false),
-            is_read_cold: AtomicBool::new(false),
-            damages: Mutex::new(found.damages.into_iter().collect()),
+    fn recover(shared: &Arc<Shared>, spec: QueueSpec, listener: Arc<dyn CommitListener>, ending: Ending) -> io::Result<Self> {
+        let dirs = QueueDirs::new(&*shared.disk, &shared.options.data);
+        let (dir, expected) = (dirs.path(&spec.name), shared.manifest.get(&spec.name, spec.uid));
+        dirs.claim(&spec.name, spec.uid, expected)?;
+        let scan = Scan::read(&*shared.disk, &dir, spec.uid, spec.partitions, ending)?;
+        scan.check_complete(expected.unwrap_or_default(), shared.expiry_now_ms().saturating_sub(spec.ttl_ms))?;
+        let recovered = scan.recover(&spec)?;
+        shared.manifest.record(&spec.name, spec.uid, Expected { newest: recovered.newest_epoch, floor: 0 });
+        shared.index.opened(spec.uid);
+        let state = Arc::new(LogState::new(spec, shared.logs_opened.fetch_add(1, Relaxed), dir, Arc::clone(shared), &recovered));
+        indexing::index_sealed(&state);
+        Ok(Self {
+            committer: Arc::new(Committer::new(Arc::clone(&state), listener, &recovered)),
+            reader: LogReader::new(Arc::clone(&state)),
+            counter: Arc::new(Counter::new(Arc::clone(&state))),
+            state,
         })
     }
 
-    pub(super) fn intake(&self) -> MutexGuard<'_, Intake> {
-        self.intake.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn writer(&self) -> MutexGuard<'_, Writer> {
-        self.writer.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn partition(&self, partition: i16) -> Option<MutexGuard<'_, Partition>> {
-        let index = usize::try_from(partition).ok()?;
-        self.partitions.get(index).map(|partition| partition.lock().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    pub(super) fn listener(&self) -> Arc<dyn CommitListener> {
-        Arc::clone(&self.listener.read().unwrap_or_else(PoisonError::into_inner))
-    }
-
-    pub(super) fn set_listener(&self, listener: Arc<dyn CommitListener>) {
-        *self.listener.write().unwrap_or_else(PoisonError::into_inner) = listener;
-    }
-
-    pub(super) fn floor_epoch(&self) -> u64 {
-        self.floor_epoch.load(Relaxed)
-    }
-
-    pub(super) fn last_step(&self) -> LogPosition {
-        *self.last_step.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// The block at `at` arrives before its predecessor by the clock.
-    pub(super) fn clock_stepped(&self, at: LogPosition) {
-        *self.last_step.lock().unwrap_or_else(PoisonError::into_inner) = at;
-    }
-
-    pub(super) fn place(&self, epoch: u64) -> Place {
-        Place::new(self.spec.uid, epoch)
-    }
-
-    /// Takes the segments below an epoch away from readers.
-    pub(super) fn take_segments_below(&self, epoch: u64) -> Vec<Arc<Segment>> {
-        self.floor_epoch.fetch_max(epoch, Relaxed);
-        self.segments.take_below(epoch)
-    }
-
-    pub(super) fn open_segment(&self, segment: &Segment) -> io::Result<Arc<dyn DiskFile>> {
-        let key = FileKey { log: self.number, epoch: segment.epoch };
-        self.shared.files.open(&*self.shared.disk, key, &segment.path)
-    }
-
-    /// Has this expired by now?
-    pub(super) fn is_expired(&self, arrival_ms: i64, now_ms: i64) -> bool {
-        now_ms.saturating_sub(arrival_ms) > self.spec.ttl_ms
-    }
-
-    /// So many of the partitions are here.
-    pub(super) fn share(&self) -> i16 {
-        self.share.load(Relaxed)
-    }
-
-    /// Trims that are not on the disk yet.
-    pub(super) fn unkept_trims(&self) -> Vec<(i16, Trim)> {
-        let all = (0..self.spec.partitions).filter_map(|p| self.partition(p).map(|partition| (p, partition)));
-        all.filter(|(_, p)| p.mark.trim.number > p.durable_trim).map(|(p, partition)| (p, partition.mark.trim)).collect()
-    }
-
-    /// Counts and reports a damaged place once.
-    pub(super) fn report_damage(&self, segment: &Segment, offset: u64, what: &str) {
-        let at = LogPosition { epoch: segment.epoch, offset };
-        let mut damages = self.damages.lock().unwrap_or_else(PoisonError::into_inner);
-        if damages.len() < DAMAGES && damages.insert(at) {
-            self.shared.counters.add(|c| &c.damaged_blocks, 1);
-            let path = segment.path.display();
-            tracing::error!(queue = self.spec.name, %path, offset, "{what}: it is passed over, the rest is served");
-        }
-    }
-
-    /// Refuses partitions that do not exist, and everything once the queue is closed.
-    fn check(&self, partition: i16) -> Result<(), StoreError> {
-        if self.closed.load(Acquire) {
-            return Err(StoreError::Closed);
-        }
-        self.check_partition(partition)
-    }
-
-    fn check_partition(&self, partition: i16) -> Result<(), StoreError> {
-        if (0..self.spec.partitions).contains(&partition) {
-            return Ok(());
-        }
-        Err(StoreError::NoSuchPartition { partition, partitions: self.spec.partitions })
-    }
-
-    /// Has a command done between two groups.
-    pub(super) fn command(self: &Arc<Self>, command: Command) -> oneshot::Receiver<Result<(), StoreError>> {
-        let (answer, done) = oneshot::channel();
-        let mut intake = self.intake();
-        match intake.status {
-            Status::Closed => drop(answer.send(Err(StoreError::Closed))),
-            Status::Open | Status::Poisoned(_) => {
-                intake.waiting.commands.push((command, answer));
-                let idle = !std::mem::replace(&mut intake.committing, true);
-                drop(intake);
-                if idle {
-                    self.start_commit();
-                }
-            }
-        }
-        done
-    }
-
-    /// Takes nothing more, has what waits committed, and returns when no thread is at work on this log: true if all of it is on the
-    /// disk for certain. Must not be called by a thread that commits.
-    pub(super) fn close(self: &Arc<Self>) -> bool {
-        self.closed.store(true, Release);
-        let mut intake = self.intake();
-        intake.status = match std::mem::replace(&mut intake.status, Status::Closed) {
-            Status::Open => Status::Closed,
-            other => other,
-        };
-        while intake.committing {
-            intake = self.idle.wait(intake).unwrap_or_else(PoisonError::into_inner);
-        }
-        let is_poisoned = matches!(intake.status, Status::Poisoned(_));
-        drop(intake);
-        if !is_poisoned {
-            // A failure shows in the status.
-            let _ = self.settle(self.sync_now(&mut self.writer()));
-        }
-        let mut intake = self.intake();
-        std::mem::replace(&mut intake.status, Status::Closed) == Status::Closed
-    }
-
-    pub(super) fn is_poisoned(&self) -> bool {
-        matches!(self.intake().status, Status::Poisoned(_))
-    }
-
-    fn append_batch(self: &Arc<Self>, partition: i16, batch: PutBatch) -> Result<Append, StoreError> {
-        let (answer, done) = oneshot::channel();
-        let mut intake = self.intake();
-        match &intake.status {
-            Status::Open => {}
-            Status::Closed => return Err(StoreError::Closed),
-            Status::Poisoned(reason) => {
-                return Err(StoreError::Poisoned { queue: self.spec.name.clone(), reason: reason.clone() });
-            }
-        }
-        self.check_partition(partition)?;
-        if batch.count() == 0 {
-            // The receiver is in hand: this cannot fail.
-            let _ = answer.send(Ok(()));
-            return Ok(Append { ids: IdRuns::default(), done });
-        }
-        let limit = self.shared.options.waiting_bytes;
-        if intake.waiting_bytes > 0 && intake.waiting_bytes.saturating_add(batch.byte_len()) > limit {
-            return Err(StoreError::Busy { waiting_bytes: intake.waiting_bytes as u64, limit_bytes: limit as u64 });
-        }
-        // Under the lock, so that times and ids rise together.
-        let now_ms = self.shared.clock.now_ms();
-        let behind_ms = intake.clock_behind(partition, now_ms, self.shared.clock.monotonic_ms());
-        let Some(ids) = intake.take(partition, batch, now_ms, answer) else {
-            let reason = format!("partition {partition} has no ids left: its last one is at the end of time");
-            return Err(StoreError::Io { what: "append to", path: self.dir.clone(), reason });
-        };
-        let idle = !std::mem::replace(&mut intake.committing, true);
-        drop(intake);
-        if let Some(behind_ms) = behind_ms {
-            let queue = &self.spec.name;
-            tracing::warn!(queue, partition, behind_ms, "the clock is behind the last id: new ids follow that one instead");
-        }
-        if idle && !self.commit_at_once() {
-            self.start_commit();
-        }
-        Ok(Append { ids, done })
-    }
-
-    /// Reads on a thread of its pool.
-    async fn on_reader<T: Send + 'static>(
-        self: &Arc<Self>,
-        read: impl FnOnce(&Arc<Self>) -> Result<T, StoreError> + Send + 'static,
-    ) -> Result<T, StoreError> {
-        let log = Arc::clone(self);
-        self.shared.readers.run(move || read(&log)).await.unwrap_or(Err(StoreError::Closed))
+    /// Runs a blocking read on the read pool.
+    async fn read<T: Send + 'static>(self, read: impl FnOnce(&Self) -> io::Result<T> + Send + 'static) -> Result<T, StoreError> {
+        let state = Arc::clone(&self.state);
+        let result = state.shared.readers.run(move || read(&self)).await.map_err(|_| StoreError::Closed)?;
+        result.map_err(|error| state.shared.error("read", &state.dir, &error))
     }
 }
 
-/// What a broker has of a queue.
 #[derive(Debug)]
-pub(super) struct QueueHandle(pub(super) Arc<QueueLog>);
+pub(super) struct QueueHandle {
+    /// Write-locked only to swap in a recovered log.
+    log: RwLock<QueueLog>,
+    closed: AtomicBool,
+}
+
+impl QueueHandle {
+    pub(super) fn open(
+        shared: &Arc<Shared>,
+        spec: QueueSpec,
+        listener: Arc<dyn CommitListener>,
+        ending: Ending,
+    ) -> io::Result<Self> {
+        Ok(Self { log: RwLock::new(QueueLog::recover(shared, spec, listener, ending)?), closed: AtomicBool::new(false) })
+    }
+
+    pub(super) fn state(&self) -> Arc<LogState> {
+        Arc::clone(&self.log().state)
+    }
+
+    pub(super) fn committer(&self) -> Arc<Committer> {
+        Arc::clone(&self.log().committer)
+    }
+
+    /// If a write failed and the disk works again, makes the log writable. Must not overlap with itself or with `close`.
+    pub(super) fn heal(&self) -> io::Result<()> {
+        let old = self.log().clone();
+        let LogState { spec, shared, health, dir, .. } = &*old.state;
+        if health.failure().is_none() || self.closed.load(Acquire) {
+            return Ok(());
+        }
+        health::probe(&*shared.disk, dir)?;
+        health.clear_rejection();
+        if !health.is_poisoned() {
+            return Ok(());
+        }
+        let listener = old.committer.prepare_reopen()?;
+        // As after a power cut, any part of the failed group may be on the disk.
+        let new = QueueLog::recover(shared, spec.clone(), Arc::clone(&listener), Ending::PowerCut)?;
+        let mut log = self.log.write();
+        new.committer.inherit(&old.committer);
+        for partition in 0..spec.partitions {
+            if let (Some(old), Some(mut new)) = (old.state.partition(partition), new.state.partition(partition)) {
+                new.inherit(&old);
+            }
+        }
+        *log = new;
+        drop(log);
+        old.state.close_files();
+        tracing::info!(queue = spec.name, "the log is reopened and accepts writes");
+        // Recovery may have found messages of the failed group.
+        (0..spec.partitions).for_each(|partition| listener.committed(partition));
+        Ok(())
+    }
+
+    /// Commits what is queued and rejects further calls. Returns whether everything is durable.
+    pub(super) fn close(&self) -> bool {
+        self.closed.store(true, Release);
+        let is_durable = self.committer().close();
+        self.state().close_files();
+        is_durable
+    }
+
+    /// Recursive, because an inline commit calls the listener, which may call back.
+    fn log(&self) -> RwLockReadGuard<'_, QueueLog> {
+        self.log.read_recursive()
+    }
+
+    fn log_of(&self, partition: i16) -> Result<RwLockReadGuard<'_, QueueLog>, StoreError> {
+        if self.closed.load(Acquire) {
+            return Err(StoreError::Closed);
+        }
+        let log = self.log();
+        let partitions = log.state.spec.partitions;
+        if (0..partitions).contains(&partition) { Ok(log) } else { Err(StoreError::NoSuchPartition { partition, partitions }) }
+    }
+
+    fn read_blocking<T: Send + 'static>(
+        &self,
+        partition: i16,
+        read: impl FnOnce(&QueueLog) -> io::Result<T> + Send + 'static,
+    ) -> BoxFuture<'_, Result<T, StoreError>> {
+        Box::pin(async move {
+            let log = self.log_of(partition)?.clone();
+            log.read(read).await
+        })
+    }
+}
 
 impl QueueStore for QueueHandle {
     fn append(&self, partition: i16, batch: PutBatch) -> Result<Append, StoreError> {
-        self.0.append_batch(partition, batch)
+        self.log_of(partition)?.committer.append(partition, batch)
     }
 
     fn committed(&self, partition: i16) -> Result<Committed, StoreError> {
-        self.0.check(partition)?;
-        Ok(self.0.partition(partition).map(|p| p.mark.committed).unwrap_or_default())
+        Ok(self.log_of(partition)?.state.mark(partition).committed)
     }
 
     fn read_tail(&self, partition: i16, from: MessageId, max_bytes: usize) -> Result<TailRead, StoreError> {
-        self.0.check(partition)?;
-        let now_ms = self.0.shared.expiry_now_ms();
-        let is_expired = |block: &Block| self.0.is_expired(block.arrival_ms, now_ms);
-        Ok(self.0.partition(partition).map_or(TailRead::End, |p| p.read_tail(from, max_bytes, is_expired)))
+        Ok(self.log_of(partition)?.reader.tail(partition, from, max_bytes))
     }
 
     fn read(&self, partition: i16, from: Cursor, max_bytes: usize) -> BoxFuture<'_, Result<ReadBatch, StoreError>> {
+        self.read_topics(partition, from, max_bytes, Arc::default())
+    }
+
+    fn read_topics(
+        &self,
+        partition: i16,
+        from: Cursor,
+        max_bytes: usize,
+        topics: Arc<[Vec<u8>]>,
+    ) -> BoxFuture<'_, Result<ReadBatch, StoreError>> {
         Box::pin(async move {
-            self.0.check(partition)?;
-            match self.0.read_from_tail(partition, from.from, max_bytes) {
-                Some(found) => Ok(found),
-                None => self.0.on_reader(move |log| log.read_cold(partition, from, max_bytes)).await,
+            let cached = self.log_of(partition)?.reader.read_from_tail(partition, from.from, max_bytes);
+            match cached {
+                Some(batch) => Ok(batch),
+                None => self.read_blocking(partition, move |log| log.reader.read(partition, from, max_bytes, &topics)).await,
             }
         })
     }
 
     fn raise_ids(&self, partition: i16, floor: MessageId) -> Result<(), StoreError> {
-        self.0.check(partition)?;
-        self.0.intake().raise_ids(partition, floor);
+        self.log_of(partition)?.committer.raise_ids(partition, floor);
         Ok(())
     }
 
     fn keep_from(&self, partition: i16, from: MessageId) -> Result<(), StoreError> {
-        self.0.check(partition)?;
-        if let Some(mut partition) = self.0.partition(partition) {
+        if let Some(mut partition) = self.log_of(partition)?.state.partition(partition) {
             partition.keep_from = Some(from);
         }
         Ok(())
     }
 
     fn set_share(&self, partitions: i16) {
-        self.0.share.store(partitions, Relaxed);
+        self.log().committer.set_share(partitions);
     }
 
     fn truncate(&self) -> BoxFuture<'_, Result<(), StoreError>> {
-        Box::pin(async move { self.0.command(Command::Truncate).await.unwrap_or(Err(StoreError::Closed)) })
+        Box::pin(async move { self.committer().submit(Command::Truncate).await.unwrap_or(Err(StoreError::Closed)) })
+    }
+
+    fn truncated_below(&self, partition: i16) -> u64 {
+        self.log().state.partition(partition).map_or(0, |partition| partition.truncated_below)
     }
 
     fn count_from(
@@ -372,16 +215,28 @@ impl QueueStore for QueueHandle {
         topics: Arc<[Vec<u8>]>,
         look_at_most: u64,
     ) -> BoxFuture<'_, Result<Count, StoreError>> {
-        Box::pin(async move {
-            self.0.check(partition)?;
-            self.0.on_reader(move |log| log.count(partition, from, &topics, look_at_most)).await
-        })
+        self.read_blocking(partition, move |log| log.counter.count(partition, from, topics, look_at_most))
+    }
+
+    fn backlog(
+        &self,
+        partition: i16,
+        from: MessageId,
+        topics: Arc<[Vec<u8>]>,
+    ) -> BoxFuture<'_, Result<Option<Backlog>, StoreError>> {
+        self.read_blocking(partition, move |log| log.counter.backlog(partition, from, topics).map(Some))
     }
 
     fn statistics(&self, partition: i16) -> BoxFuture<'_, Result<PartitionStatistics, StoreError>> {
-        Box::pin(async move {
-            self.0.check(partition)?;
-            self.0.on_reader(move |log| log.partition_statistics(partition)).await
-        })
+        self.read_blocking(partition, move |log| log.counter.statistics(partition))
+    }
+
+    fn write_failure(&self) -> Option<String> {
+        self.log().state.health.failure()
+    }
+
+    fn disk_bytes(&self) -> Option<u64> {
+        let log = self.log();
+        Some(log.state.segments.file_bytes() + log.committer.recycled_bytes())
     }
 }

@@ -5,23 +5,23 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 
-use super::folder::{self, Listing};
+use uuid::Uuid;
+
+use super::folder::{self, segment_name};
 use super::format::block::{BlockHeader, Kind};
 use super::format::control::Control;
 use super::format::header::{FIXED_LEN, LogPosition, MAX_LEN, PAGE, SegmentHeader};
 use super::format::table::{PartitionMark, Trim};
-use super::partition::Partition;
-use super::queue::Found;
+use super::manifest::Expected;
 use super::replay::{Replay, replay};
-use super::scan::body_of;
+use super::scan::{body_of, lone_block_at};
 use super::segment::{Segment, SegmentIndex};
 use super::source::Source;
-use super::writer::{MAX_SPARES, Writer};
-use crate::disk::{Disk, DiskFile, write_all_at};
+use crate::data_format::{invalid, unsupported};
+use crate::disk::{Disk, DiskFile, is_no_space, write_all_at};
 use crate::store::{Committed, MissingReason, QueueSpec};
 
 /// How the store was left by the run before.
@@ -43,47 +43,141 @@ struct Known {
     header: Option<SegmentHeader>,
 }
 
-/// Reads a queue's folder. Errors are those of the file system, never of what the files hold.
-pub(super) fn recover(disk: &dyn Disk, dir: &Path, spec: &QueueSpec, ending: Ending) -> io::Result<Found> {
-    let listing = folder::list(disk, dir)?;
-    let mut known = BTreeMap::new();
-    for epoch in &listing.epochs {
-        let file = disk.open(&folder::segment_path(dir, *epoch))?;
-        let file_len = file.len()?;
-        let mut source = Source::plain(Arc::clone(&file), file_len.min(FIXED_LEN as u64));
-        let header = Segment::header(&mut source)?.filter(|header| header.uid == spec.uid && header.epoch == *epoch);
-        known.insert(*epoch, Known { file, file_len, header });
-    }
-    let mut recovery = Recovery::new(disk, dir, spec);
-    recovery.read_segments(&known, ending)?;
-    recovery.finish(&known, listing)
+/// The state of a log, as recovered from its files.
+#[derive(Debug, Default)]
+pub(super) struct Recovered {
+    pub(super) marks: Vec<PartitionMark>,
+    pub(super) segments: BTreeMap<u64, Arc<Segment>>,
+    pub(super) floor_epoch: u64,
+    pub(super) newest_epoch: u64,
+    pub(super) last_arrival_ms: i64,
+    pub(super) last_step: LogPosition,
+    pub(super) spares: Vec<PathBuf>,
+    pub(super) damages: Vec<LogPosition>,
 }
 
-struct Recovery<'a> {
+/// The read-only first phase of recovery. Nothing is written until the whole log is known to be usable.
+pub(super) struct Scan<'a> {
     disk: &'a dyn Disk,
     dir: &'a Path,
-    spec: &'a QueueSpec,
-    marks: Vec<PartitionMark>,
-    floor_epoch: u64,
-    segments: BTreeMap<u64, Arc<Segment>>,
-    last_arrival_ms: i64,
-    last_step: LogPosition,
-    damages: Vec<LogPosition>,
+    uid: Uuid,
+    ending: Ending,
+    log: Recovered,
+    headers: BTreeMap<u64, SegmentHeader>,
+    /// The segments that were read block by block.
+    replays: BTreeMap<u64, Replay>,
 }
 
-impl<'a> Recovery<'a> {
-    fn new(disk: &'a dyn Disk, dir: &'a Path, spec: &'a QueueSpec) -> Self {
-        Self {
-            disk,
-            dir,
-            spec,
-            marks: vec![PartitionMark::default(); usize::try_from(spec.partitions).unwrap_or(0)],
-            floor_epoch: 0,
-            segments: BTreeMap::new(),
-            last_arrival_ms: i64::MIN,
-            last_step: LogPosition::default(),
-            damages: Vec::new(),
+impl<'a> Scan<'a> {
+    /// Reads the directory of a queue with at least `partitions` partitions. Damage is no error, an unsupported format is.
+    pub(super) fn read(disk: &'a dyn Disk, dir: &'a Path, uid: Uuid, partitions: i16, ending: Ending) -> io::Result<Self> {
+        let listing = folder::list(disk, dir)?;
+        let mut known = BTreeMap::new();
+        for epoch in &listing.epochs {
+            let file = disk.open_read_only(&folder::segment_path(dir, *epoch))?;
+            let file_len = file.len()?;
+            let bytes = Source::plain(Arc::clone(&file), file_len).glance(0, FIXED_LEN)?;
+            if let Some(version) = SegmentHeader::other_version(&bytes) {
+                return Err(unsupported(format_args!("segment version {version} (supported: 2) in {}", segment_name(*epoch))));
+            }
+            let header = SegmentHeader::decode(&bytes).filter(|header| header.uid == uid && header.epoch == *epoch);
+            known.insert(*epoch, Known { file, file_len, header });
         }
+        let log = Recovered {
+            marks: vec![PartitionMark::default(); usize::try_from(partitions).unwrap_or(0)],
+            newest_epoch: listing.epochs.last().copied().unwrap_or(0),
+            last_arrival_ms: i64::MIN,
+            spares: listing.spares,
+            ..Recovered::default()
+        };
+        let headers = known.iter().filter_map(|(epoch, segment)| Some((*epoch, segment.header?))).collect();
+        let mut scan = Self { disk, dir, uid, ending, log, headers, replays: BTreeMap::new() };
+        scan.read_segments(&known, ending)?;
+        scan.trim_to_oldest(&known)?;
+        Ok(scan)
+    }
+
+    /// The number of messages that are not recorded as removed.
+    pub(super) fn messages(&self) -> u64 {
+        self.log.marks.iter().map(|mark| mark.committed.next_number.saturating_sub(mark.trim.number)).sum()
+    }
+
+    pub(super) fn partitions(&self) -> i16 {
+        i16::try_from(self.log.marks.len()).unwrap_or(i16::MAX)
+    }
+
+    /// The arrival of the first block that is not recorded as removed, or of an earlier one if there is damage.
+    pub(super) fn oldest_ms(&self) -> io::Result<i64> {
+        let mut arrival_ms = self.headers.values().next().map_or(0, |header| header.created_ms);
+        for (segment, _) in self.segments() {
+            let mut source = Source::plain(self.disk.open_read_only(&segment.path)?, segment.end());
+            let mut offset = segment.data_start;
+            while offset < segment.end() {
+                let Some(header) = lone_block_at(&mut source, &segment.place, offset)? else { return Ok(arrival_ms) };
+                offset += header.total_len();
+                let Some(mark) = usize::try_from(header.partition).ok().and_then(|p| self.log.marks.get(p)) else { continue };
+                arrival_ms = header.arrival_ms;
+                if header.end_number() > mark.trim.number {
+                    return Ok(arrival_ms);
+                }
+            }
+        }
+        Ok(arrival_ms)
+    }
+
+    /// The live segments, each with the number of bytes after its last block that should not be there or are missing.
+    pub(super) fn segments(&self) -> impl Iterator<Item = (&Segment, u64)> {
+        self.log.segments.range(self.log.floor_epoch..).map(|(epoch, segment)| {
+            let sealed = self.headers.get(&epoch.saturating_add(1)).and_then(|next| next.previous);
+            let torn = self.replays.get(epoch).map_or(0, |replay| replay.torn_bytes);
+            (&**segment, sealed.map_or(torn, |sealed| sealed.end.saturating_sub(segment.end())))
+        })
+    }
+
+    /// Fails if a segment is missing, unless its removal is recorded or its messages arrived before `expired_before_ms`.
+    pub(super) fn check_complete(&self, expected: Expected, expired_before_ms: i64) -> io::Result<()> {
+        let floor = self.log.floor_epoch.max(expected.floor).max(1);
+        let sealed = self.headers.values().filter_map(|header| header.previous);
+        let needed = sealed.filter(|previous| previous.last_arrival_ms >= expired_before_ms).map(|previous| previous.epoch);
+        let needed = needed.chain((expected.newest > self.log.newest_epoch).then_some(expected.newest));
+        let missing: Vec<_> =
+            needed.filter(|epoch| *epoch >= floor && !self.log.segments.contains_key(epoch)).map(segment_name).collect();
+        if missing.is_empty() {
+            return Ok(());
+        }
+        Err(invalid(format!(
+            "a segment of the log is missing: {}. Restore it, or create an empty file of that name to give up its messages",
+            missing.join(", ")
+        )))
+    }
+
+    /// The second phase: reports damage, makes the end of the log durable and deletes segments whose removal is recorded.
+    pub(super) fn recover(mut self, spec: &QueueSpec) -> io::Result<Recovered> {
+        if self.partitions() > spec.partitions {
+            let (found, wanted) = (self.partitions(), spec.partitions);
+            return Err(invalid(format!(
+                "the log has at least {found} partitions, but the queue has {wanted}. Nothing was changed"
+            )));
+        }
+        if self.ending != Ending::Clean {
+            self.make_durable()?;
+        }
+        let kept = self.log.segments.split_off(&self.log.floor_epoch);
+        for segment in std::mem::replace(&mut self.log.segments, kept).into_values() {
+            if let Err(error) = self.disk.remove_file(&segment.path) {
+                tracing::warn!(path = %segment.path.display(), %error, "the file of a segment that is gone is left behind");
+            }
+        }
+        self.report(&spec.name);
+        Ok(self.log)
+    }
+
+    fn mark_mut(&mut self, partition: i16) -> Option<&mut PartitionMark> {
+        let index = usize::try_from(partition).ok()?;
+        if index >= self.log.marks.len() {
+            self.log.marks.resize(index + 1, PartitionMark::default());
+        }
+        self.log.marks.get_mut(index)
     }
 
     /// Takes the ends of all segments from the headers behind them; reads what no header tells of: the newest segment, and those
@@ -112,6 +206,8 @@ impl<'a> Recovery<'a> {
                 Some(previous) if !must_read => {
                     found.set_end(previous.end.min(segment.file_len));
                     found.set_last_arrival_ms(previous.last_arrival_ms);
+                    // Fails on an unsupported block. One that lies further in fails the read that reaches it.
+                    lone_block_at(&mut Source::plain(Arc::clone(&segment.file), found.end()), &found.place, found.data_start)?;
                 }
                 _ => {
                     let limit = told.map_or(segment.file_len, |previous| previous.end.min(segment.file_len));
@@ -119,7 +215,7 @@ impl<'a> Recovery<'a> {
                     self.read_segment(&found, segment, limit, must_read, ending)?;
                 }
             }
-            self.segments.insert(*epoch, Arc::new(found));
+            self.log.segments.insert(*epoch, Arc::new(found));
         }
         Ok(())
     }
@@ -129,26 +225,27 @@ impl<'a> Recovery<'a> {
         let mut source = Source::plain(Arc::clone(&segment.file), segment.file_len.min(MAX_LEN));
         let marks = if segment.header.is_some() { Segment::marks(&mut source)? } else { None };
         let (Some(header), Some(marks)) = (&segment.header, marks) else {
-            tracing::error!(path = %folder::segment_path(self.dir, epoch).display(), "the header of a segment is damaged");
-            self.damages.push(LogPosition { epoch, offset: 0 });
+            self.log.damages.push(LogPosition { epoch, offset: 0 });
             return Ok(false);
         };
         for (partition, mark) in marks {
-            if let Some(place) = usize::try_from(partition).ok().and_then(|p| self.marks.get_mut(p)) {
+            if let Some(place) = self.mark_mut(partition) {
                 *place = mark;
             }
         }
-        self.floor_epoch = header.floor_epoch;
-        self.last_step = header.last_step;
-        self.last_arrival_ms = header.previous.map_or(i64::MIN, |previous| previous.last_arrival_ms);
+        self.log.floor_epoch = header.floor_epoch;
+        self.log.last_step = header.last_step;
+        self.log.last_arrival_ms = header.previous.map_or(i64::MIN, |previous| previous.last_arrival_ms);
         Ok(true)
     }
 
     fn segment(&self, epoch: u64, known: &Known, indexed: bool) -> Segment {
         let data_start = known.header.as_ref().map_or(PAGE, |header| header.data_start);
-        let index = indexed.then(|| SegmentIndex::new(self.spec.partitions));
+        let index = indexed.then(|| SegmentIndex::new(self.partitions()));
         let path = folder::segment_path(self.dir, epoch);
-        Segment::new(self.spec.uid, epoch, path, data_start, index)
+        let segment = Segment::new(self.uid, epoch, path, data_start, index);
+        segment.set_file_len(known.file_len);
+        segment
     }
 
     fn read_segment(
@@ -161,7 +258,7 @@ impl<'a> Recovery<'a> {
     ) -> io::Result<()> {
         let mut source = Source::plain(Arc::clone(&known.file), limit);
         let used_len = known.header.as_ref().map_or(0, |header| header.used_len);
-        let mut last_arrival_ms = if changes_marks { self.last_arrival_ms } else { i64::MIN };
+        let mut last_arrival_ms = if changes_marks { self.log.last_arrival_ms } else { i64::MIN };
         let mut controls = Vec::new();
         let found = replay(&mut source, &segment.place, segment.data_start, used_len, ending, |offset, header| {
             if header.kind == Kind::Control {
@@ -170,7 +267,7 @@ impl<'a> Recovery<'a> {
             }
             let at = LogPosition { epoch: segment.epoch, offset };
             if changes_marks && header.arrival_ms < last_arrival_ms {
-                self.last_step = at;
+                self.log.last_step = at;
             }
             last_arrival_ms = header.arrival_ms;
             if (!changes_marks || self.advance(header))
@@ -180,24 +277,29 @@ impl<'a> Recovery<'a> {
             }
         })?;
         if changes_marks {
-            self.last_arrival_ms = last_arrival_ms;
+            self.log.last_arrival_ms = last_arrival_ms;
         }
         segment.set_last_arrival_ms(last_arrival_ms);
         segment.set_end(found.end);
         if changes_marks {
             self.take_controls(&mut source, &controls)?;
         }
-        self.report(segment, &found);
-        if ending != Ending::Clean {
-            self.make_durable(known, &mut source, &found)?;
+        // Unreadable pages look like the end of the log. Appending after them would make a passing read error a permanent loss.
+        if segment.epoch == self.log.newest_epoch && source.unreadable_until() > found.end {
+            let name = segment_name(segment.epoch);
+            return Err(io::Error::other(format!(
+                "the disk cannot read {name} after byte {}, so the end of the log is unknown",
+                found.end
+            )));
         }
+        self.replays.insert(segment.epoch, found);
         Ok(())
     }
 
     /// Moves a partition on behind a block. False if the block is none that was committed: a group that failed and was overwritten by a
     /// shorter one has left it.
     fn advance(&mut self, header: &BlockHeader) -> bool {
-        let Some(mark) = usize::try_from(header.partition).ok().and_then(|p| self.marks.get_mut(p)) else { return false };
+        let Some(mark) = self.mark_mut(header.partition) else { return false };
         if header.number < mark.committed.next_number {
             return false;
         }
@@ -209,8 +311,9 @@ impl<'a> Recovery<'a> {
 
     fn take_controls(&mut self, source: &mut Source<'_>, controls: &[(u64, BlockHeader)]) -> io::Result<()> {
         for (offset, header) in controls {
-            let Some(control) = body_of(source, *offset, header)?.and_then(|body| Control::decode(&body)) else { continue };
-            self.floor_epoch = self.floor_epoch.max(control.floor_epoch);
+            let Some(body) = body_of(source, *offset, header)? else { continue };
+            let control = Control::decode(&body).ok_or_else(|| unsupported(format_args!("control record at byte {offset}")))?;
+            self.log.floor_epoch = self.log.floor_epoch.max(control.floor_epoch);
             for (partition, trim) in control.trims {
                 self.raise_trim(partition, trim);
             }
@@ -219,96 +322,56 @@ impl<'a> Recovery<'a> {
     }
 
     fn raise_trim(&mut self, partition: i16, trim: Trim) {
-        if let Some(mark) = usize::try_from(partition).ok().and_then(|p| self.marks.get_mut(p))
+        if let Some(mark) = self.mark_mut(partition)
             && trim.number > mark.trim.number
         {
             mark.trim = trim;
         }
     }
 
-    fn report(&mut self, segment: &Segment, found: &Replay) {
-        let path = segment.path.display();
-        if found.torn_bytes > 0 {
-            let (offset, bytes) = (found.end, found.torn_bytes);
-            tracing::warn!(queue = self.spec.name, %path, offset, bytes, "a torn tail of the log is cut");
-        }
-        for (offset, bytes) in &found.holes {
-            tracing::error!(queue = self.spec.name, %path, offset, bytes, "a part of the log is damaged: the rest is served");
-            self.damages.push(LogPosition { epoch: segment.epoch, offset: *offset });
+    fn report(&mut self, queue: &str) {
+        for segment in self.log.segments.values() {
+            let path = segment.path.display();
+            if segment.file_len() == 0 {
+                tracing::error!(queue, %path, "a segment of the log is missing: the rest is served");
+            } else if self.log.damages.contains(&LogPosition { epoch: segment.epoch, offset: 0 }) {
+                tracing::error!(queue, %path, "the header of a segment is damaged");
+            }
+            let Some(found) = self.replays.get(&segment.epoch) else { continue };
+            if found.torn_bytes > 0 {
+                tracing::warn!(queue, %path, offset = found.end, bytes = found.torn_bytes, "a torn tail of the log is cut");
+            }
+            for (offset, bytes) in &found.holes {
+                tracing::error!(queue, %path, offset, bytes, "a part of the log is damaged: the rest is served");
+                self.log.damages.push(LogPosition { epoch: segment.epoch, offset: *offset });
+            }
         }
     }
 
-    /// What will be served must not go with the next power cut: syncs the file, and writes the last group once more before, since a
-    /// sync that failed may have made the system forget to write it.
-    fn make_durable(&self, known: &Known, source: &mut Source<'_>, found: &Replay) -> io::Result<()> {
+    /// Syncs the newest segment. Its last group is rewritten first, because a failed sync may have marked those pages clean.
+    fn make_durable(&self) -> io::Result<()> {
+        let Some(found) = self.replays.get(&self.log.newest_epoch) else { return Ok(()) };
+        let file = self.disk.open(&folder::segment_path(self.dir, self.log.newest_epoch))?;
+        let mut source = Source::plain(Arc::clone(&file), found.end);
         for (offset, len) in &found.last_group {
-            let bytes = source.fetch(*offset, usize::try_from(*len).unwrap_or(0))?;
-            match write_all_at(&*known.file, &mut [io::IoSlice::new(&bytes)], *offset) {
-                Err(error) if !super::shared::is_no_space(&error) => return Err(error),
+            let bytes = source.glance(*offset, usize::try_from(*len).unwrap_or(0))?;
+            match write_all_at(&*file, &mut [io::IoSlice::new(&bytes)], *offset) {
+                Err(error) if !is_no_space(&error) => return Err(error),
                 _ => {}
             }
         }
-        known.file.sync_data()
-    }
-
-    /// Removes what the log says is gone, and puts everything together.
-    fn finish(mut self, known: &BTreeMap<u64, Known>, listing: Listing) -> io::Result<Found> {
-        let kept = self.segments.split_off(&self.floor_epoch);
-        for segment in std::mem::replace(&mut self.segments, kept).into_values() {
-            if let Err(error) = self.disk.remove_file(&segment.path) {
-                tracing::warn!(path = %segment.path.display(), %error, "the file of a segment that is gone is left behind");
-            }
-        }
-        self.trim_to_oldest(known)?;
-        self.report_missing_files(known);
-        let mut spares = listing.spares;
-        for spare in spares.split_off(spares.len().min(MAX_SPARES)) {
-            if let Err(error) = self.disk.remove_file(&spare) {
-                tracing::warn!(path = %spare.display(), %error, "a file that is not needed any more is left behind");
-            }
-        }
-        let writer = Writer {
-            active: None,
-            next_epoch: listing.epochs.last().copied().unwrap_or(0) + 1,
-            last_group: 0,
-            last_arrival_ms: self.last_arrival_ms,
-            spares,
-            keeps_spares: true,
-            retired: Vec::new(),
-            front: LogPosition::default(),
-        };
-        let live_bytes = Arc::new(AtomicU64::new(0));
-        let partition = |mark| Partition::found(mark, Arc::clone(&live_bytes));
-        Ok(Found {
-            partitions: self.marks.into_iter().map(partition).collect(),
-            live_bytes,
-            segments: self.segments,
-            floor_epoch: self.floor_epoch,
-            last_step: self.last_step,
-            writer,
-            damages: self.damages,
-        })
+        file.sync_data()?;
+        self.disk.sync_dir(self.dir)
     }
 
     /// What the oldest segment's header counts as there before it is gone.
     fn trim_to_oldest(&mut self, known: &BTreeMap<u64, Known>) -> io::Result<()> {
-        let Some(oldest) = self.segments.first_key_value().and_then(|(epoch, _)| known.get(epoch)) else { return Ok(()) };
+        let Some(oldest) = known.range(self.log.floor_epoch..).next().map(|(_, oldest)| oldest) else { return Ok(()) };
         let mut source = Source::plain(Arc::clone(&oldest.file), oldest.file_len.min(MAX_LEN));
         for (partition, mark) in Segment::marks(&mut source)?.unwrap_or_default() {
             let Committed { last, next_number } = mark.committed;
             self.raise_trim(partition, Trim { number: next_number, last, bytes: mark.bytes, why: MissingReason::Expired });
         }
         Ok(())
-    }
-
-    fn report_missing_files(&self, known: &BTreeMap<u64, Known>) {
-        for header in known.values().filter_map(|segment| segment.header.as_ref()) {
-            if let Some(previous) = header.previous.filter(|previous| previous.epoch >= self.floor_epoch)
-                && !known.contains_key(&previous.epoch)
-            {
-                let path = folder::segment_path(self.dir, previous.epoch);
-                tracing::error!(queue = self.spec.name, path = %path.display(), "a segment of the log is missing: the rest is served");
-            }
-        }
     }
 }

@@ -4,11 +4,10 @@ use std::io;
 
 use bytes::Bytes;
 
+use super::folder::segment_name;
 use super::format::block::{BlockHeader, Decoded, Kind, MAGIC, MAX_HEADER_LEN, Place};
 use super::source::{Source, WINDOW};
-
-/// Enough for the header of a block of one short topic. Bytes.
-const MOST_HEADERS: usize = 256;
+use crate::data_format::unsupported;
 
 /// The header of the block at `offset`, if a block of that place stands there and ends within the source.
 pub(super) fn block_at(source: &mut Source<'_>, place: &Place, offset: u64) -> io::Result<Option<BlockHeader>> {
@@ -17,7 +16,11 @@ pub(super) fn block_at(source: &mut Source<'_>, place: &Place, offset: u64) -> i
 
 /// The same for a reader that does not look at what is around it.
 pub(super) fn lone_block_at(source: &mut Source<'_>, place: &Place, offset: u64) -> io::Result<Option<BlockHeader>> {
-    header_at(source, place, offset, Source::glance)
+    match header_at(source, place, offset, Source::glance)? {
+        // The unreadable page may lie after the header.
+        None if source.unreadable_until() > offset => block_at(source, place, offset),
+        header => Ok(header),
+    }
 }
 
 fn header_at<'a>(
@@ -26,13 +29,17 @@ fn header_at<'a>(
     offset: u64,
     fetch: impl Fn(&mut Source<'a>, u64, usize) -> io::Result<Bytes>,
 ) -> io::Result<Option<BlockHeader>> {
-    let mut wanted = MOST_HEADERS;
+    let mut wanted = source.header_guess;
     loop {
         let bytes = fetch(source, offset, wanted)?;
         match place.decode(&bytes, offset) {
             Decoded::Longer(len) if len > wanted => wanted = len,
             Decoded::Longer(_) | Decoded::NoBlock => return Ok(None),
+            Decoded::Unsupported(what) => {
+                return Err(unsupported(format_args!("{what} at byte {offset} of {}", segment_name(place.epoch()))));
+            }
             Decoded::Block(header) => {
+                source.header_guess = header.header_len.next_multiple_of(16);
                 let fits = offset.checked_add(header.total_len()).is_some_and(|end| end <= source.end());
                 let has_sense = header.kind == Kind::Control || header.count > 0;
                 return Ok((fits && has_sense).then_some(header));

@@ -27,6 +27,7 @@ pub(super) struct Segment {
     pub(super) data_start: u64,
     /// Committed blocks end here.
     end: AtomicU64,
+    file_len: AtomicU64,
     /// The arrival of the last block up to the end of this segment. Milliseconds.
     last_arrival_ms: AtomicI64,
     /// What the index does not have yet.
@@ -65,6 +66,7 @@ impl Segment {
             place: Place::new(uid, epoch),
             data_start,
             end: AtomicU64::new(data_start),
+            file_len: AtomicU64::new(data_start),
             last_arrival_ms: AtomicI64::new(i64::MIN),
             index: RwLock::new(index),
         }
@@ -76,6 +78,14 @@ impl Segment {
 
     pub(super) fn set_end(&self, end: u64) {
         self.end.store(end, Release);
+    }
+
+    pub(super) fn file_len(&self) -> u64 {
+        self.file_len.load(Relaxed)
+    }
+
+    pub(super) fn set_file_len(&self, len: u64) {
+        self.file_len.store(len, Relaxed);
     }
 
     pub(super) fn last_arrival_ms(&self) -> i64 {
@@ -100,19 +110,19 @@ impl Segment {
 
     /// The header of the file; `None` if it is damaged.
     pub(super) fn header(source: &mut Source<'_>) -> io::Result<Option<SegmentHeader>> {
-        Ok(SegmentHeader::decode(&source.fetch(0, FIXED_LEN)?))
+        Ok(SegmentHeader::decode(&source.head(FIXED_LEN)?))
     }
 
     /// All marks that the header has of partitions; `None` if it is damaged.
     pub(super) fn marks(source: &mut Source<'_>) -> io::Result<Option<Vec<(i16, PartitionMark)>>> {
         let Some(header) = Self::header(source)? else { return Ok(None) };
-        Ok(header.decode_table(&source.fetch(FIXED_LEN as u64, header.table_len())?))
+        Ok(header.decode_table(source.head(FIXED_LEN + header.table_len())?.get(FIXED_LEN..).unwrap_or_default()))
     }
 
     /// The mark of one partition when the segment began; `None` if the header is damaged.
     pub(super) fn mark_of(source: &mut Source<'_>, partition: i16) -> io::Result<Option<PartitionMark>> {
         let Some(header) = Self::header(source)? else { return Ok(None) };
-        Ok(header.decode_entry(&source.fetch(FIXED_LEN as u64, header.table_len())?, partition))
+        Ok(header.decode_entry(source.head(FIXED_LEN + header.table_len())?.get(FIXED_LEN..).unwrap_or_default(), partition))
     }
 }
 

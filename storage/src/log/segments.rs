@@ -45,6 +45,11 @@ impl Segments {
         read(&self.all).last_key_value().map(|(_, segment)| Arc::clone(segment))
     }
 
+    /// The size of their files.
+    pub(super) fn file_bytes(&self) -> u64 {
+        read(&self.all).values().map(|segment| segment.file_len()).sum()
+    }
+
     pub(super) fn add(&self, segment: Arc<Segment>) {
         write(&self.unsaved).insert(segment.epoch, Arc::clone(&segment));
         write(&self.all).insert(segment.epoch, segment);

@@ -3,17 +3,18 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use super::counters::Counters;
 use super::files::OpenFiles;
 use super::index::Index;
+use super::manifest::Manifest;
 use super::options::StoreOptions;
 use super::pool::Pool;
-use super::queue::QueueLog;
-use super::windows::Windows;
+use super::read_cache::ReadCache;
+use super::state::LogState;
 use crate::clock::Clock;
-use crate::disk::Disk;
+use crate::disk::{Disk, is_no_space};
 use crate::expiry::SharedExpiryClock;
 use crate::store::{Durability, StoreError};
 use crate::tails::Tails;
@@ -32,10 +33,12 @@ pub(super) struct Shared {
     pub(super) readers: Pool,
     /// The sweep and the index.
     pub(super) upkeep: Pool,
-    pub(super) tails: Tails<QueueLog>,
-    pub(super) windows: Windows,
+    pub(super) tails: Tails<LogState>,
+    pub(super) cache: ReadCache,
     pub(super) files: OpenFiles,
     pub(super) index: Index,
+    pub(super) manifest: Manifest,
+    pub(super) logs_opened: AtomicU64,
     pub(super) counters: Arc<Counters>,
     /// A small group may be committed by who appends it, without harm to what else that thread does.
     pub(super) commits_at_once: bool,
@@ -48,6 +51,9 @@ pub(super) struct Shared {
 impl Shared {
     pub(super) fn start(options: StoreOptions, clock: Arc<dyn Clock>, disk: Arc<dyn Disk>) -> io::Result<Self> {
         let counters = Arc::new(Counters::default());
+        let index = Index::open(Arc::clone(&disk), &options.data, options.index_cache_bytes)?;
+        let manifest = Manifest::load(Arc::clone(&disk), &options.data)?;
+        manifest.seed(index.queues())?;
         Ok(Self {
             expiry: SharedExpiryClock::starting(&*clock),
             io: Pool::start("hqueue-io", options.io_threads)?,
@@ -55,9 +61,11 @@ impl Shared {
             readers: Pool::start("hqueue-read", options.read_threads)?,
             upkeep: Pool::start("hqueue-upkeep", 1)?,
             tails: Tails::new(options.tail_cache_bytes),
-            windows: Windows::new(options.window_cache_bytes, Arc::clone(&counters)),
+            cache: ReadCache::new(options.window_cache_bytes, Arc::clone(&counters)),
             files: OpenFiles::new(options.open_files),
-            index: Index::open(Arc::clone(&disk), &options.data, options.index_cache_bytes)?,
+            index,
+            manifest,
+            logs_opened: AtomicU64::new(0),
             counters,
             commits_at_once: std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 1),
             is_committing_at_once: AtomicBool::new(false),
@@ -88,6 +96,9 @@ impl Shared {
             let free_bytes = self.disk.free_bytes(path.parent().unwrap_or(path)).unwrap_or(0);
             return StoreError::NoSpace { path: path.to_owned(), free_bytes };
         }
+        if error.kind() == io::ErrorKind::InvalidData {
+            return StoreError::Damaged { path: path.to_owned(), reason: error.to_string() };
+        }
         StoreError::Io { what, path: path.to_owned(), reason: error.to_string() }
     }
 }
@@ -98,9 +109,4 @@ const fn sync_threads(durability: Durability) -> usize {
         Durability::Sync => 0,
         Durability::Async => 2,
     }
-}
-
-/// Is the disk, or what we may have of it, full?
-pub(super) fn is_no_space(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

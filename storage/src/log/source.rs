@@ -6,10 +6,8 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 use super::buffers::Buffer;
-use super::directory::Directory;
 use super::files::FileKey;
-use super::format::block::Place;
-use super::windows::Windows;
+use super::read_cache::ReadCache;
 use crate::disk::DiskFile;
 
 /// Files are read in pieces that begin at a multiple of it. Bytes.
@@ -24,28 +22,42 @@ const BY_ITSELF: usize = 256 << 10;
 /// What a disk that cannot read a window is asked for one by one. Bytes.
 const PAGE: usize = 4096;
 
+/// The window number under which a segment header is cached.
+const HEAD: u64 = u64::MAX;
+
+/// Enough for the header of a block with a few short topics. Bytes.
+const FIRST_HEADER_GUESS: usize = 256;
+
 /// A stretch of one segment file, up to an end.
 #[derive(Debug)]
 pub(super) struct Source<'a> {
     file: Arc<dyn DiskFile>,
     end: u64,
-    cache: Option<(&'a Windows, FileKey)>,
+    cache: Option<(&'a ReadCache, FileKey)>,
     last: Option<(u64, Bytes)>,
+    unreadable_until: u64,
+    /// How many bytes to read for the next block header. Headers of one log tend to have the same length.
+    pub(super) header_guess: usize,
 }
 
 impl<'a> Source<'a> {
     /// Reads for itself.
     pub(super) fn plain(file: Arc<dyn DiskFile>, end: u64) -> Self {
-        Self { file, end, cache: None, last: None }
+        Self { file, end, cache: None, last: None, unreadable_until: 0, header_guess: FIRST_HEADER_GUESS }
     }
 
     /// Reads through the shared windows. What lies below `end` must not change any more.
-    pub(super) fn cached(file: Arc<dyn DiskFile>, end: u64, windows: &'a Windows, key: FileKey) -> Self {
-        Self { file, end, cache: Some((windows, key)), last: None }
+    pub(super) fn cached(file: Arc<dyn DiskFile>, end: u64, windows: &'a ReadCache, key: FileKey) -> Self {
+        Self { file, end, cache: Some((windows, key)), last: None, unreadable_until: 0, header_guess: FIRST_HEADER_GUESS }
     }
 
     pub(super) fn end(&self) -> u64 {
         self.end
+    }
+
+    /// The end of the last range that the disk failed to read, or 0.
+    pub(super) fn unreadable_until(&self) -> u64 {
+        self.unreadable_until
     }
 
     /// `len` bytes from `offset` on; fewer if the source or the file ends before.
@@ -71,20 +83,40 @@ impl<'a> Source<'a> {
         Ok(whole.freeze())
     }
 
-    /// A few bytes from `offset` on, without a read of the whole window if that is not in memory: for who looks here and there.
+    /// Like `fetch`, but reads only the requested bytes if they are not in memory.
     pub(super) fn glance(&mut self, offset: u64, len: usize) -> io::Result<Bytes> {
-        let within = usize::try_from(offset % WINDOW).unwrap_or(0);
         let len = len.min(usize::try_from(self.end.saturating_sub(offset)).unwrap_or(usize::MAX));
-        match self.peek(offset / WINDOW, within + len) {
-            Some(_) => self.fetch(offset, len),
-            None => self.read_alone(offset, len),
-        }
+        if self.is_cached(offset, len) { self.fetch(offset, len) } else { self.read_alone(offset, len) }
+    }
+
+    /// The first `len` bytes of the file. They are cached by themselves, because the reader of every partition needs the header.
+    pub(super) fn head(&mut self, len: usize) -> io::Result<Bytes> {
+        let Some((cache, key)) = self.cache else { return self.glance(0, len) };
+        let head = cache.get(key, HEAD, len, || Source::plain(Arc::clone(&self.file), self.end).glance(0, len))?;
+        Ok(head.slice(..len.min(head.len())))
+    }
+
+    /// Whether the windows that hold these bytes are in memory.
+    pub(super) fn is_cached(&self, offset: u64, len: usize) -> bool {
+        let (number, size) = (offset / WINDOW, WINDOW as usize);
+        let until = (offset % WINDOW) as usize + len;
+        self.peek(number, until.min(size)).is_some() && (until <= size || self.peek(number + 1, until - size).is_some())
+    }
+
+    /// Asks the kernel to read ahead from `offset` to the end of the next window.
+    pub(super) fn prefetch(&self, offset: u64) {
+        let window_end = (offset / WINDOW + 1) * WINDOW;
+        self.file.prefetch(offset..self.end.min(window_end + WINDOW));
+        self.was_read(offset, self.end.min(window_end).saturating_sub(offset) as usize);
     }
 
     /// Reads a stretch past the windows. What the disk cannot read is missing at its end.
-    fn read_alone(&self, offset: u64, len: usize) -> io::Result<Bytes> {
+    fn read_alone(&mut self, offset: u64, len: usize) -> io::Result<Bytes> {
         match read_into(&*self.file, offset, self.buffer(len)) {
-            Err(error) if is_unreadable(&error) => Ok(Bytes::new()),
+            Err(error) if is_unreadable(&error) => {
+                self.unreadable_until = self.unreadable_until.max(offset + len as u64);
+                Ok(Bytes::new())
+            }
             read => {
                 let bytes = read?;
                 self.cache.inspect(|(windows, _)| windows.count_read(bytes.len()));
@@ -99,20 +131,6 @@ impl<'a> Source<'a> {
         let own = self.last.as_ref().filter(|(n, _)| *n == number).map(|(_, window)| window.clone());
         let found = own.or_else(|| self.cache.and_then(|(windows, key)| windows.peek(key, number)));
         found.filter(|window| window.len() >= wanted)
-    }
-
-    /// What is known of where blocks begin in the window around `offset`, where one does; goes along them if nothing is.
-    pub(super) fn directory(&mut self, place: &Place, offset: u64) -> io::Result<Option<Arc<Directory>>> {
-        let Some((windows, key)) = self.cache else { return Ok(None) };
-        let number = offset / WINDOW;
-        if let Some(known) = windows.directory(key, number).filter(|known| known.start() <= offset) {
-            return Ok(Some(known));
-        }
-        let within = usize::try_from(offset % WINDOW).unwrap_or(0);
-        let window = self.window(number, within + 1)?;
-        let built = Arc::new(Directory::build(&window, place, offset, self.end));
-        windows.keep_directory(key, number, Arc::clone(&built));
-        Ok(Some(built))
     }
 
     /// The window of that number, with at least its first `wanted` bytes if they are there.
@@ -135,12 +153,12 @@ impl<'a> Source<'a> {
         self.cache.map_or_else(|| Buffer::new(len), |(windows, _)| windows.buffer(len))
     }
 
-    fn read_window(&self, number: u64) -> io::Result<Bytes> {
+    fn read_window(&mut self, number: u64) -> io::Result<Bytes> {
         let begin = number.saturating_mul(WINDOW);
         let len = self.end.saturating_sub(begin).min(WINDOW);
         let len = usize::try_from(len).unwrap_or(0);
         match read_into(&*self.file, begin, self.buffer(len)) {
-            Err(error) if is_unreadable(&error) => Ok(read_what_can_be_read(&*self.file, begin, len)),
+            Err(error) if is_unreadable(&error) => Ok(read_what_can_be_read(&*self.file, begin, len, &mut self.unreadable_until)),
             read => read.inspect(|window| self.was_read(begin, window.len())),
         }
     }
@@ -171,13 +189,15 @@ fn is_unreadable(error: &io::Error) -> bool {
 }
 
 /// A window in which some pages cannot be read: zeros stand for them, so that what lies in the others is not lost with them.
-fn read_what_can_be_read(file: &dyn DiskFile, begin: u64, len: usize) -> Bytes {
+fn read_what_can_be_read(file: &dyn DiskFile, begin: u64, len: usize, unreadable_until: &mut u64) -> Bytes {
     let mut window = BytesMut::zeroed(len);
     for (n, page) in window.chunks_mut(PAGE).enumerate() {
         if let Ok(read) = read_into(file, begin + (n * PAGE) as u64, Buffer::new(page.len()))
             && let Some(place) = page.get_mut(..read.len())
         {
             place.copy_from_slice(&read);
+        } else {
+            *unreadable_until = (*unreadable_until).max(begin + (n * PAGE + page.len()) as u64);
         }
     }
     window.freeze()

@@ -1,23 +1,25 @@
 //! The store: all queues of one data folder.
 
 use std::collections::HashMap;
-use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::folder::{self, Owner};
-use super::intake::Command;
 use super::options::StoreOptions;
-use super::queue::{QueueHandle, QueueLog};
-use super::recovery::{Ending, recover};
+use super::queue::QueueHandle;
+use super::queue_dirs::{QueueDir, QueueDirs};
+use super::recovery::Ending;
+use super::retention::Command;
 use super::shared::Shared;
+use super::{folder, indexing};
 use crate::clock::Clock;
+use crate::data_format;
 use crate::disk::{Disk, create_dir_durably};
-use crate::store::{CommitListener, MessageStore, QueueSpec, QueueStore, StoreCounters, StoreError};
+use crate::store::{CommitListener, Leftover, MessageStore, QueueSpec, QueueStore, StoreCounters, StoreError, StoredQueue};
 
 /// The queues of one data folder, in segment files with a group commit.
 #[derive(Debug)]
@@ -28,17 +30,14 @@ pub struct SegmentStore {
 #[derive(Debug)]
 struct Core {
     shared: Arc<Shared>,
-    /// By name. The lock of a slot is held while its queue is opened or removed, by a thread of the store.
+    /// By lowercase name. The lock of a slot is held while its queue is opened or removed, by a thread of the store.
     slots: Mutex<HashMap<String, Arc<Mutex<Slot>>>>,
-    logs: AtomicU64,
     closed: AtomicBool,
     closing: tokio::sync::Mutex<()>,
 }
 
-#[derive(Debug, Default)]
-struct Slot {
-    log: Option<Arc<QueueLog>>,
-}
+/// The open queues whose names differ only in case, and so may compete for one directory.
+type Slot = HashMap<String, Arc<QueueHandle>>;
 
 impl SegmentStore {
     /// Opens the store in `options.data`, which this process must have for itself. Blocks, but not for long: queues are opened by
@@ -51,14 +50,14 @@ impl SegmentStore {
         let failed = |what, reason: String| StoreError::Io { what, path: path.clone(), reason };
         options.check().map_err(|bad| failed("open the store in", bad.to_string()))?;
         let queues = folder::queues_dir(&options.data);
-        create_dir_durably(&*disk, &queues)
+        data_format::check(&*disk, &path)
+            .and_then(|_| create_dir_durably(&*disk, &queues))
             .and_then(|()| folder::delete_removed(&*disk, &queues))
             .map_err(|error| failed("open the store in", error.to_string()))?;
         let shared = Shared::start(options, clock, disk).map_err(|error| failed("start threads for", error.to_string()))?;
         let core = Arc::new(Core {
             shared: Arc::new(shared),
             slots: Mutex::default(),
-            logs: AtomicU64::new(0),
             closed: AtomicBool::new(false),
             closing: tokio::sync::Mutex::default(),
         });
@@ -76,9 +75,17 @@ impl SegmentStore {
         self.core.shared.index.indexed_epoch(uid)
     }
 
-    /// Looks for expired messages now, as happens every `options.sweep`, and gives back their files.
+    /// Looks for expired messages now, as happens every `options.sweep`, and gives back their files. Also reopens failed logs.
     pub fn sweep(&self) {
         self.core.sweep();
+    }
+
+    fn run_blocking<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&Core) -> Result<T, StoreError> + Send + 'static,
+    ) -> BoxFuture<'_, Result<T, StoreError>> {
+        let core = Arc::clone(&self.core);
+        Box::pin(async move { self.core.shared.readers.run(move || job(&core)).await.unwrap_or(Err(StoreError::Closed)) })
     }
 }
 
@@ -93,18 +100,16 @@ impl Drop for SegmentStore {
 }
 
 impl Core {
-    fn slots(&self) -> MutexGuard<'_, HashMap<String, Arc<Mutex<Slot>>>> {
-        self.slots.lock().unwrap_or_else(PoisonError::into_inner)
+    fn slots(&self) -> Vec<Arc<Mutex<Slot>>> {
+        self.slots.lock().values().cloned().collect()
     }
 
     fn slot(&self, name: &str) -> Arc<Mutex<Slot>> {
-        Arc::clone(self.slots().entry(name.to_owned()).or_default())
+        Arc::clone(self.slots.lock().entry(name.to_ascii_lowercase()).or_default())
     }
 
-    /// All logs that are open. Waits for those that are being opened.
-    fn open_logs(&self) -> Vec<Arc<QueueLog>> {
-        let slots: Vec<_> = self.slots().values().cloned().collect();
-        slots.iter().filter_map(|slot| lock(slot).log.clone()).collect()
+    fn dirs(&self) -> QueueDirs<'_> {
+        QueueDirs::new(&*self.shared.disk, &self.shared.options.data)
     }
 
     fn check_open(&self) -> Result<(), StoreError> {
@@ -113,14 +118,16 @@ impl Core {
 
     fn sweep(&self) {
         let index_is_new = self.shared.index.renew();
-        let slots: Vec<_> = self.slots().values().cloned().collect();
-        for slot in slots {
-            // One that is being opened has just looked at everything.
-            let log = slot.try_lock().ok().and_then(|slot| slot.log.clone());
-            if let Some(log) = log {
-                log.sweep();
+        for slot in self.slots() {
+            // A queue that is being opened has just been checked.
+            let Some(slot) = slot.try_lock() else { continue };
+            for (name, queue) in slot.iter() {
+                if let Err(error) = queue.heal() {
+                    tracing::warn!(queue = name, %error, "the log still cannot be written");
+                }
+                queue.committer().sweep();
                 if index_is_new {
-                    log.index_sealed();
+                    indexing::index_sealed(&queue.state());
                 }
             }
         }
@@ -136,7 +143,7 @@ impl Core {
         });
     }
 
-    fn open_queue(&self, spec: QueueSpec, listener: Arc<dyn CommitListener>) -> Result<Arc<QueueLog>, StoreError> {
+    fn open_queue(&self, spec: QueueSpec, listener: Arc<dyn CommitListener>) -> Result<Arc<QueueHandle>, StoreError> {
         self.check_open()?;
         let queues = folder::queues_dir(&self.shared.options.data);
         if !folder::is_queue_name(&spec.name) {
@@ -144,49 +151,58 @@ impl Core {
             return Err(StoreError::Io { what: "open a queue in", path: queues, reason });
         }
         let slot = self.slot(&spec.name);
-        let mut slot = lock(&slot);
+        let mut slot = slot.lock();
         // A close that began meanwhile does not see this queue.
         self.check_open()?;
         let mut ending = self.shared.index.ending_of(spec.uid);
-        if let Some(log) = slot.log.take() {
-            if log.spec == spec && !log.is_poisoned() {
-                log.set_listener(listener);
-                slot.log = Some(Arc::clone(&log));
-                return Ok(log);
+        if let Some(queue) = slot.remove(&spec.name) {
+            let state = queue.state();
+            if state.spec == spec && !state.health.is_poisoned() {
+                queue.committer().set_listener(listener);
+                slot.insert(spec.name, Arc::clone(&queue));
+                return Ok(queue);
             }
-            log.close();
-            self.shared.files.forget_log(log.number);
-            ending = Ending::Killed;
+            queue.close();
+            if state.spec.uid == spec.uid {
+                ending = Ending::Killed;
+            }
         }
-        let dir = queues.join(&spec.name);
-        let log = self.open_log(&dir, spec, listener, ending).map_err(|error| self.shared.error("open", &dir, &error))?;
-        slot.log = Some(Arc::clone(&log));
-        Ok(log)
+        let name = spec.name.clone();
+        let opened = QueueHandle::open(&self.shared, spec, listener, ending);
+        let queue = Arc::new(opened.map_err(|error| self.shared.error("open", &queues.join(&name), &error))?);
+        slot.insert(name, Arc::clone(&queue));
+        Ok(queue)
     }
 
-    fn open_log(
-        &self,
-        dir: &Path,
-        spec: QueueSpec,
-        listener: Arc<dyn CommitListener>,
-        ending: Ending,
-    ) -> std::io::Result<Arc<QueueLog>> {
-        let disk = &*self.shared.disk;
-        match folder::owner(disk, dir)? {
-            Owner::Queue(uid) if uid == spec.uid => {}
-            Owner::Queue(uid) => {
-                tracing::warn!(queue = spec.name, %uid, "data of another queue of this name, which is gone, is removed");
-                folder::remove(disk, dir)?;
-                folder::make(disk, dir, spec.uid)?;
-            }
-            Owner::Nobody | Owner::Unknown => folder::make(disk, dir, spec.uid)?,
+    fn stored_queues(&self) -> Result<Vec<StoredQueue>, StoreError> {
+        let dirs = self.dirs().list().map_err(|error| self.shared.error("list", &self.shared.options.data, &error))?;
+        Ok(dirs.into_iter().filter_map(|dir| self.describe(dir)).collect())
+    }
+
+    /// An open queue is described from memory, and an unreadable directory with a nil uid.
+    fn describe(&self, dir: QueueDir) -> Option<StoredQueue> {
+        let quarantined = dir.quarantine_number.is_some();
+        let slot = self.slot(&dir.name);
+        let slot = slot.try_lock();
+        let (uid, bytes) = match slot.as_ref().and_then(|slot| slot.get(&dir.name)).filter(|_| !quarantined) {
+            Some(queue) => (queue.state().spec.uid, queue.disk_bytes().filter(|bytes| *bytes > 0)?),
+            None => match self.dirs().describe(&dir) {
+                Ok(stored) => return stored,
+                // Removed since it was listed.
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
+                Err(_) => (Uuid::nil(), 0),
+            },
+        };
+        Some(StoredQueue { name: dir.name, uid, path: dir.path, bytes, quarantined })
+    }
+
+    fn leftover(&self, name: &str) -> Result<Option<Leftover>, StoreError> {
+        if !folder::is_queue_name(name) {
+            return Ok(None);
         }
-        let found = recover(disk, dir, &spec, ending)?;
-        let number = self.logs.fetch_add(1, SeqCst);
-        self.shared.index.opened(spec.uid);
-        let log = QueueLog::new(spec, number, dir.to_owned(), Arc::clone(&self.shared), listener, found);
-        log.index_sealed();
-        Ok(log)
+        let (slot, dirs) = (self.slot(name), self.dirs());
+        let _slot = slot.lock();
+        dirs.leftover(name).map_err(|error| self.shared.error("read", &dirs.path(name), &error))
     }
 
     fn remove_queue(&self, name: &str, uid: Uuid) -> Result<(), StoreError> {
@@ -195,42 +211,35 @@ impl Core {
             return Ok(());
         }
         let slot = self.slot(name);
-        let mut slot = lock(&slot);
+        let mut slot = slot.lock();
         self.check_open()?;
-        if let Some(log) = slot.log.take_if(|log| log.spec.uid == uid) {
-            log.close();
-            self.shared.files.forget_log(log.number);
+        if slot.get(name).is_some_and(|queue| queue.state().spec.uid == uid)
+            && let Some(queue) = slot.remove(name)
+        {
+            queue.close();
         }
         let shared = Arc::clone(&self.shared);
         self.shared.upkeep.submit(move || shared.index.remove_queue(uid));
-        let dir = folder::queues_dir(&self.shared.options.data).join(name);
-        let disk = &*self.shared.disk;
-        let remove = || match folder::owner(disk, &dir)? {
-            Owner::Queue(owner) if owner == uid => folder::remove(disk, &dir),
-            Owner::Queue(_) | Owner::Nobody | Owner::Unknown => Ok(()),
-        };
-        remove().map_err(|error| self.shared.error("remove", &dir, &error))
+        let dirs = self.dirs();
+        let removed = self.shared.manifest.remove(name, uid).and_then(|()| dirs.delete(name, uid));
+        removed.map_err(|error| self.shared.error("remove", &dirs.path(name), &error))
     }
 
     /// Has everything committed and ends the threads. Blocks.
     fn close(&self) {
         let mut closed = Vec::new();
-        for log in self.open_logs() {
-            if !log.is_poisoned() {
+        for slot in self.slots() {
+            for queue in slot.lock().values() {
                 // A failure shows in what the close returns.
-                drop(log.command(Command::KeepTrims));
-            }
-            if log.close() {
-                closed.push(log.spec.uid);
+                drop(queue.committer().submit(Command::SaveTrims));
+                if queue.close() {
+                    closed.push(queue.state().spec.uid);
+                }
             }
         }
         self.shared.stop();
         self.shared.index.close(&closed);
     }
-}
-
-fn lock(slot: &Mutex<Slot>) -> MutexGuard<'_, Slot> {
-    slot.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl MessageStore for SegmentStore {
@@ -239,20 +248,21 @@ impl MessageStore for SegmentStore {
         spec: QueueSpec,
         listener: Arc<dyn CommitListener>,
     ) -> BoxFuture<'_, Result<Arc<dyn QueueStore>, StoreError>> {
-        Box::pin(async move {
-            let core = Arc::clone(&self.core);
-            let opened = self.core.shared.readers.run(move || core.open_queue(spec, listener)).await;
-            opened.unwrap_or(Err(StoreError::Closed)).map(|log| Arc::new(QueueHandle(log)) as Arc<dyn QueueStore>)
-        })
+        self.run_blocking(move |core| Ok(core.open_queue(spec, listener)? as Arc<dyn QueueStore>))
     }
 
     fn remove_queue(&self, name: &str, uid: Uuid) -> BoxFuture<'_, Result<(), StoreError>> {
         let name = name.to_owned();
-        Box::pin(async move {
-            let core = Arc::clone(&self.core);
-            let removed = self.core.shared.readers.run(move || core.remove_queue(&name, uid)).await;
-            removed.unwrap_or(Err(StoreError::Closed))
-        })
+        self.run_blocking(move |core| core.remove_queue(&name, uid))
+    }
+
+    fn stored_queues(&self) -> BoxFuture<'_, Result<Vec<StoredQueue>, StoreError>> {
+        self.run_blocking(Core::stored_queues)
+    }
+
+    fn leftover(&self, name: &str) -> BoxFuture<'_, Result<Option<Leftover>, StoreError>> {
+        let name = name.to_owned();
+        self.run_blocking(move |core| core.leftover(&name))
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {

@@ -182,7 +182,10 @@ fn a_lost_or_emptied_segment_is_reported() {
                 if emptied {
                     edit(&disk, path, Vec::clear)
                 } else {
-                    disk.remove_file(path).unwrap()
+                    disk.remove_file(path).unwrap();
+                    let error = base.lab.try_open(disk.clone()).await.unwrap_err().to_string();
+                    assert!(error.contains(path.file_name().unwrap().to_str().unwrap()), "{what}: {error}");
+                    disk.create(path).unwrap();
                 }
                 let opened = base.lab.open(disk.clone()).await;
                 let lost = base.lost(&opened, &what).await;

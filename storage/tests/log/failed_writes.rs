@@ -41,7 +41,9 @@ async fn put_until_it_fails(lab: &Lab, ledger: &mut Ledger, opened: &crate::supp
 }
 
 async fn fail_at(fault: Fault, moment: u64, then: PowerCut) -> bool {
-    let lab = Lab::new(3);
+    let mut lab = Lab::new(3);
+    // A sweep would reopen the log before its rejections are checked.
+    lab.options.sweep = std::time::Duration::from_secs(3600);
     let disk = lab.disk();
     let at = format!("{fault:?} {moment} fails, then {then:?}");
     let mut ledger = Ledger::new(&lab);

@@ -24,6 +24,9 @@
 //! ```
 //! The place is part of the first CRC, so that the bytes of a block pass for one nowhere else: not in another epoch of the file, and
 //! not inside a message that happens to carry a copy of a log file.
+//!
+//! A later version must change the digit of the magic and keep the epoch at offset 8, or use a new kind or flag. Recovery then stops
+//! at such a block instead of taking it for a torn write.
 
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{MAX_TOPICS, TopicTable};
@@ -82,6 +85,18 @@ impl BlockHeader {
         self.number.saturating_add(u64::from(self.count))
     }
 
+    /// The number of messages at or above `from`, if the ids in the header tell: those of one millisecond are usually consecutive.
+    pub(in crate::log) fn count_from(&self, from: MessageId) -> Option<u64> {
+        let up_to_last = |id: MessageId| u64::from(self.last.sequence.abs_diff(id.sequence)) + 1;
+        if from <= self.first {
+            return Some(self.count.into());
+        }
+        if from > self.last {
+            return Some(0);
+        }
+        (self.first.timestamp == self.last.timestamp && up_to_last(self.first) == u64::from(self.count)).then(|| up_to_last(from))
+    }
+
     /// The front of the partition, if it is gone up to the end of this block.
     pub(in crate::log) fn trim_behind(&self, why: MissingReason) -> Trim {
         let bytes = self.bytes_before.saturating_add(u64::from(self.body_len));
@@ -101,7 +116,11 @@ impl Place {
         Self { epoch, seed: crc32c::crc32c_append(crc32c::crc32c(uid.as_bytes()), &epoch.to_be_bytes()) }
     }
 
-    fn crc(&self, offset: u64, rest: &[u8]) -> u32 {
+    pub(in crate::log) fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
+    pub(in crate::log) fn crc(&self, offset: u64, rest: &[u8]) -> u32 {
         crc32c::crc32c_append(crc32c::crc32c_append(self.seed, &offset.to_be_bytes()), rest)
     }
 
@@ -139,23 +158,19 @@ impl Place {
 
     /// Reads the header of the block at `offset`; `bytes` begin there and may go on behind it.
     pub(in crate::log) fn decode(&self, bytes: &[u8], offset: u64) -> Decoded {
-        let Some(header_len) = self.claimed_len(bytes) else { return Decoded::NoBlock };
+        let Some(header_len) = self.claimed_len(bytes) else {
+            return self.other_version(bytes).map_or(Decoded::NoBlock, Decoded::Unsupported);
+        };
         let Some(all) = bytes.get(..header_len) else { return Decoded::Longer(header_len) };
-        decode_all(all, |stored, rest| stored == self.crc(offset, rest)).map_or(Decoded::NoBlock, Decoded::Block)
+        decode_all(all, |stored, rest| stored == self.crc(offset, rest)).unwrap_or(Decoded::NoBlock)
     }
 
-    /// Of the block at `offset`, only what is needed to pass it: partition (`NO_PARTITION` for control records) and length with its
-    /// body. `None` if it is none, or if more bytes are needed to tell.
-    pub(in crate::log) fn pass(&self, bytes: &[u8], offset: u64) -> Option<(i16, u64)> {
-        let header_len = self.claimed_len(bytes)?;
-        let header = bytes.get(..header_len)?;
-        let mut taker = Taker(header.get(4..)?);
-        if taker.u32()? != self.crc(offset, taker.0) {
-            return None;
-        }
-        let body_len = Taker(header.get(20..)?).u32()?;
-        let partition = Taker(header.get(40..)?).i16()?;
-        Some((partition, header_len as u64 + u64::from(body_len)))
+    /// Names the version of a block whose magic has another digit. The epoch tells it from stale bytes of a recycled file.
+    fn other_version(&self, bytes: &[u8]) -> Option<String> {
+        let mut taker = Taker(bytes);
+        let [b'H', b'Q', b'B', version @ b'2'..=b'9'] = taker.take()? else { return None };
+        taker.u32()?;
+        (taker.u64()? == self.epoch).then(|| format!("block version HQB{} (supported: HQB1)", char::from(version)))
     }
 
     /// Do these bytes begin like a block of this epoch, whatever their CRC says?
@@ -183,9 +198,11 @@ pub(in crate::log) enum Decoded {
     Longer(usize),
     /// No block of this place, or a damaged one.
     NoBlock,
+    /// A block that a newer release wrote. The text names what is unknown.
+    Unsupported(String),
 }
 
-fn decode_all(all: &[u8], crc_fits: impl FnOnce(u32, &[u8]) -> bool) -> Option<BlockHeader> {
+fn decode_all(all: &[u8], crc_fits: impl FnOnce(u32, &[u8]) -> bool) -> Option<Decoded> {
     let mut taker = Taker(all);
     taker.take::<4>()?;
     let crc = taker.u32()?;
@@ -196,9 +213,12 @@ fn decode_all(all: &[u8], crc_fits: impl FnOnce(u32, &[u8]) -> bool) -> Option<B
     let kind = match taker.u8()? {
         1 => Kind::Messages,
         2 => Kind::Control,
-        _ => return None,
+        kind => return Some(Decoded::Unsupported(format!("block kind {kind}"))),
     };
     let flags = taker.u8()?;
+    if flags & !TOPICS_NOTED != 0 {
+        return Some(Decoded::Unsupported(format!("block flags {flags:#04x}")));
+    }
     let header_len = usize::from(taker.u16()?);
     let header = BlockHeader {
         kind,
@@ -216,7 +236,7 @@ fn decode_all(all: &[u8], crc_fits: impl FnOnce(u32, &[u8]) -> bool) -> Option<B
         arrival_ms: taker.i64()?,
         topics: if flags & TOPICS_NOTED == 0 { TopicTable::Many } else { decode_topics(&mut taker)? },
     };
-    Some(header)
+    Some(Decoded::Block(header))
 }
 
 /// Bytes of the header of a block with these topics.
@@ -304,7 +324,6 @@ mod tests {
             place().encode(&header, offset, &mut bytes);
             prop_assert_eq!(bytes.len(), header.header_len);
             bytes.extend_from_slice(&behind);
-            prop_assert_eq!(place().pass(&bytes, offset), Some((header.partition, header.total_len())));
             prop_assert_eq!(place().decode(&bytes, offset), Decoded::Block(header));
             prop_assume!(other != offset);
             prop_assert_eq!(place().decode(&bytes, other), Decoded::NoBlock);
@@ -320,7 +339,6 @@ mod tests {
             prop_assert!(!matches!(place().decode(&bytes[..at], 0), Decoded::Block(_)));
             bytes[at] ^= 1u8 << bit;
             prop_assert!(!matches!(place().decode(&bytes, 0), Decoded::Block(_)));
-            prop_assert_eq!(place().pass(&bytes, 0), None);
         }
 
         #[test]

@@ -145,6 +145,12 @@ impl SegmentHeader {
         (found.table_end() <= found.data_start && found.data_start <= MAX_LEN).then_some(found)
     }
 
+    /// The version in the magic, if it is not the supported one.
+    pub(in crate::log) fn other_version(bytes: &[u8]) -> Option<char> {
+        let magic @ [b'H', b'Q', b'S', b'E', b'G', b'M', version @ b'1'..=b'9', _] = Taker(bytes).take()? else { return None };
+        (magic[6] != MAGIC[6]).then_some(char::from(version))
+    }
+
     fn table_end(&self) -> u64 {
         FIXED_LEN as u64 + u64::from(self.partitions) * ENTRY_LEN as u64
     }

@@ -188,6 +188,11 @@ impl Index {
         self.checkpoint().queues.get(&uid).map_or(Ending::PowerCut, |mark| mark.left.ending(self.boot.as_deref()))
     }
 
+    /// The queues that this or an earlier run opened.
+    pub(super) fn queues(&self) -> Vec<Uuid> {
+        self.checkpoint().queues.keys().copied().collect()
+    }
+
     /// A queue is open from now on.
     pub(super) fn opened(&self, uid: Uuid) {
         self.checkpoint().queues.entry(uid).or_default().left = Left::Open(self.boot.clone());
@@ -269,6 +274,12 @@ impl Index {
             tracing::warn!(%error, "the checkpoint cannot be written: the next start has more to look at");
         }
     }
+}
+
+/// The queues that the last run closed cleanly. Writes nothing.
+pub(super) fn closed_queues(disk: &dyn Disk, data: &Path) -> io::Result<Vec<Uuid>> {
+    let queues = Checkpoint::read(disk, data)?.unwrap_or_default().begin_run(None).queues;
+    Ok(queues.into_iter().filter(|(_, mark)| mark.left == Left::Closed).map(|(uid, _)| uid).collect())
 }
 
 /// Harm that tests do.

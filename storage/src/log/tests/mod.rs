@@ -3,9 +3,14 @@
 mod behind;
 mod faults;
 mod index;
+mod missing_data;
+mod quarantine;
+mod read_cost;
 mod reading;
 mod recovery;
 mod recycling;
+mod reopening;
+mod verify;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -67,6 +72,18 @@ impl Rig {
         let commits = Arc::new(Recorder::default());
         let opened = store.open_queue(self.spec.clone(), Arc::clone(&commits) as _).await?;
         Ok(Queue { spec: self.spec.clone(), store: opened, commits })
+    }
+
+    /// Writes 60 messages to partition 1, in three segments, and closes the store.
+    async fn three_segments(&self) -> Vec<PathBuf> {
+        let store = self.open();
+        let queue = self.queue(&store).await;
+        for _ in 0..60 {
+            queue.put(1, &[&"x".repeat(2500)]).await;
+        }
+        store.close().await;
+        assert_eq!(self.files(".segment").len(), 3);
+        self.files(".segment")
     }
 
     /// The power is cut and comes back.

@@ -208,3 +208,19 @@ async fn the_oldest_blocks_of_all_queues_leave_memory_first() {
     assert!(store.counters().tail_cache_bytes <= 100_000);
     store.close().await;
 }
+
+#[tokio::test]
+async fn truncated_messages_do_not_become_expired_ones() {
+    let rig = Rig::simulated();
+    let store = rig.open();
+    let queue = rig.queue(&store).await;
+    queue.put(0, &["v"; 10]).await;
+    queue.store.truncate().await.unwrap();
+    queue.put(0, &["v"; 3]).await;
+    rig.clock.advance(rig.spec.ttl_ms + 1);
+    for _ in 0..2 {
+        let found = queue.all(0).await;
+        assert_eq!([MissingReason::Truncated, MissingReason::Expired].map(|why| found.missing_because(why)), [10, 3]);
+    }
+    assert_eq!((queue.store.truncated_below(0), store.counters().expired_messages), (10, 3));
+}

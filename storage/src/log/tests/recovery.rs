@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::super::folder::segment_path;
 use super::super::format::block::Place;
 use super::super::format::header::{FIXED_LEN, SegmentHeader};
-use super::super::recovery::{Ending, recover};
+use super::super::recovery::{Ending, Recovered, Scan};
 use super::super::replay::replay;
 use super::super::scan::block_at;
 use super::super::source::Source;
@@ -41,6 +41,10 @@ pub(super) fn block_ends(rig: &Rig, path: &Path) -> Vec<u64> {
     ends
 }
 
+fn recover(disk: &SimulatedDisk, rig: &Rig, ending: Ending) -> Recovered {
+    Scan::read(disk, &rig.dir(), UID, rig.spec.partitions, ending).unwrap().recover(&rig.spec).unwrap()
+}
+
 /// A folder with one segment of these bytes.
 fn folder_with(rig: &Rig, bytes: &[u8]) -> SimulatedDisk {
     let disk = SimulatedDisk::new();
@@ -61,9 +65,9 @@ async fn a_file_cut_anywhere_keeps_all_whole_blocks() {
         let whole = ends.iter().filter(|end| **end <= cut).count() - 1;
         for ending in ENDINGS {
             let disk = folder_with(&rig, &bytes[..cut as usize]);
-            let found = recover(&disk, &rig.dir(), &rig.spec, ending).unwrap();
+            let found = recover(&disk, &rig, ending);
             assert_eq!(found.segments[&1].end(), ends[whole], "cut at {cut}, {ending:?}");
-            let blocks: Vec<u64> = found.partitions.iter().map(|p| p.mark.committed.next_number).collect();
+            let blocks: Vec<u64> = found.marks.iter().map(|mark| mark.committed.next_number).collect();
             let wanted = [0, 1].map(|p| (p..whole).step_by(2).map(|n| 1 + n as u64 % 3).sum::<u64>());
             assert_eq!(blocks, wanted, "cut at {cut}, {ending:?}");
             assert_eq!(found.damages, []);
@@ -81,7 +85,7 @@ async fn what_is_appended_to_a_file_is_no_block() {
     for behind in [&[0; 64][..], &random, b"HQB1", last_block, &blocks[ends[0] as usize..]] {
         for (before, ending) in [blocks, &bytes].into_iter().flat_map(|before| ENDINGS.map(|ending| (before, ending))) {
             let disk = folder_with(&rig, &[before, behind].concat());
-            let found = recover(&disk, &rig.dir(), &rig.spec, ending).unwrap();
+            let found = recover(&disk, &rig, ending);
             assert_eq!(found.segments[&1].end(), ends[6], "{} bytes behind {}, {ending:?}", behind.len(), before.len());
             assert_eq!(found.damages, []);
         }
@@ -165,7 +169,7 @@ async fn a_torn_group_is_cut_after_a_power_cut_and_kept_otherwise() {
     bytes[first.0 as usize + 100] ^= 1;
     for ending in ENDINGS {
         let disk = folder_with(&rig, &bytes);
-        let found = recover(&disk, &rig.dir(), &rig.spec, ending).unwrap();
+        let found = recover(&disk, &rig, ending);
         let wanted = if ending == Ending::PowerCut { first.0 } else { second.1 };
         assert_eq!(found.segments[&1].end(), wanted, "{ending:?}");
     }
@@ -220,7 +224,7 @@ async fn a_damaged_header_costs_no_message() {
 }
 
 #[tokio::test]
-async fn a_missing_segment_is_told_and_the_rest_is_served() {
+async fn a_segment_that_was_given_up_is_reported_and_the_rest_is_served() {
     let rig = Rig::simulated().without_tail();
     let store = rig.open();
     let queue = rig.queue(&store).await;
@@ -230,7 +234,7 @@ async fn a_missing_segment_is_told_and_the_rest_is_served() {
     }
     store.close().await;
     let segments = rig.files(".segment");
-    rig.disk.remove_file(&segments[1]).unwrap();
+    rig.replace(&segments[1], &[]);
     let store = rig.open();
     let queue = rig.queue(&store).await;
     let (found, damaged) = numbers(&queue, 0).await;

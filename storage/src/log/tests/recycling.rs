@@ -140,3 +140,19 @@ async fn what_readers_were_told_has_expired_does_not_come_back_with_a_slow_clock
     assert_eq!(queue.all(0).await.ids(), kept);
     store.close().await;
 }
+
+#[tokio::test]
+async fn disk_bytes_are_the_size_of_segments_and_spares() {
+    let rig = Rig::simulated();
+    rig.three_segments().await;
+    let actual = || [rig.files(".segment"), rig.files(".spare")].concat().iter().map(|path| rig.bytes(path).len() as u64).sum();
+    for _ in 0..2 {
+        let store = rig.open();
+        let queue = rig.queue(&store).await;
+        assert_eq!(queue.store.disk_bytes(), Some(actual()));
+        queue.put(0, &["v"]).await;
+        queue.store.truncate().await.unwrap();
+        store.close().await;
+        assert_eq!(queue.store.disk_bytes(), Some(actual()));
+    }
+}

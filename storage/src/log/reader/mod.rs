@@ -1,23 +1,32 @@
-//! Reading a partition: from memory, or going through the log.
+//! Reads a partition from the tail cache or from the segments.
+
+mod count;
+mod directories;
+mod locate;
+mod topics;
+mod walk;
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::stored::StoredSlice;
+use hqueue_protocol::stored::TopicTable;
 
+pub(super) use self::count::Counter;
+use self::directories::Access;
+use self::locate::Locator;
+use self::topics::{count_matching, matching};
+use self::walk::{Met, Walk};
 use super::format::block::BlockHeader;
 use super::format::header::LogPosition;
 use super::format::table::{PartitionMark, Trim};
-use super::queue::QueueLog;
-use super::walk::{Met, Walk};
-use crate::store::{Block, Cursor, Missing, MissingReason, PlaceHint, ReadBatch, StoreError};
+use super::state::LogState;
+use crate::store::{Block, Cursor, Missing, MissingReason, PlaceHint, ReadBatch, TailRead};
 
-/// A read that has something in hand goes through so many bytes of the log at most.
+/// A read that has found blocks returns after covering this many bytes of the log.
 const WALKED_WITH_BLOCKS: u64 = 8 << 20;
 
-/// A read that has nothing in hand pauses at the end of a segment once it has gone through so many bytes.
+/// A read that has found none returns at the end of a segment after this many.
 const WALKED_WITHOUT: u64 = 32 << 20;
 
 /// What a read has so far.
@@ -37,7 +46,7 @@ impl Reading {
 
     /// Does a block of so many bytes still fit? The first always does.
     fn fits(&self, bytes: usize) -> bool {
-        self.batch.blocks.is_empty() || self.bytes.saturating_add(bytes) <= self.max_bytes
+        self.bytes == 0 || self.bytes.saturating_add(bytes) <= self.max_bytes
     }
 
     fn push(&mut self, block: Arc<Block>, at: LogPosition) {
@@ -46,15 +55,15 @@ impl Reading {
         self.batch.blocks.push(block);
     }
 
-    /// The reader goes on behind the block at `at`.
+    /// Moves the cursor past the block at `at`.
     fn pass(&mut self, last: MessageId, at: LogPosition) {
-        self.go_on_at(last.successor());
+        self.resume_at(last.successor());
         if self.batch.next.from == last.successor() {
             self.batch.next.hint = Some(PlaceHint { epoch: at.epoch, offset: at.offset });
         }
     }
 
-    fn go_on_at(&mut self, from: MessageId) {
+    fn resume_at(&mut self, from: MessageId) {
         if from > self.batch.next.from {
             self.batch.next = Cursor::at(from);
         }
@@ -70,19 +79,35 @@ impl Reading {
 
     fn at_end(mut self, mark: &PartitionMark) -> ReadBatch {
         if let Some(last) = mark.committed.last {
-            self.go_on_at(last.successor());
+            self.resume_at(last.successor());
         }
         self.batch.at_end = true;
         self.batch
     }
 }
 
-impl QueueLog {
+#[derive(Clone, Debug)]
+pub(super) struct LogReader {
+    log: Arc<LogState>,
+}
+
+impl LogReader {
+    pub(super) fn new(log: Arc<LogState>) -> Self {
+        Self { log }
+    }
+
+    /// The unexpired blocks from `from` on, if they are in memory.
+    pub(super) fn tail(&self, partition: i16, from: MessageId, max_bytes: usize) -> TailRead {
+        let now_ms = self.log.shared.expiry_now_ms();
+        let is_expired = |block: &Block| self.log.is_expired(block.arrival_ms, now_ms);
+        self.log.partition(partition).map_or(TailRead::End, |partition| partition.read_tail(from, max_bytes, is_expired))
+    }
+
     /// Reads from memory, if the position is there.
     pub(super) fn read_from_tail(&self, number: i16, from: MessageId, max_bytes: usize) -> Option<ReadBatch> {
-        let now_ms = self.shared.expiry_now_ms();
+        let now_ms = self.log.shared.expiry_now_ms();
         let mut reading = Reading::new(Cursor::at(from), max_bytes);
-        let mut partition = self.partition(number)?;
+        let mut partition = self.log.partition(number)?;
         let mark = partition.mark;
         if mark.committed.last.is_none_or(|last| from > last) {
             reading.batch.at_end = true;
@@ -91,8 +116,8 @@ impl QueueLog {
         let mut expired = Vec::new();
         for entry in partition.tail_from(from)? {
             let block = &entry.block;
-            if self.is_expired(block.arrival_ms, now_ms) {
-                reading.miss(MissingReason::Expired, count_from(block, from));
+            if self.log.is_expired(block.arrival_ms, now_ms) {
+                reading.miss(MissingReason::Expired, count_matching(&block.parts, from, &[]));
                 reading.pass(block.last, entry.at);
                 let number = block.number + u64::from(block.count);
                 let end = Trim { number, last: Some(block.last), bytes: entry.end_bytes, why: MissingReason::Expired };
@@ -105,29 +130,25 @@ impl QueueLog {
         }
         let gone: u64 = expired.into_iter().map(|(number, end)| partition.expired(number, end)).sum();
         drop(partition);
-        self.shared.counters.add(|c| &c.expired_messages, gone);
+        self.log.shared.counters.add(|c| &c.expired_messages, gone);
         Some(reading.at_end(&mark))
     }
 
-    /// Reads by going through the log. Blocks.
-    pub(super) fn read_cold(&self, number: i16, from: Cursor, max_bytes: usize) -> Result<ReadBatch, StoreError> {
-        // It may have come back into memory meanwhile, or the end may have been reached.
+    /// Reads from wherever the messages are. Does blocking I/O.
+    pub(super) fn read(&self, number: i16, from: Cursor, max_bytes: usize, topics: &[Vec<u8>]) -> io::Result<ReadBatch> {
         if let Some(found) = self.read_from_tail(number, from.from, max_bytes) {
             return Ok(found);
         }
-        self.is_read_cold.store(true, Relaxed);
-        self.go_through(number, from, max_bytes).map_err(|error| self.shared.error("read", &self.dir, &error))
-    }
-
-    fn go_through(&self, number: i16, from: Cursor, max_bytes: usize) -> io::Result<ReadBatch> {
-        let now_ms = self.shared.expiry_now_ms();
+        self.log.swap_read_cold(true);
+        let access = if topics.is_empty() { Access::Bodies } else { Access::Headers };
+        let now_ms = self.log.shared.expiry_now_ms();
         let (mark, mut reading, walk) = loop {
-            let mark = self.partition(number).map(|p| p.mark).unwrap_or_default();
+            let mark = self.log.mark(number);
             let mut reading = Reading::new(from, max_bytes);
             self.pass_trimmed(&mut reading, number, &mark)?;
-            let walk = Walk::begin(self, number, reading.batch.next, mark)?;
+            let walk = Walk::begin(&self.log, number, reading.batch.next, mark, access)?;
             // What has gone since the mark was taken would be passed without a word.
-            if self.partition(number).is_none_or(|p| p.mark.trim == mark.trim) {
+            if self.log.partition(number).is_none_or(|p| p.mark.trim == mark.trim) {
                 break (mark, reading, walk);
             }
         };
@@ -141,7 +162,7 @@ impl QueueLog {
                     let moved = last.is_some_and(|last| last >= reading.batch.next.from);
                     if let Some(last) = last.filter(|_| moved) {
                         self.miss_gap(&mut reading, number, &mark, walk.number(), std::mem::take(&mut gap));
-                        reading.go_on_at(last.successor());
+                        reading.resume_at(last.successor());
                     }
                     if moved && walk.walked() > WALKED_WITHOUT {
                         return Ok(reading.batch);
@@ -156,7 +177,7 @@ impl QueueLog {
                     if header.first > reading.from {
                         self.miss_gap(&mut reading, number, &mark, header.number, gap);
                     }
-                    if !self.take_block(&mut walk, &mut reading, &header, at, now_ms)? {
+                    if !self.take_block(&mut walk, &mut reading, &header, at, now_ms, topics)? {
                         return Ok(reading.batch);
                     }
                 }
@@ -170,18 +191,22 @@ impl QueueLog {
     /// Tells of `messages` messages up to the running number `end` that were not found: damage, unless they have gone since `mark`.
     fn miss_gap(&self, reading: &mut Reading, number: i16, mark: &PartitionMark, end: u64, messages: u64) {
         let first = end.saturating_sub(messages).max(mark.trim.number);
-        let trim = self.partition(number).map(|p| p.mark.trim).unwrap_or_default();
+        let trim = self.log.partition(number).map(|p| p.mark.trim).unwrap_or_default();
         let gone_meanwhile = trim.number.min(end).saturating_sub(first);
         reading.miss(trim.why, gone_meanwhile);
         reading.miss(MissingReason::Damaged, end.saturating_sub(first + gone_meanwhile));
     }
 
-    /// Tells of messages at or above the position that the trim has taken, and goes on behind them.
+    /// Reports the trimmed messages at or above the position, and moves past them.
     fn pass_trimmed(&self, reading: &mut Reading, number: i16, mark: &PartitionMark) -> io::Result<()> {
         let Trim { number: trimmed, last: Some(last), why, .. } = mark.trim else { return Ok(()) };
         if reading.from <= last {
-            reading.miss(why, trimmed.saturating_sub(self.number_from(number, reading.from, mark)?));
-            reading.go_on_at(last.successor());
+            let first = self.number_from(number, reading.from, mark)?;
+            // A trim only records its latest cause.
+            let truncated = self.log.partition(number).map_or(0, |p| p.truncated_below).min(trimmed).max(first);
+            reading.miss(MissingReason::Truncated, truncated - first);
+            reading.miss(why, trimmed.saturating_sub(truncated));
+            reading.resume_at(last.successor());
         }
         Ok(())
     }
@@ -194,25 +219,28 @@ impl QueueLog {
         header: &BlockHeader,
         at: LogPosition,
         now_ms: i64,
+        topics: &[Vec<u8>],
     ) -> io::Result<bool> {
         if header.last < reading.batch.next.from {
             return Ok(true);
         }
-        if self.is_expired(header.arrival_ms, now_ms) {
+        if self.log.is_expired(header.arrival_ms, now_ms) {
             reading.miss(MissingReason::Expired, walk.count_from(header, at, reading.from)?);
             reading.pass(header.last, at);
-            self.note_expired(header);
+            self.log.note_expired(header);
             return Ok(true);
+        }
+        if matching(&header.topics, header.count, topics) == Some(0) {
+            return self.skip_unwanted(walk, reading, header, at, topics).map(|()| true);
         }
         if !reading.fits(usize::try_from(header.body_len).unwrap_or(usize::MAX)) {
             return Ok(false);
         }
-        let Some(bytes) = walk.body(header, at)? else {
+        let Some(part) = walk.body(header, at)? else {
             reading.miss(MissingReason::Damaged, u64::from(header.count));
             reading.pass(header.last, at);
             return Ok(true);
         };
-        let part = StoredSlice { bytes, count: header.count, first: header.first, last: header.last };
         let block = Block {
             partition: header.partition,
             number: header.number,
@@ -226,13 +254,53 @@ impl QueueLog {
         reading.push(Arc::new(block), at);
         Ok(true)
     }
-}
 
-/// Messages of a block at or above `from`.
-pub(super) fn count_from(block: &Block, from: MessageId) -> u64 {
-    if from <= block.first {
-        return u64::from(block.count);
+    /// Adds one empty block in place of an unwanted block and the unwanted ones after it.
+    fn skip_unwanted(
+        &self,
+        walk: &mut Walk<'_>,
+        reading: &mut Reading,
+        header: &BlockHeader,
+        at: LogPosition,
+        topics: &[Vec<u8>],
+    ) -> io::Result<()> {
+        // Before a step of the clock, a later block may have expired although this one has not.
+        let unwanted = |table: &TopicTable, count| matching(table, count, topics).filter(|matched| *matched == 0);
+        let skipped = if at >= self.log.last_step() { walk.skip(unwanted)? } else { None };
+        let (last, at) = skipped.as_ref().map_or((header, at), |skipped| (&skipped.last, skipped.at));
+        let block = Block {
+            partition: header.partition,
+            number: header.number,
+            arrival_ms: header.arrival_ms,
+            first: header.first,
+            last: last.last,
+            count: u32::try_from(last.end_number() - header.number).unwrap_or(u32::MAX),
+            topics: TopicTable::default(),
+            parts: Vec::new(),
+        };
+        reading.push(Arc::new(block), at);
+        Ok(())
     }
-    let messages = block.parts.iter().flat_map(StoredSlice::messages).filter_map(Result::ok);
-    messages.filter(|message| message.id >= from).count() as u64
+
+    /// The running number of the first message at or above `from`. If its segment is removed, this is a lower bound from the index.
+    fn number_from(&self, partition: i16, from: MessageId, mark: &PartitionMark) -> io::Result<u64> {
+        let log = &*self.log;
+        let mut walk = loop {
+            let Some(start) = Locator::new(log).locate(partition, from, None)?.filter(|start| !start.is_below_oldest) else {
+                return Ok(log.shared.index.floor(log.spec.uid, partition, from).map_or(0, |entry| entry.number));
+            };
+            if let Some(walk) = Walk::begin_at(log, partition, from, start, *mark, Access::Headers)? {
+                break walk;
+            }
+        };
+        loop {
+            match walk.next_block()? {
+                Met::Block { header, at } if header.last >= from => {
+                    return Ok(header.end_number() - walk.count_from(&header, at, from)?);
+                }
+                Met::Block { .. } | Met::Gap { .. } | Met::SegmentEnd { .. } => {}
+                Met::End => return Ok(mark.committed.next_number),
+            }
+        }
+    }
 }

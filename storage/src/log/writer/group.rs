@@ -6,11 +6,11 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use hqueue_protocol::stored::{StoredSlice, TopicTable};
 
-use super::format::block::{BlockHeader, FIXED_LEN, Kind, NO_PARTITION, Place, header_len};
-use super::format::header::LogPosition;
-use super::intake::WaitingPart;
-use super::segment::SegmentIndex;
 use crate::disk::zeros;
+use crate::log::format::block::{BlockHeader, FIXED_LEN, Kind, NO_PARTITION, Place, header_len};
+use crate::log::format::header::LogPosition;
+use crate::log::intake::{Answer, WaitingPart};
+use crate::log::segment::SegmentIndex;
 use crate::store::Block;
 
 /// No batch is added to a block that has so many bytes.
@@ -39,7 +39,7 @@ struct GroupBlock {
 
 /// What a partition contributes, before it has a place.
 #[derive(Debug)]
-pub(super) struct Contribution {
+pub(in crate::log) struct Contribution {
     pub(super) partition: i16,
     count: u32,
     bytes: usize,
@@ -49,15 +49,15 @@ pub(super) struct Contribution {
     joining: Option<(StoredSlice, BytesMut)>,
 }
 
-/// Where a partition stands when a block of it is made.
+/// The messages and bytes of a partition before a block.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Standing {
+pub(super) struct PartitionOffset {
     pub(super) number: u64,
     pub(super) bytes_before: u64,
 }
 
 /// Puts batches together to blocks: those of one partition in their order, about 1 MiB a block, no batch divided.
-pub(super) fn contributions(mut waiting: Vec<WaitingPart>) -> (Vec<Contribution>, Vec<super::intake::Answer>) {
+pub(in crate::log) fn contributions(mut waiting: Vec<WaitingPart>) -> (Vec<Contribution>, Vec<Answer>) {
     // Stable: the order within a partition stays.
     waiting.sort_by_key(|part| part.partition);
     let mut made: Vec<Contribution> = Vec::new();
@@ -131,7 +131,7 @@ impl Group {
         place: &Place,
         start: LogPosition,
         made: Contribution,
-        standing: Standing,
+        offset: PartitionOffset,
         arrival_ms: i64,
         group: u64,
     ) {
@@ -146,8 +146,8 @@ impl Group {
             group,
             partition: made.partition,
             count: made.count,
-            number: standing.number,
-            bytes_before: standing.bytes_before,
+            number: offset.number,
+            bytes_before: offset.bytes_before,
             first,
             last,
             arrival_ms,
@@ -155,7 +155,7 @@ impl Group {
         };
         let block = Block {
             partition: made.partition,
-            number: standing.number,
+            number: offset.number,
             arrival_ms,
             first,
             last,

@@ -1,10 +1,7 @@
-//! The sweep: gives back what has expired, and makes durable what readers were told has.
+//! Decides what the periodic sweep does with a log.
 
-use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
-
-use super::intake::Command;
-use super::queue::QueueLog;
+use super::Command;
+use crate::log::state::LogState;
 
 /// What a sweep has to do with one log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,24 +27,16 @@ pub(super) fn expired(segments: &[(u64, i64)], newest_has_blocks: bool, is_expir
     }
 }
 
-impl QueueLog {
-    /// Has done what a sweep has to do, without waiting for it.
-    pub(super) fn sweep(self: &Arc<Self>) {
-        let now_ms = self.shared.expiry_now_ms();
-        let segments = self.segments.all();
-        let newest_has_blocks = segments.last().is_some_and(|newest| newest.has_blocks());
-        let arrivals: Vec<(u64, i64)> = segments.iter().map(|segment| (segment.epoch, segment.last_arrival_ms())).collect();
-        drop(segments);
-        let command = match expired(&arrivals, newest_has_blocks, |arrival_ms| self.is_expired(arrival_ms, now_ms)) {
-            Expired::All => Some(Command::DropAll),
-            Expired::Below(epoch) => Some(Command::DropBelow(epoch)),
-            Expired::Nothing if !self.unkept_trims().is_empty() => Some(Command::KeepTrims),
-            Expired::Nothing => self.has_retired.load(Relaxed).then_some(Command::GiveBack),
-        };
-        if let Some(command) = command {
-            // Whoever commits reports what goes wrong; the next sweep tries again.
-            drop(self.command(command));
-        }
+/// The retention work that is due, if any. Does no I/O.
+pub(in crate::log) fn due_command(log: &LogState) -> Option<Command> {
+    let now_ms = log.shared.expiry_now_ms();
+    let segments = log.segments.all();
+    let newest_has_blocks = segments.last().is_some_and(|newest| newest.has_blocks());
+    let arrivals: Vec<_> = segments.iter().map(|segment| (segment.epoch, segment.last_arrival_ms())).collect();
+    match expired(&arrivals, newest_has_blocks, |arrival_ms| log.is_expired(arrival_ms, now_ms)) {
+        Expired::All => Some(Command::ExpireAll),
+        Expired::Below(epoch) => Some(Command::ExpireBelow(epoch)),
+        Expired::Nothing => (!log.unsaved_trims().is_empty()).then_some(Command::SaveTrims),
     }
 }
 

@@ -1,0 +1,102 @@
+//! The format version of a data directory: a number in `<data>/format`. A directory without that file has version 1.
+
+use std::fmt::Display;
+use std::io::{self, ErrorKind};
+use std::path::Path;
+
+use crate::disk::{Disk, read_file, write_file_atomically};
+
+/// The version that this release writes, and the newest that it reads. Raise it before writing a new kind of block.
+pub const VERSION: u32 = 1;
+
+/// The file whose first line is the broker's name.
+pub const BROKER_NAME_FILE: &str = "broker-name";
+
+const FORMAT_FILE: &str = "format";
+const MAX_FILE_BYTES: u64 = 4096;
+
+/// The first release ignores the format file. It does read the broker's name before anything else, standalone or clustered, and
+/// exits if that file is not UTF-8.
+const FENCE: &[u8] = b"\n\xff Keep this line: it stops releases that cannot read this directory.\n";
+
+/// Returns the version of a data directory.
+///
+/// # Errors
+/// `InvalidData` if it is newer than [`VERSION`] or is not a number.
+pub fn check(disk: &dyn Disk, data: &Path) -> io::Result<u32> {
+    let path = data.join(FORMAT_FILE);
+    let bytes = match read_file(disk, &path, MAX_FILE_BYTES) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(1),
+        bytes => bytes?,
+    };
+    let text = String::from_utf8_lossy(&bytes);
+    match text.trim_start_matches('\u{feff}').trim().parse() {
+        Ok(version @ 1..=VERSION) => Ok(version),
+        Ok(0) | Err(_) => Err(invalid(format!("{} must contain a format version, found {text:?}", path.display()))),
+        Ok(version) => Err(unsupported(format_args!("data directory format version {version} (supported: {VERSION})"))),
+    }
+}
+
+/// Raises a directory to `version`, after which no older release starts on it. The caller holds the data lock, and the broker has a
+/// name. An interrupted upgrade is completed by calling this again.
+///
+/// # Errors
+/// Those of [`check`] and of the disk.
+pub fn upgrade(disk: &dyn Disk, data: &Path, version: u32) -> io::Result<()> {
+    if check(disk, data)? >= version {
+        return Ok(());
+    }
+    let path = data.join(BROKER_NAME_FILE);
+    let name = read_file(disk, &path, MAX_FILE_BYTES)?;
+    if !name.ends_with(FENCE) {
+        write_file_atomically(disk, &path, &[&name, FENCE].concat())?;
+    }
+    write_file_atomically(disk, &data.join(FORMAT_FILE), format!("{version}\n").as_bytes())
+}
+
+/// An error about what is stored, as opposed to a failure of the disk.
+pub(crate) fn invalid(reason: String) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, reason)
+}
+
+/// The error for data that another release wrote.
+pub(crate) fn unsupported(what: impl Display) -> io::Error {
+    invalid(format!("unsupported {what}. Nothing was changed: use the HQueue release that wrote it, or restore a backup"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::{PowerCut, SimulatedDisk};
+
+    #[test]
+    fn only_known_versions_pass() {
+        let (disk, data) = (SimulatedDisk::new(), Path::new("/"));
+        assert_eq!(check(&disk, data).unwrap(), 1);
+        let check_text = |text: &str| {
+            write_file_atomically(&disk, &data.join(FORMAT_FILE), text.as_bytes()).unwrap();
+            check(&disk, data).map_err(|error| error.to_string())
+        };
+        assert_eq!(check_text("\u{feff}1\r\n"), Ok(1));
+        assert!(check_text("2\n").unwrap_err().contains("version 2"));
+        for text in ["", "0", "two"] {
+            assert!(check_text(text).unwrap_err().contains("must contain"), "{text}");
+        }
+    }
+
+    #[test]
+    fn an_upgraded_directory_is_fenced_after_any_power_cut() {
+        for cut in 0..16 {
+            let (disk, data) = (SimulatedDisk::new(), Path::new("/"));
+            write_file_atomically(&disk, &data.join(BROKER_NAME_FILE), b"one").unwrap();
+            disk.cut_power_after(Some(cut));
+            let finished = upgrade(&disk, data, VERSION + 1).is_ok();
+            let disk = disk.power_cut(PowerCut::Random(cut));
+            if check(&disk, data).is_ok() {
+                assert!(!finished, "cut {cut}");
+                upgrade(&disk, data, VERSION + 1).unwrap();
+            }
+            assert_eq!(read_file(&disk, &data.join(BROKER_NAME_FILE), 200).unwrap(), [b"one", FENCE].concat(), "cut {cut}");
+        }
+    }
+}

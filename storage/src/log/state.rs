@@ -1,0 +1,167 @@
+//! The in-memory view of a log: which segments exist and what each partition has committed.
+
+use std::collections::HashSet;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::files::FileKey;
+use super::format::block::BlockHeader;
+use super::format::header::LogPosition;
+use super::format::table::{PartitionMark, Trim};
+use super::health::{Failure, Health};
+use super::partition::Partition;
+use super::recovery::Recovered;
+use super::segment::Segment;
+use super::segments::Segments;
+use super::shared::Shared;
+use super::source::Source;
+use crate::disk::DiskFile;
+use crate::store::{MissingReason, QueueSpec};
+use crate::tails::Tail;
+
+/// How many damaged positions are remembered, so that each is reported once.
+const MAX_DAMAGES: usize = 10_000;
+
+/// The writer publishes to it, retention trims it and readers query it. None of its locks is held during I/O.
+#[derive(Debug)]
+pub(super) struct LogState {
+    pub(super) spec: QueueSpec,
+    pub(super) dir: PathBuf,
+    pub(super) shared: Arc<Shared>,
+    pub(super) segments: Segments,
+    pub(super) health: Health,
+    /// Unique in this store, so that a reopened log does not see the cache entries of its predecessor.
+    number: u64,
+    partitions: Box<[Mutex<Partition>]>,
+    live_bytes: Arc<AtomicU64>,
+    last_step: Mutex<LogPosition>,
+    was_read_cold: AtomicBool,
+    damages: Mutex<HashSet<LogPosition>>,
+}
+
+impl LogState {
+    pub(super) fn new(spec: QueueSpec, number: u64, dir: PathBuf, shared: Arc<Shared>, recovered: &Recovered) -> Self {
+        shared.counters.add(|c| &c.damaged_blocks, recovered.damages.len() as u64);
+        let live_bytes = Arc::default();
+        Self {
+            segments: Segments::new(recovered.segments.clone()),
+            health: Health::new(spec.name.clone()),
+            partitions: recovered.marks.iter().map(|mark| Mutex::new(Partition::found(*mark, Arc::clone(&live_bytes)))).collect(),
+            last_step: Mutex::new(recovered.last_step),
+            was_read_cold: AtomicBool::new(false),
+            damages: Mutex::new(recovered.damages.iter().copied().collect()),
+            spec,
+            dir,
+            shared,
+            number,
+            live_bytes,
+        }
+    }
+
+    pub(super) fn partition(&self, partition: i16) -> Option<MutexGuard<'_, Partition>> {
+        self.partitions.get(usize::try_from(partition).ok()?).map(Mutex::lock)
+    }
+
+    pub(super) fn mark(&self, partition: i16) -> PartitionMark {
+        self.partition(partition).map(|partition| partition.mark).unwrap_or_default()
+    }
+
+    /// The marks of all partitions that ever had a message.
+    pub(super) fn marks(&self) -> Vec<(i16, PartitionMark)> {
+        (0..self.spec.partitions).map(|p| (p, self.mark(p))).filter(|(_, mark)| *mark != PartitionMark::default()).collect()
+    }
+
+    /// The size of all messages that are not trimmed.
+    pub(super) fn live_bytes(&self) -> u64 {
+        self.live_bytes.load(Relaxed)
+    }
+
+    /// Trims that are not on the disk yet.
+    pub(super) fn unsaved_trims(&self) -> Vec<(i16, Trim)> {
+        let all = (0..self.spec.partitions).filter_map(|p| Some((p, self.partition(p)?)));
+        all.filter(|(_, p)| p.mark.trim.number > p.durable_trim).map(|(p, partition)| (p, partition.mark.trim)).collect()
+    }
+
+    /// Applies trims that are on the disk, and counts the removed messages by cause.
+    pub(super) fn apply_trims(&self, trims: impl IntoIterator<Item = (i16, Trim)>) {
+        for (number, trim) in trims {
+            let Some(mut partition) = self.partition(number) else { continue };
+            let messages = partition.trim(trim);
+            partition.durable_trim = partition.durable_trim.max(trim.number);
+            match trim.why {
+                MissingReason::Expired => self.shared.counters.add(|c| &c.expired_messages, messages),
+                MissingReason::Dropped => self.shared.counters.add(|c| &c.dropped_messages, messages),
+                MissingReason::Truncated | MissingReason::Damaged => {}
+            }
+        }
+    }
+
+    pub(super) fn is_expired(&self, arrival_ms: i64, now_ms: i64) -> bool {
+        now_ms.saturating_sub(arrival_ms) > self.spec.ttl_ms
+    }
+
+    /// Trims an expired block in memory, if it is the first of its partition.
+    pub(super) fn note_expired(&self, header: &BlockHeader) {
+        let trim = header.trim_behind(MissingReason::Expired);
+        let messages = self.partition(header.partition).map_or(0, |mut partition| partition.expired(header.number, trim));
+        self.shared.counters.add(|c| &c.expired_messages, messages);
+    }
+
+    /// Where the clock last stepped back. Arrival times rise from there on.
+    pub(super) fn last_step(&self) -> LogPosition {
+        *self.last_step.lock()
+    }
+
+    pub(super) fn set_last_step(&self, at: LogPosition) {
+        *self.last_step.lock() = at;
+    }
+
+    /// Sets the flag that a reader went to the disk, and returns its previous value.
+    pub(super) fn swap_read_cold(&self, value: bool) -> bool {
+        self.was_read_cold.swap(value, Relaxed)
+    }
+
+    pub(super) fn file_key(&self, epoch: u64) -> FileKey {
+        FileKey { log: self.number, epoch }
+    }
+
+    pub(super) fn open_segment(&self, segment: &Segment) -> io::Result<Arc<dyn DiskFile>> {
+        self.shared.files.open(&*self.shared.disk, self.file_key(segment.epoch), &segment.path)
+    }
+
+    pub(super) fn close_files(&self) {
+        self.shared.files.forget_log(self.number);
+    }
+
+    /// The committed bytes of a segment, read through the cache.
+    pub(super) fn source(&self, segment: &Segment) -> io::Result<Source<'_>> {
+        Ok(Source::cached(self.open_segment(segment)?, segment.end(), &self.shared.cache, self.file_key(segment.epoch)))
+    }
+
+    /// Counts and logs a damaged position once.
+    pub(super) fn report_damage(&self, segment: &Segment, offset: u64, what: &str) {
+        let mut damages = self.damages.lock();
+        if damages.len() < MAX_DAMAGES && damages.insert(LogPosition { epoch: segment.epoch, offset }) {
+            self.shared.counters.add(|c| &c.damaged_blocks, 1);
+            let path = segment.path.display();
+            tracing::error!(queue = self.spec.name, %path, offset, "{what}: it is passed over, the rest is served");
+        }
+    }
+
+    /// An I/O error that left the log unchanged.
+    pub(super) fn rejected(&self, what: &'static str, path: &Path, error: &io::Error) -> Failure {
+        Failure::Rejected(self.shared.error(what, path, error))
+    }
+}
+
+impl Tail for LogState {
+    fn evict(&self, partition: i16, number: u64) {
+        if let Some(mut partition) = self.partition(partition) {
+            partition.evict(number);
+        }
+    }
+}

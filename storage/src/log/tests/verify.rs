@@ -1,0 +1,49 @@
+//! Offline verification.
+
+use super::Rig;
+use super::recovery::block_ends;
+use crate::log::{Report, verify};
+
+fn run(rig: &Rig) -> Report {
+    let (before, mut progress) = (rig.simulated.operations(), Vec::new());
+    let report = verify(&rig.disk, &rig.options.data, &mut |done, total| progress.push((done, total))).unwrap();
+    assert_eq!(rig.simulated.operations(), before, "nothing is written");
+    assert!(progress.is_sorted() && progress.last().is_none_or(|(done, total)| done == total));
+    report
+}
+
+#[tokio::test]
+async fn damage_anywhere_is_found() {
+    let rig = Rig::simulated();
+    for path in rig.three_segments().await {
+        let report = run(&rig);
+        assert_eq!((report.problems.len(), report.notes.len(), report.queues[0].messages), (0, 0, Some(60)));
+        let (good, end) = (rig.bytes(&path), *block_ends(&rig, &path).last().unwrap() as usize);
+        let flipped = [20, 4096, 4120, 5000, end - 10].map(|at| [&good[..at], &[!good[at]], &good[at + 1..]].concat());
+        for bytes in flipped.into_iter().chain([good[..end - 100].to_vec(), Vec::new()]) {
+            rig.replace(&path, &bytes);
+            let report = run(&rig);
+            assert!(!report.queues[0].intact && report.problems.iter().all(|problem| problem.path == path), "{report:?}");
+        }
+        rig.replace(&path, &good);
+    }
+}
+
+#[tokio::test]
+async fn missing_files_are_found() {
+    let rig = Rig::simulated();
+    for path in rig.three_segments().await {
+        rig.disk.remove_file(&path).unwrap();
+        assert!(run(&rig).problems[0].description.contains("missing"));
+    }
+}
+
+#[tokio::test]
+async fn a_torn_write_after_a_crash_is_only_a_note() {
+    let rig = Rig::simulated();
+    let path = &rig.three_segments().await[2];
+    drop(rig.open());
+    rig.replace(path, &rig.bytes(path)[..8000]);
+    let report = run(&rig);
+    assert_eq!((report.problems.len(), report.notes.len()), (0, 1));
+}
