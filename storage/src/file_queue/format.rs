@@ -26,9 +26,12 @@
 //!          32   …  body
 //! ```
 
+use std::io;
 use std::ops::Range;
 
-const FILE_MAGIC: &[u8; 8] = b"HQFILEQ\n";
+use crate::data_format::unsupported;
+
+pub(super) const FILE_MAGIC: &[u8; 8] = b"HQFILEQ\n";
 const ELEMENT_MAGIC: &[u8; 4] = b"HQFE";
 const VERSION: u32 = 1;
 
@@ -155,6 +158,24 @@ impl ElementHeader {
     /// Is this what was written?
     pub(super) fn is_body(&self, body: &[u8]) -> bool {
         body.len() as u64 == u64::from(self.body_len) && crc32c::crc32c(body) == self.body_crc
+    }
+}
+
+/// Fails if a segment header or index slot has a newer version. An implausible number is left to be handled as damage.
+pub(super) fn check_version(bytes: &[u8], magic: &[u8; 8]) -> io::Result<()> {
+    match u32_at(bytes, 8).filter(|version| bytes.starts_with(magic) && (VERSION + 1..256).contains(version)) {
+        Some(version) => Err(unsupported(format_args!("file queue format version {version} (supported: {VERSION})"))),
+        None => Ok(()),
+    }
+}
+
+/// Fails if `bytes` begin with an intact element header whose magic ends in a version digit.
+pub(super) fn check_element_version(bytes: &[u8], epoch: u64, offset: u64) -> io::Result<()> {
+    match bytes {
+        [b'H', b'Q', b'F', version @ b'0'..=b'9', ..] if u32_at(bytes, 4) == Some(element_crc(epoch, offset, bytes)) => {
+            Err(unsupported(format_args!("element version HQF{} at byte {offset}", char::from(*version))))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -21,7 +21,7 @@ use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
-use super::format::{u32_at, u64_at};
+use super::format::{check_version, u32_at, u64_at};
 use crate::disk::{Disk, DiskFile, read_file, write_all_at, write_file_atomically};
 
 const MAGIC: &[u8; 8] = b"HQFQIDX\n";
@@ -70,6 +70,7 @@ impl Index {
             Err(error) => return Err(error),
         };
         let slots = [bytes.get(..PAGE), bytes.get(PAGE..2 * PAGE)];
+        slots.into_iter().flatten().try_for_each(|slot| check_version(slot, MAGIC))?;
         let newest = slots.into_iter().flatten().filter_map(decode).max_by_key(|(sequence, _)| *sequence);
         Ok(Some(newest.ok_or_else(|| "neither of its two slots is whole".to_owned())))
     }

@@ -15,10 +15,11 @@ use std::io::{self, IoSlice};
 use std::path::Path;
 
 use super::folder::{self, Listing};
-use super::format::{DATA_START, Seal, SegmentHeader};
+use super::format::{DATA_START, FILE_MAGIC, Seal, SegmentHeader, check_version};
 use super::index::{Index, Position, Positions};
 use super::scan::{Found, Window};
 use super::shared::{MAX_SPARES, Segment};
+use crate::data_format::invalid;
 use crate::disk::{Disk, DiskFile, read_exact_at, write_all_at, zeros};
 
 /// The queue as it was found.
@@ -60,6 +61,7 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path, boot: &[u8]) -> io::Result<Re
         }
     };
     let known = index.clone().map(|(_, known)| known).unwrap_or_default();
+    check_segments(disk, dir, &listing, &known)?;
     let ending = match () {
         () if known.is_closed => Ending::Closed,
         () if !boot.is_empty() && known.boot == boot => Ending::Killed,
@@ -71,6 +73,26 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path, boot: &[u8]) -> io::Result<Re
     recovery.found.spares = listing.spares;
     recovery.remove_surplus_spares();
     Ok(recovery.found)
+}
+
+/// Fails, before anything is written, if a segment has a newer format or the last one is missing. The reader reports other missing
+/// segments, but would take that one for the end of the queue.
+fn check_segments(disk: &dyn Disk, dir: &Path, listing: &Listing, known: &Positions) -> io::Result<()> {
+    for number in listing.segments.iter().filter(|number| **number >= known.read.segment) {
+        let mut start = [0; 12];
+        match read_exact_at(&*disk.open_read_only(&folder::segment_path(dir, *number))?, &mut start, 0) {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}
+            read => read.and_then(|()| check_version(&start, FILE_MAGIC))?,
+        }
+    }
+    if listing.highest < known.write.segment && known.read.element < known.write.element {
+        let path = folder::segment_path(dir, known.write.segment);
+        return Err(invalid(format!(
+            "{} is missing. Restore it, or create an empty file of that name to give up its elements",
+            path.display()
+        )));
+    }
+    Ok(())
 }
 
 struct Recovery<'a> {

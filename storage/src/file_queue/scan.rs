@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::format::{ELEMENT_HEADER_LEN, ElementHeader, find_element};
+use super::format::{ELEMENT_HEADER_LEN, ElementHeader, check_element_version, find_element};
 use crate::disk::{DiskFile, read_exact_at};
 
 /// So many bytes are read at once. Bytes.
@@ -77,6 +77,7 @@ impl Window {
         end: u64,
     ) -> io::Result<Option<ElementHeader>> {
         let bytes = self.fetch(file, offset, ELEMENT_HEADER_LEN as u64, end)?;
+        check_element_version(bytes, epoch, offset)?;
         let header = ElementHeader::decode(bytes, epoch, offset);
         Ok(header.filter(|header| header.total_len() <= end.saturating_sub(offset)))
     }

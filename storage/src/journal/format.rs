@@ -124,6 +124,14 @@ impl BlockHeader {
     }
 }
 
+/// The magic of a block of this epoch in another format: it ends in a version digit, or the header's checksum confirms it.
+pub(super) fn unknown_magic(bytes: &[u8], epoch: u64) -> Option<String> {
+    let magic: [u8; 4] = field(bytes, 0..4)?;
+    let is_deliberate =
+        matches!(magic, [b'H', b'Q', b'J', b'0'..=b'9']) || u32_at(bytes, 32)? == crc32c::crc32c(bytes.get(..32)?);
+    (magic != *BLOCK_MAGIC && u64_at(bytes, 4)? == epoch && is_deliberate).then(|| magic.escape_ascii().to_string())
+}
+
 /// Where in `bytes` the next header of a block of this epoch begins.
 pub(super) fn find_block(bytes: &[u8], epoch: u64) -> Option<usize> {
     (0..bytes.len()).find(|&at| bytes.get(at..).is_some_and(|rest| BlockHeader::decode(rest, epoch).is_some()))

@@ -7,7 +7,7 @@
 //! * A torn tail, which a power cut leaves of an append that had not returned, is cut with a log line. Damage anywhere else refuses to
 //!   open and changes nothing: the error names file, byte and what to do. Damage to the very last batch after a hard end looks like a
 //!   torn append and is cut; after a clean end it is told apart.
-//! * After a failed write or sync nothing more is taken until it is reopened. Without space it goes on where it was.
+//! * After a failed write or sync nothing more is taken until it is reopened or repaired. Without space it goes on where it was.
 //! * No lock: one process, one [`Journal`] for a file.
 
 mod error;
@@ -103,6 +103,26 @@ impl Journal {
             appended => appended?,
         }
         Ok(journal)
+    }
+
+    /// Checks a journal file without writing to it. Returns the offset of its torn tail, if it has one.
+    ///
+    /// # Errors
+    /// `Damaged` or `Io`, as [`open`](Self::open) would.
+    pub fn verify(disk: &dyn Disk, path: &Path) -> Result<Option<u64>, JournalError> {
+        let file = disk.open_read_only(path).map_err(|error| JournalError::io("opening", path, &error))?;
+        let found = recover(&*file, path, &mut |_| Ok(()))?;
+        Ok(found.torn.map(|_| found.end))
+    }
+
+    /// Makes a poisoned journal writable again by a [`rewrite`](Self::rewrite), which does not depend on the old file. Does nothing
+    /// to a healthy one.
+    ///
+    /// # Errors
+    /// Those of `rewrite`. The journal stays poisoned.
+    pub fn repair(&mut self, fill: &mut dyn FnMut(&mut Snapshot<'_>)) -> Result<(), JournalError> {
+        let Some(reason) = self.poisoned.take() else { return Ok(()) };
+        self.rewrite(fill).inspect_err(|_| self.poisoned = Some(reason))
     }
 
     /// Was there no file when it was opened?

@@ -7,7 +7,7 @@
 use std::path::Path;
 
 use super::JournalError;
-use super::format::{BLOCK_HEADER_LEN, BlockHeader, FILE_HEADER_LEN, decode_file_header, find_block};
+use super::format::{BLOCK_HEADER_LEN, BlockHeader, FILE_HEADER_LEN, decode_file_header, find_block, unknown_magic};
 use crate::disk::{DiskFile, read_exact_at};
 
 /// Takes the records one after the other; an error says why a record cannot be.
@@ -60,6 +60,11 @@ pub(super) fn recover(file: &dyn DiskFile, path: &Path, replay: Replay<'_>) -> R
             Err(why) => {
                 reader.at = found.end;
                 let rest = reader.take(usize::try_from(len - found.end).unwrap_or(usize::MAX))?;
+                if let Some(magic) = unknown_magic(&rest, epoch) {
+                    return Err(
+                        reader.damaged(found.end, format!("unsupported block version {magic}, which needs a newer release"))
+                    );
+                }
                 // Not at 0: a good header there, with the rest of its block missing, is the torn one itself.
                 if let Some(at) = rest.get(1..).and_then(|behind| find_block(behind, epoch)) {
                     let reason = format!("{why}, but a good one follows at byte {}", found.end + at as u64 + 1);

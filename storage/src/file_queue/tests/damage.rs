@@ -204,7 +204,11 @@ fn any_bytes_in_place_of_a_file_are_read_without_harm() {
                 overwrite(&disk, path, random.usize(..len), &bytes);
             }
         }
-        let mut queue = open(&disk);
+        let mut queue = match open_with(&disk, strict()) {
+            // The bytes hit a version field.
+            Err(error) if error.to_string().contains("unsupported") => continue,
+            opened => opened.unwrap(),
+        };
         queue.offer(b"later").unwrap();
         let (found, _) = drain(&mut queue);
         let mut rest = texts.iter();
@@ -212,4 +216,35 @@ fn any_bytes_in_place_of_a_file_are_read_without_harm() {
         assert!(before.iter().all(|text| rest.any(|known| known == text)), "in order, and nothing that was not offered");
         assert_eq!(last, "later");
     }
+}
+
+#[test]
+fn a_newer_format_is_rejected_and_left_unchanged() {
+    let (disk, segments, _) = three_files();
+    let index = Path::new(DIR).join("index");
+    for (path, at, byte, named) in
+        [(&segments[1], 11, 9, "version 9"), (&index, 11, 9, "version 9"), (&segments[2], FIRST + 3, b'9', "HQF9")]
+    {
+        let disk = copy(&disk);
+        overwrite(&disk, path, at, &[byte]);
+        if named == "HQF9" {
+            // Recovery then has to search for the end.
+            disk.remove_file(&index).unwrap();
+        }
+        let snapshot = || files(&disk, "").into_iter().map(|path| (bytes_of(&disk, &path), path)).collect::<Vec<_>>();
+        let before = snapshot();
+        let error = open_with(&disk, strict()).unwrap_err().to_string();
+        assert!(error.contains(named), "{error}");
+        assert!(snapshot() == before, "{error}");
+    }
+}
+
+#[test]
+fn a_missing_last_file_is_not_the_end_of_the_queue() {
+    let (disk, segments, texts) = three_files();
+    disk.remove_file(&segments[2]).unwrap();
+    let error = open_with(&disk, strict()).unwrap_err().to_string();
+    assert!(error.contains(segments[2].to_str().unwrap()), "{error}");
+    disk.create(&segments[2]).unwrap();
+    assert_eq!(drain(&mut open(&disk)).0, texts[..12]);
 }

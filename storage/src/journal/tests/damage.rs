@@ -159,3 +159,14 @@ fn any_file_is_read_without_harm() {
         }
     }
 }
+
+#[test]
+fn blocks_of_an_unknown_version_are_not_cut() {
+    let (mut bytes, starts) = three_batches(true);
+    starts[2..].iter().for_each(|start| bytes[start + 3] = b'9');
+    let disk = disk_with(&bytes);
+    let error = open(&disk).unwrap_err();
+    assert!(error.to_string().contains("HQJ9"), "{error}");
+    assert_eq!(Journal::verify(&disk, Path::new(FILE)), Err(error));
+    assert_eq!(bytes_of(&disk), bytes);
+}

@@ -110,3 +110,17 @@ fn a_first_start_that_fails_leaves_nothing_in_the_way() {
     disk.refuse_opens(false);
     assert_eq!(records_of(&disk), ["a"]);
 }
+
+#[test]
+fn a_poisoned_journal_is_repaired_once_the_disk_works() {
+    let disk = SimulatedDisk::new();
+    let (mut journal, _) = open(&disk).unwrap();
+    journal.append(&batch(&["kept"])).unwrap();
+    disk.fail_syncs(0, 2);
+    journal.append(&batch(&["failed"])).unwrap_err();
+    journal.repair(&mut |snapshot| snapshot.push(&[b"kept"])).unwrap_err();
+    assert!(matches!(journal.append(&batch(&["rejected"])), Err(JournalError::Poisoned { .. })));
+    journal.repair(&mut |snapshot| snapshot.push(&[b"kept"])).unwrap();
+    journal.append(&batch(&["later"])).unwrap();
+    assert_eq!(records_of(&disk.power_cut(crate::disk::PowerCut::LoseUnsynced)), ["kept", "later"]);
+}
