@@ -1,14 +1,21 @@
 //! A real HBase with its Thrift2 gateway, started by `scripts/hbase`.
 
-use std::io::{BufRead, BufReader, Lines};
+use std::io::{BufRead, BufReader, Lines, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use std::sync::OnceLock;
+use std::time::Duration;
 
+use hqueue_hbase::gateway::{GatewayOptions, Gateways};
+use hqueue_hbase::table::{self, TableName};
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 /// Where HBase runs already: `scripts/hbase start FOLDER` (or `… FOLDER distributed`) has started it in this folder. Tests use it in place of one of their own.
 const FOLDER: &str = "HQUEUE_TEST_HBASE";
+/// The shared HBase counts as dead after this long without an answer. It is shorter than the tests' own timeouts for tables.
+const SILENCE: Duration = Duration::from_secs(45);
+const LOG_LINES: usize = 40;
 
 /// HBase in a folder; what a test has started ends with its value, and with the test program however that ends.
 #[derive(Debug)]
@@ -35,13 +42,17 @@ fn script() -> PathBuf {
 impl HBase {
     /// The one that all tests of this program share: they must not harm it, and use namespaces of their own.
     ///
-    /// # Panics
-    /// If it cannot be started.
+    /// If it does not start or stops answering, the test program exits with its logs.
     pub fn shared() -> &'static Self {
         static SHARED: OnceLock<HBase> = OnceLock::new();
-        SHARED.get_or_init(|| match std::env::var_os(FOLDER) {
-            Some(folder) => Self::running(PathBuf::from(folder)),
-            None => Self::start(),
+        SHARED.get_or_init(|| {
+            let hbase = std::env::var_os(FOLDER).map_or_else(Self::start, |folder| Self::running(folder.into()));
+            // The tests of a distributed HBase kill its processes on purpose.
+            if !hbase.is_distributed() {
+                let (folder, gateway) = (hbase.folder.clone(), hbase.gateway.clone());
+                std::thread::spawn(move || watch(&folder, gateway));
+            }
+            hbase
         })
     }
 
@@ -60,7 +71,7 @@ impl HBase {
         let mut said = BufReader::new(script.stdout.take().expect("a pipe")).lines();
         let mut address = |of: &str| {
             let line = said.by_ref().map_while(Result::ok).find_map(|line| line.strip_prefix(of).map(str::to_owned));
-            line.expect("scripts/hbase has started HBase (its standard error says why not)")
+            line.unwrap_or_else(|| abort(folder.path(), "HBase did not start"))
         };
         let gateway = address("gateway ");
         // Its last line.
@@ -119,6 +130,48 @@ impl HBase {
     /// Starts a further gateway with arguments of its own, and gives its `host:port`.
     pub fn another_gateway(&self, name: &str, arguments: &[&str]) -> String {
         self.script("gateway", &[&[name], arguments].concat(), &[("HBASE_GATEWAY_HEAP", "256m")])
+    }
+}
+
+/// Polls HBase for the life of the test program.
+fn watch(folder: &Path, gateway: String) {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let (gateways, name) = (Gateways::new(GatewayOptions::new(vec![gateway])), TableName::new("hqueue", "partitions"));
+    loop {
+        if let Err(error) = runtime.block_on(table::exists(&gateways, &name, tokio::time::Instant::now() + SILENCE)) {
+            abort(folder, &format!("HBase stopped answering: {error}"));
+        }
+        std::thread::sleep(Duration::from_secs(2));
+    }
+}
+
+/// Fails the whole test program once.
+fn abort(folder: &Path, reason: &str) -> ! {
+    // Not `eprintln!`: the test runner would capture it and never show it.
+    let mut stderr = std::io::stderr().lock();
+    for name in ["hbase.log", "gateway.log"] {
+        let path = folder.join("logs").join(name);
+        let log = std::fs::read_to_string(&path).unwrap_or_else(|error| error.to_string());
+        let lines: Vec<&str> = log.lines().collect();
+        let _ =
+            writeln!(stderr, "\n--- end of {}\n{}", path.display(), lines[lines.len().saturating_sub(LOG_LINES)..].join("\n"));
+    }
+    let _ = writeln!(stderr, "\nerror: {reason}; the remaining tests were not run");
+    kill_own_brokers();
+    std::process::exit(101);
+}
+
+/// Exiting runs no destructors. HBase and ZooKeeper end with this program by themselves, but its brokers do not.
+fn kill_own_brokers() {
+    let own_pid = std::process::id().to_string();
+    for process in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
+        let stat = std::fs::read_to_string(process.path().join("stat")).unwrap_or_default();
+        if let [pid, "(hqueue)", _, parent, ..] = stat.split(' ').collect::<Vec<_>>()[..]
+            && parent == own_pid
+            && let Some(pid) = pid.parse().ok().and_then(Pid::from_raw)
+        {
+            let _ = kill_process(pid, Signal::KILL);
+        }
     }
 }
 
