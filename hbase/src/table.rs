@@ -149,7 +149,11 @@ pub async fn exists(gateways: &Gateways, table: &TableName, deadline: Instant) -
     is(gateways, "tableExists", table, deadline).await
 }
 
-async fn descriptor(gateways: &Gateways, table: &TableName, deadline: Instant) -> Result<TTableDescriptor, GatewayError> {
+pub(crate) async fn descriptor(
+    gateways: &Gateways,
+    table: &TableName,
+    deadline: Instant,
+) -> Result<TTableDescriptor, GatewayError> {
     let body = gateways.repeat("getTableDescriptor", args().structure(1, &table.for_tables()).end(), deadline).await?;
     decode(&struct_field(&body)?)
 }
@@ -258,6 +262,19 @@ fn family(name: Vec<u8>) -> TColumnFamilyDescriptor {
     }
 }
 
+/// The key of the first row with a `message` cell, or of the last.
+pub(crate) async fn edge_key(
+    gateways: &Gateways,
+    table: &TableName,
+    last: bool,
+    deadline: Instant,
+) -> Result<Option<Bytes>, GatewayError> {
+    let columns = &[Column { family: MESSAGE, qualifier: None }];
+    let start: &[u8] = if last { &[0xff; 64] } else { &[] };
+    let scan = Scan { start, stop: &[], columns, not_before_ms: None, values: Values::None, limit: 1, reversed: last };
+    Ok(rows(&gateways.repeat(Scan::METHOD, scan.args(&table.for_rows()), deadline).await?)?.pop().map(|row| row.key))
+}
+
 /// Why the first and the last row of a table that HBase's own tools made are no messages; `None`: they are, or there are none.
 pub async fn why_no_queue(
     gateways: &Gateways,
@@ -265,16 +282,12 @@ pub async fn why_no_queue(
     partitions: i16,
     deadline: Instant,
 ) -> Result<Option<String>, GatewayError> {
-    let columns = [Column { family: MESSAGE, qualifier: None }];
-    for reversed in [false, true] {
-        let start: &[u8] = if reversed { &[0xff; 64] } else { &[] };
-        let scan = Scan { start, stop: &[], columns: &columns, not_before_ms: None, values: Values::None, limit: 1, reversed };
-        let found = rows(&gateways.repeat(Scan::METHOD, scan.args(&table.for_rows()), deadline).await?)?;
-        let Some(row) = found.first() else { continue };
-        match parse_row_key(&row.key) {
+    for last in [false, true] {
+        let Some(key) = edge_key(gateways, table, last, deadline).await? else { continue };
+        match parse_row_key(&key) {
             Some((partition, _)) if (0..partitions).contains(&partition) => {}
             Some((partition, _)) => return Ok(Some(format!("it has rows of a partition {partition}"))),
-            None => return Ok(Some(format!("it has a row whose key, of {} bytes, is no message's", row.key.len()))),
+            None => return Ok(Some(format!("it has a row whose key, of {} bytes, is no message's", key.len()))),
         }
     }
     Ok(None)
@@ -286,9 +299,11 @@ pub async fn adopt(gateways: &Gateways, table: &TableName, uid: Uuid, deadline: 
     let identity = Identity { uid, incarnation: uid };
     let mut found = descriptor(gateways, table, deadline).await?;
     let families = found.columns.get_or_insert_default();
+    // The cells of a row expire together.
+    let time_to_live = families.iter().find(|family| family.name == MESSAGE).and_then(|family| family.time_to_live);
     for name in [HEADERS, INDEX] {
         if !families.iter().any(|family| family.name == name) {
-            families.push(family(name.to_vec()));
+            families.push(TColumnFamilyDescriptor { time_to_live, ..family(name.to_vec()) });
         }
     }
     let attributes = found.attributes.get_or_insert_default();

@@ -212,6 +212,14 @@ pub struct StoredQueue {
     pub quarantined: bool,
 }
 
+impl StoredQueue {
+    /// Data that is not quarantined.
+    #[must_use]
+    pub const fn new(name: String, uid: Uuid, path: PathBuf, bytes: u64) -> Self {
+        Self { name, uid, path, bytes, quarantined: false }
+    }
+}
+
 /// Messages that a new queue can adopt, see [`MessageStore::leftover`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -222,6 +230,13 @@ pub struct Leftover {
     pub min_partitions: i16,
     /// No message arrived before this time, in milliseconds since 1970 UTC. The adopting queue's TTL counts from arrival.
     pub oldest_ms: i64,
+}
+
+impl Leftover {
+    #[must_use]
+    pub const fn new(stored: StoredQueue, messages: u64, min_partitions: i16, oldest_ms: i64) -> Self {
+        Self { stored, messages, min_partitions, oldest_ms }
+    }
 }
 
 /// The unread messages of a partition, see [`QueueStore::backlog`].

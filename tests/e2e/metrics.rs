@@ -67,3 +67,8 @@ fn many_at_once_can_ask() {
         }
     });
 }
+
+#[test]
+fn the_official_openmetrics_parser_accepts_them() {
+    hqueue_tests::openmetrics::check(&Broker::start());
+}

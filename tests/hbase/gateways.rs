@@ -1,5 +1,7 @@
 //! Gateways that are something else, that close idle connections, that die: cases H1 and H3.
 
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -103,4 +105,44 @@ fn nobody_notices_idle_closes_and_a_restart() {
         assert_eq!(queue.all(1).await.ids(), ids);
     });
     hbase.script("kill", &[&name], &[]);
+}
+
+#[test]
+fn a_thrift1_gateway_in_the_list_gets_no_calls() {
+    let (hbase, name) = (HBase::shared(), format!("thrift1-{}", free_port()));
+    let mut mixed = HBaseOptions { tail_bytes: 0, ..options() };
+    mixed.gateway.addresses.push(hbase.script("gateway", &[&name], THRIFT1));
+    mixed.gateway.rest = Duration::ZERO;
+    block_on(async {
+        let (_store, queue) = queue(mixed, 1).await;
+        for n in 0..20 {
+            queue.put(0, &[&n.to_string()]).await;
+        }
+        assert_eq!(queue.all(0).await.messages.len(), 20);
+    });
+    hbase.script("kill", &[&name], &[]);
+}
+
+/// A proxy renames one method, so that the real gateway answers it as a version without that method does.
+#[test]
+fn a_gateway_older_than_2_4_is_rejected() {
+    for method in ["getThriftServerType", "getClusterId"] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let mut gateway = TcpStream::connect(HBase::shared().gateway()).unwrap();
+        std::thread::spawn(move || {
+            let mut broker = listener.accept().unwrap().0;
+            let (mut from, mut to) = (gateway.try_clone().unwrap(), broker.try_clone().unwrap());
+            std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+            let mut call = [0; 256];
+            while let Ok(length @ 1..) = broker.read(&mut call) {
+                if call[8..].starts_with(method.as_bytes()) {
+                    call[8] = b'x';
+                }
+                gateway.write_all(&call[..length]).unwrap();
+            }
+        });
+        let (reason, _) = block_on(refusal(&address));
+        assert!(reason.contains(&format!("no method {method}; HQueue needs HBase 2.4 or newer")), "{reason}");
+    }
 }

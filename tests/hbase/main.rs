@@ -10,6 +10,8 @@ mod conformance;
 mod distributed;
 mod foreign_tools;
 mod gateways;
+mod monitoring;
+mod operators;
 mod restarts;
 mod story;
 mod support;

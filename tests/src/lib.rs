@@ -24,6 +24,7 @@ pub mod load;
 pub mod matrix;
 pub mod message;
 mod metrics;
+pub mod openmetrics;
 pub mod order;
 mod port;
 pub mod raw;

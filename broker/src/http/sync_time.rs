@@ -16,12 +16,17 @@ impl Collector for SyncTime {
         let counters = &self.0;
         let seconds = |micros: u64| std::time::Duration::from_micros(micros).as_secs_f64();
         // The last bound of the store has no upper end.
-        let buckets: Vec<(f64, u64)> = counters
+        let mut buckets: Vec<(f64, u64)> = counters
             .sync_histogram
             .iter()
             .map(|(micros, count)| (if *micros == u64::MAX { f64::MAX } else { seconds(*micros) }, *count))
             .collect();
+        // OpenMetrics requires a `+Inf` bucket that equals the count, also for a store without buckets or during a sync.
+        if buckets.is_empty() {
+            buckets.push((f64::MAX, counters.syncs));
+        }
+        let count = buckets.iter().map(|(_, count)| count).sum();
         let mut metric = encoder.encode_descriptor("sync_seconds", "Time that a sync call took", None, MetricType::Histogram)?;
-        metric.encode_histogram::<NoLabelSet>(seconds(counters.sync_micros), counters.syncs, &buckets, None)
+        metric.encode_histogram::<NoLabelSet>(seconds(counters.sync_micros), count, &buckets, None)
     }
 }

@@ -8,12 +8,12 @@ use std::io;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use hqueue_protocol::dial::{Dialer, Lease};
 use hqueue_protocol::wire::binary::{self, Binary};
 use hqueue_protocol::wire::header::{self, MessageHeader, MessageType};
 use hqueue_protocol::wire::{Delimiter, Encoding, Kind, Progress, Protocol, WireError, skip};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
 
 /// Room that is made for what arrives, at least and at most ahead of what has arrived.
 const ROOM: usize = 64 << 10;
@@ -31,17 +31,15 @@ pub(super) enum CallError {
 #[derive(Debug)]
 pub(super) struct Connection {
     stream: TcpStream,
+    pub(super) lease: Lease,
     sequence: i32,
     max_reply_bytes: usize,
 }
 
 impl Connection {
-    pub(super) async fn open(address: &str, patience: Duration, max_reply_bytes: usize) -> io::Result<Self> {
-        let connected = timeout(patience, TcpStream::connect(address)).await;
-        let stream =
-            connected.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, format!("no connection within {patience:?}")))??;
-        stream.set_nodelay(true)?;
-        Ok(Self { stream, sequence: 0, max_reply_bytes })
+    pub(super) async fn open(dialer: &Dialer, timeout: Duration, max_reply_bytes: usize) -> io::Result<Self> {
+        let (stream, lease) = dialer.connect(timeout).await?;
+        Ok(Self { stream, lease, sequence: 0, max_reply_bytes })
     }
 
     /// It was idle: has the gateway closed it meanwhile? Whatever has come unasked is as bad.
@@ -64,6 +62,10 @@ impl Connection {
             return Err(CallError::Broken(format!("the answer to call {} came in place of {}", found.sequence, self.sequence)));
         }
         match found.message_type {
+            MessageType::Reply if found.method != method.as_bytes() => Err(CallError::Broken(format!(
+                "wrong method name {:?} in the reply to {method}",
+                String::from_utf8_lossy(found.method)
+            ))),
             MessageType::Reply => Ok(reply.slice(at..)),
             _ => Err(CallError::Exception(exception(&reply, at).unwrap_or_else(|error| error.to_string()))),
         }

@@ -8,10 +8,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use hqueue_protocol::dial::{DialOptions, Dialer};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::connection::{CallError, Connection};
+use super::probe::{Found, identify};
 use super::reply::check;
 use super::{GatewayError, GatewayOptions};
 
@@ -28,6 +30,8 @@ pub struct Gateways {
 #[derive(Debug)]
 struct Shared {
     options: GatewayOptions,
+    /// One for each address.
+    dialers: Vec<Dialer>,
     permits: Semaphore,
     state: Mutex<State>,
 }
@@ -53,7 +57,8 @@ impl Gateways {
     pub fn new(options: GatewayOptions) -> Self {
         let gateways = options.addresses.iter().map(|_| Gateway::default()).collect();
         let permits = Semaphore::new(options.connections.max(1));
-        Self { shared: Arc::new(Shared { permits, state: Mutex::new(State { gateways, next: 0 }), options }) }
+        let dialers = options.addresses.iter().map(|address| Dialer::new(address, DialOptions::default())).collect();
+        Self { shared: Arc::new(Shared { dialers, permits, state: Mutex::new(State { gateways, next: 0 }), options }) }
     }
 
     #[must_use]
@@ -73,7 +78,7 @@ impl Gateways {
             let mut connection = match self.connection(gateway).await {
                 Ok(connection) => connection,
                 Err(error) => {
-                    self.fails(gateway);
+                    self.fails(gateway, &error.to_string());
                     reasons.push(format!("{}: {error}", self.address(gateway)));
                     continue;
                 }
@@ -90,11 +95,13 @@ impl Gateways {
                 }
                 Ok(Err(CallError::Broken(reason))) => {
                     // Its other connections may have ended as well.
-                    self.fails(gateway);
+                    connection.lease.report_failure();
+                    self.fails(gateway, &reason);
                     Err(GatewayError::Unanswered { reason: format!("{}: {reason}", self.address(gateway)) })
                 }
                 Err(_) => {
-                    self.fails(gateway);
+                    connection.lease.report_failure();
+                    self.fails(gateway, "timeout");
                     Err(GatewayError::Unanswered { reason: format!("{}: none within {patience:?}", self.address(gateway)) })
                 }
             };
@@ -149,12 +156,21 @@ impl Gateways {
     async fn connection(&self, gateway: usize) -> io::Result<Connection> {
         let idle = || self.lock().gateways.get_mut(gateway).and_then(|g| g.idle.pop());
         while let Some(connection) = idle() {
-            if !connection.has_ended() {
+            if !connection.has_ended() && !connection.lease.is_expired() {
                 return Ok(connection);
             }
         }
         let options = &self.shared.options;
-        Connection::open(self.address(gateway), options.connect_timeout, options.max_reply_bytes).await
+        let dialer = self.shared.dialers.get(gateway).ok_or(io::ErrorKind::NotFound)?;
+        let mut connection = Connection::open(dialer, options.connect_timeout, options.max_reply_bytes).await?;
+        // Checked for each connection: a gateway can start, or be replaced, after the broker has.
+        match identify(&mut connection, options.connect_timeout, options.call_timeout).await {
+            Ok(Found::Thrift2) => Ok(connection),
+            Ok(other) | Err(other) => {
+                connection.lease.report_failure();
+                Err(io::Error::other(format!("found {other}")))
+            }
+        }
     }
 
     fn works(&self, gateway: usize, connection: Connection) {
@@ -168,7 +184,7 @@ impl Gateways {
         }
     }
 
-    fn fails(&self, gateway: usize) {
+    fn fails(&self, gateway: usize, reason: &str) {
         let rests_until = Some(Instant::now() + self.shared.options.rest);
         let mut worked = false;
         if let Some(gateway) = self.lock().gateways.get_mut(gateway) {
@@ -179,6 +195,7 @@ impl Gateways {
         if worked {
             tracing::warn!(
                 gateway = self.address(gateway),
+                reason,
                 "a gateway of HBase does not answer: it is passed over while another does"
             );
         }

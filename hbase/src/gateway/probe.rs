@@ -3,9 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
+use hqueue_protocol::dial::{DialOptions, Dialer};
 use hqueue_protocol::wire::{MessageHeader, MessageType, Protocol, header};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::GatewayOptions;
@@ -54,14 +54,11 @@ impl fmt::Display for Found {
 
 /// Finds out what listens at an address.
 pub async fn probe(address: &str, options: &GatewayOptions) -> Found {
-    let first = match Connection::open(address, options.connect_timeout, 1 << 16).await {
+    let first = match Connection::open(&Dialer::new(address, DialOptions::default()), options.connect_timeout, 1 << 16).await {
         Err(error) => return Found::Nobody(error.to_string()),
-        Ok(mut connection) => match timeout(PATIENCE, connection.call(METHOD, &[0])).await {
-            Ok(Ok(body)) => return by_type(optional(&body).ok().flatten()),
-            // Gateways before 2.2 do not know the method; the first call will tell.
-            Ok(Err(CallError::Exception(_))) => return Found::Thrift2,
-            Ok(Err(CallError::Broken(reason))) => Some(reason),
-            Err(_) => None,
+        Ok(mut connection) => match identify(&mut connection, PATIENCE, options.call_timeout).await {
+            Ok(found) => return found,
+            Err(unanswered) => unanswered,
         },
     };
     if answers(address, b"OPTIONS / HTTP/1.0\r\n\r\n", b"HTTP/").await {
@@ -77,14 +74,23 @@ pub async fn probe(address: &str, options: &GatewayOptions) -> Found {
             return found;
         }
     }
-    first.map_or(Found::Silent, Found::Other)
+    first
 }
 
-fn by_type(number: Option<i64>) -> Found {
-    match number {
-        Some(1) => Found::Thrift1,
-        _ => Found::Thrift2,
+/// Asks a new connection for the gateway's type, and checks its version. `Err` if it does not answer in our dialect.
+pub(super) async fn identify(connection: &mut Connection, first_reply: Duration, call_timeout: Duration) -> Result<Found, Found> {
+    // No call returns the version. `getClusterId` is the newest one that we use.
+    for (method, within) in [(METHOD, first_reply), ("getClusterId", call_timeout)] {
+        match timeout(within, connection.call(method, &[0])).await.map_err(|_| Found::Silent)? {
+            Ok(body) if optional(&body) == Ok(Some(1)) => return Ok(Found::Thrift1),
+            Err(CallError::Exception(text)) if text.contains("Invalid method name") => {
+                return Ok(Found::Other(format!("it has no method {method}; HQueue needs HBase 2.4 or newer")));
+            }
+            Ok(_) | Err(CallError::Exception(_)) => {}
+            Err(CallError::Broken(reason)) => return Err(Found::Other(reason)),
+        }
     }
+    Ok(Found::Thrift2)
 }
 
 async fn answers_thrift(address: &str, protocol: Protocol, is_framed: bool, begin: u8) -> bool {
@@ -111,7 +117,7 @@ async fn answers(address: &str, question: &[u8], begins: &[u8]) -> bool {
 /// The first bytes of what comes back.
 async fn ask(address: &str, question: &[u8]) -> Option<Vec<u8>> {
     let asked = async {
-        let mut stream = TcpStream::connect(address).await.ok()?;
+        let (mut stream, _lease) = Dialer::new(address, DialOptions::default()).connect(PATIENCE).await.ok()?;
         stream.write_all(question).await.ok()?;
         let mut reply = Vec::new();
         while reply.len() < 5 {

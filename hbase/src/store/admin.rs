@@ -21,6 +21,10 @@ impl StoreAdmin for HBaseStore {
         true
     }
 
+    fn warnings(&self, name: &str) -> Vec<String> {
+        self.lock().get(name).map(|queue| queue.policy.warnings()).unwrap_or_default()
+    }
+
     fn check_settings(&self, settings: &Properties) -> Result<(), String> {
         TableSettings::parse(settings).map(drop)
     }

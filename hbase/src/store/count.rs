@@ -4,19 +4,21 @@ use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::TopicTable;
-use hqueue_storage::store::{Block, Count, PartitionStatistics, StoreError};
+use hqueue_storage::store::{Backlog, Block, Count, PartitionStatistics, StoreError};
 
 use super::known::Place;
-use super::page::{KEYS_PER_CALL, Range};
+use super::page::{KEYS_PER_CALL, MESSAGE_COLUMN, Range};
 use super::partition::View;
 use super::queue::{HBaseQueue, note_expired};
-use super::read::MESSAGE_COLUMN;
 use super::rows::MessageRow;
 use crate::gateway::Column;
 use crate::schema::MESSAGE;
 
 /// Statistics add up the sizes of so many messages; the bytes of more are told by their mean.
 const ADDED_UP: u64 = 1000;
+
+/// The lag of a filtered reader is counted key by key up to this many messages in the partition. Beyond that it is an upper bound.
+const EXACT_LAG: u64 = 10_000;
 
 /// The first message that can be seen.
 struct First {
@@ -48,9 +50,24 @@ impl HBaseQueue {
         if all > look_at_most {
             return Ok(Count { messages: all, exact: false });
         }
-        let columns: Vec<_> = topics.iter().map(|topic| Column { family: MESSAGE, qualifier: Some(topic) }).collect();
-        let messages = self.count_visible(partition, from, &view, cut_ms, &columns).await?;
+        let messages = self.count_visible(partition, from, &view, cut_ms, &topic_columns(topics)).await?;
         Ok(Count { messages, exact: true })
+    }
+
+    /// Fetches row keys and anchors, never values.
+    pub(super) async fn backlog(&self, partition: i16, from: MessageId, topics: &[Vec<u8>]) -> Result<Backlog, StoreError> {
+        let count = self.count(partition, from, topics, EXACT_LAG).await?;
+        if count.messages == 0 {
+            return Ok(Backlog::new(count, None));
+        }
+        let (view, cut_ms) = self.view(partition)?;
+        if let Some(blocks) = self.with(partition, |held| held.in_memory(from, cut_ms))? {
+            let first = blocks.iter().find(|block| count_blocks(std::slice::from_ref(block), from, topics, 0).messages > 0);
+            return Ok(Backlog::new(count, first.map(|block| block.first.max(from))));
+        }
+        // Searching a long backlog for a rare topic would make the region server read all of it.
+        let columns = if count.exact && !topics.is_empty() { topic_columns(topics) } else { vec![MESSAGE_COLUMN] };
+        Ok(Backlog::new(count, self.first_id(partition, from, &view, cut_ms, &columns).await?))
     }
 
     async fn count_all(&self, partition: i16, from: MessageId, view: &View, cut_ms: i64) -> Result<u64, StoreError> {
@@ -84,21 +101,32 @@ impl HBaseQueue {
         view: &View,
         cut_ms: i64,
     ) -> Result<Option<First>, StoreError> {
+        let Some(id) = self.first_id(partition, from, view, cut_ms, &[MESSAGE_COLUMN]).await? else { return Ok(None) };
+        if let Some(place) = self.with(partition, |held| held.known.at(id))? {
+            return Ok(Some(First { id, number: place.number }));
+        }
+        let number = self.number_of(partition, id, view).await?;
+        // The arrival time of the previous message is unknown, so no reader may continue from this place without checking.
+        self.with(partition, |held| held.known.note(id, Place { number, before_ms: i64::MIN }))?;
+        Ok(Some(First { id, number }))
+    }
+
+    /// The first visible message that has one of the columns.
+    async fn first_id(
+        &self,
+        partition: i16,
+        from: MessageId,
+        view: &View,
+        cut_ms: i64,
+        columns: &[Column<'_>],
+    ) -> Result<Option<MessageId>, StoreError> {
         let Some(last) = view.committed.last else { return Ok(None) };
         let not_before_ms = Some(cut_ms).filter(|cut| *cut > 0);
         let mut range = Range { from: view.gone.begin(from), to: last, rows: 1, not_before_ms };
         loop {
-            let page = self.keys(partition, range, &[MESSAGE_COLUMN]).await?;
+            let page = self.keys(partition, range, columns).await?;
             if let Some(row) = page.rows.iter().find(|row| view.gone.why(row.id, row.arrival_ms, cut_ms).is_none()) {
-                let known = self.with(partition, |held| held.known.at(row.id))?;
-                if let Some(place) = known {
-                    return Ok(Some(First { id: row.id, number: place.number }));
-                }
-                let number = self.number_of(partition, row.id, view).await?;
-                // When the message before it arrived is not known: no reader takes that for straight on.
-                let place = Place { number, before_ms: i64::MIN };
-                self.with(partition, |held| held.known.note(row.id, place))?;
-                return Ok(Some(First { id: row.id, number }));
+                return Ok(Some(row.id));
             }
             match page.rows.last() {
                 Some(row) if !page.is_last => range = Range { from: row.id.successor(), rows: KEYS_PER_CALL, ..range },
@@ -150,6 +178,10 @@ impl HBaseQueue {
             }
         }
     }
+}
+
+fn topic_columns(topics: &[Vec<u8>]) -> Vec<Column<'_>> {
+    topics.iter().map(|topic| Column { family: MESSAGE, qualifier: Some(topic) }).collect()
 }
 
 fn sum(blocks: &[Arc<Block>]) -> PartitionStatistics {

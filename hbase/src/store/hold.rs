@@ -162,7 +162,7 @@ impl HBaseQueue {
     /// Writes the records of partitions that are held.
     pub(super) async fn keep(&self, partitions: impl Iterator<Item = i16>, clean: bool) -> Result<(), StoreError> {
         let _one_at_a_time = self.recording.lock().await;
-        let mut call = PutCall::new(&self.shared.records, 1000);
+        let mut call = self.shared.records_call();
         let mut rows = 0;
         for partition in partitions {
             let Ok((record, version)) = self.with(partition, |held| held.record(clean)) else { continue };
@@ -171,7 +171,7 @@ impl HBaseQueue {
             call.row(&record::key(self.identity.incarnation, partition), version, std::iter::once(cell));
             rows += 1;
             if rows == RECORDS_PER_CALL {
-                let full = std::mem::replace(&mut call, PutCall::new(&self.shared.records, 1000));
+                let full = std::mem::replace(&mut call, self.shared.records_call());
                 self.put_records(full).await?;
                 rows = 0;
             }

@@ -138,11 +138,11 @@ impl HBaseQueue {
     async fn write(self: &Arc<Self>, chunks: &[Chunk], deadline: tokio::time::Instant) -> Result<(), StoreError> {
         let marked = self.mark_partitions(chunks.iter().map(|chunk| chunk.of.partition));
         tokio::time::timeout_at(deadline, marked).await.unwrap_or_else(|_| Err(too_late()))?;
-        let call = put_call(&self.rows_table, chunks).map_err(|error| damaged(&error))?;
+        let call = put_call(&self.rows_table, self.policy.durability(), chunks).map_err(|error| damaged(&error))?;
         let begin = Instant::now();
         let shared = &self.shared;
         let result = shared.gateways.repeat(PutCall::METHOD, call, deadline).await;
-        shared.count(|c| &c.write_micros, u64::try_from(begin.elapsed().as_micros()).unwrap_or(u64::MAX));
+        shared.counters.record_write(begin.elapsed());
         result.map(|_| ()).map_err(failed("writing to HBase"))
     }
 

@@ -7,10 +7,13 @@ mod hold;
 mod ids;
 mod known;
 mod lane;
+mod leftover;
+mod marker;
 mod options;
 mod page;
 mod partition;
 mod pending;
+mod policy;
 mod queue;
 mod read;
 mod record;
@@ -29,11 +32,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use futures_util::future::BoxFuture;
 use hqueue_storage::clock::Clock;
 use hqueue_storage::marks::Marks;
-use hqueue_storage::store::{CommitListener, MessageStore, QueueSpec, QueueStore, StoreCounters, StoreError};
+use hqueue_storage::store::{CommitListener, Leftover, MessageStore, QueueSpec, QueueStore, StoreCounters, StoreError};
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
 pub use self::options::{DEFAULT_REGIONS, HBaseOptions};
+use self::policy::{TablePolicy, put_durability};
 use self::queue::{HBaseQueue, OpenQueue};
 pub use self::settings::TableSettings;
 use self::shared::{Shared, failed};
@@ -66,7 +70,7 @@ impl HBaseStore {
     pub async fn open(options: HBaseOptions, clock: Arc<dyn Clock>, marks: Arc<dyn Marks>) -> Result<Self, StoreError> {
         let records = TableName::new(NAMESPACE, RECORDS);
         let namespace = options.namespace.clone();
-        let shared = Arc::new(Shared::new(options, clock, marks, records.for_rows()));
+        let mut shared = Shared::new(options, clock, marks, records.for_rows());
         let (gateways, deadline) = (&shared.gateways, shared.table_deadline());
         check_gateways(gateways).await?;
         let prepared = async {
@@ -76,10 +80,10 @@ impl HBaseStore {
                 let spec = TableSpec { families: vec![record::FAMILY.to_vec()], ..TableSpec::default() };
                 table::create(gateways, &records, &spec, Uuid::nil(), deadline).await?;
             }
-            Ok(())
+            table::descriptor(gateways, &records, deadline).await
         };
-        prepared.await.map_err(failed("preparing HBase"))?;
-        Ok(Self { shared, queues: Mutex::default(), changing: tokio::sync::Mutex::default() })
+        shared.records_durability = put_durability(&prepared.await.map_err(failed("preparing HBase"))?);
+        Ok(Self { shared: Arc::new(shared), queues: Mutex::default(), changing: tokio::sync::Mutex::default() })
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<HBaseQueue>>> {
@@ -97,7 +101,7 @@ impl HBaseStore {
     /// As [`open_queue`](MessageStore::open_queue); a table that is made is made like this.
     ///
     /// # Errors
-    /// When HBase does not answer, or refuses; when the table is another queue's and this store is not the only one.
+    /// When HBase does not answer, or refuses; when the table is another queue's, or has been lost.
     pub async fn open_with(
         &self,
         spec: QueueSpec,
@@ -123,9 +127,19 @@ impl HBaseStore {
             return Err(StoreError::Remote { what: "opening a queue in HBase", reason, retryable: false });
         }
         let table = self.table(&spec.name);
-        let identity = self.find_or_make(&spec, settings, &table).await.map_err(failed("opening a queue in HBase"))?;
+        let opened = async {
+            // Read before the table is looked for: another broker may be creating both right now.
+            let marked = marker::read(&self.shared, spec.uid).await?;
+            let identity = self.find_or_make(&spec, settings, &table, marked.is_some()).await?;
+            if marked != Some(identity.incarnation) {
+                marker::write(&self.shared, identity).await?;
+            }
+            Ok((identity, TablePolicy::read(&self.shared, &table, spec.ttl_ms).await?))
+        };
+        let (identity, policy) = opened.await.map_err(failed("opening a queue in HBase"))?;
+        policy.warnings().iter().for_each(|warning| tracing::warn!(queue = spec.name, "{warning}"));
         let partitions_per_region = self.shared.options.region_of(spec.partitions, settings.partitions_per_region);
-        let queue = HBaseQueue::new(spec, identity, table, Arc::clone(&self.shared), partitions_per_region, listener);
+        let queue = HBaseQueue::new(spec, identity, table, policy, Arc::clone(&self.shared), partitions_per_region, listener);
         if self.shared.options.owns_everything {
             queue.acquire_all().await?;
         }
@@ -133,12 +147,13 @@ impl HBaseStore {
         Ok(Arc::new(OpenQueue(queue)))
     }
 
-    /// The queue's table: the one that is there, or a new one. That of another queue goes, if this store is the only one.
+    /// The queue's table: the one that is there, or a new one unless the queue `had_table` before.
     async fn find_or_make(
         &self,
         spec: &QueueSpec,
         settings: &TableSettings,
         table: &TableName,
+        had_table: bool,
     ) -> Result<Identity, GatewayError> {
         let Shared { gateways, options, .. } = &*self.shared;
         let deadline = self.shared.table_deadline();
@@ -153,11 +168,7 @@ impl HBaseStore {
                         table::set_enabled(gateways, table, true, deadline).await?;
                         return Ok(identity);
                     }
-                    Some(other) if !options.owns_everything => return Err(of_another(table, other)),
-                    Some(other) => {
-                        tracing::info!(%table, "the table is of an earlier queue of this name: it is removed");
-                        table::remove(gateways, table, other.incarnation, deadline).await?;
-                    }
+                    Some(other) => return Err(of_another(table, other)),
                     None => {
                         if let Some(why) = table::why_no_queue(gateways, table, spec.partitions, deadline).await? {
                             let message = format!("table {table} is no queue of {} partitions: {why}", spec.partitions);
@@ -167,6 +178,7 @@ impl HBaseStore {
                         return table::adopt(gateways, table, spec.uid, deadline).await;
                     }
                 },
+                None if had_table => return Err(missing(table)),
                 None => {
                     let made = TableSpec {
                         ttl_seconds: options.family_ttl(spec.ttl_ms),
@@ -206,7 +218,9 @@ impl HBaseStore {
             if let Some(found) = found {
                 table::remove(gateways, &table, found.incarnation, deadline).await?;
             }
-            Ok(found.map(|found| found.incarnation))
+            let marked = marker::read(&self.shared, uid).await?;
+            marker::delete(&self.shared, uid).await?;
+            Ok(found.map(|found| found.incarnation).or(marked))
         };
         let incarnation = removed.await.map_err(failed("removing a queue from HBase"))?;
         // Of a table that somebody else has removed a moment ago the records may be left still.
@@ -248,12 +262,20 @@ impl HBaseStore {
     }
 }
 
-/// Brokers that share HBase remove a table together with its queue, so this is none that was forgotten.
+fn missing(table: &TableName) -> GatewayError {
+    let message = format!(
+        "table {table} is missing, although the queue was not dropped. Restore it from a snapshot, \
+         or give up its messages: disable and drop the queue, then create it again"
+    );
+    GatewayError::Failed { message, can_retry: false }
+}
+
+/// Only dropping its queue deletes a table.
 fn of_another(table: &TableName, other: Identity) -> GatewayError {
     let uid = other.uid;
     let message = format!(
-        "table {table} holds the messages of another queue ({uid}): of another cluster, or of a queue whose creation failed. \
-         If nobody needs them, remove it in HBase's shell: disable '{table}'; drop '{table}'"
+        "table {table} holds the messages of another queue ({uid}): of another cluster, or of a queue whose metadata was lost. \
+         `create --adopt` brings them back. If nobody needs them, remove it in HBase's shell: disable '{table}'; drop '{table}'"
     );
     GatewayError::Failed { message, can_retry: false }
 }
@@ -294,17 +316,23 @@ impl MessageStore for HBaseStore {
         Box::pin(async move { self.remove_now(&name, uid, None).await })
     }
 
+    fn leftover(&self, name: &str) -> BoxFuture<'_, Result<Option<Leftover>, StoreError>> {
+        Box::pin(leftover::find(&self.shared, self.table(name)))
+    }
+
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.close_now())
     }
 
     fn counters(&self) -> StoreCounters {
         let counters = &self.shared.counters;
+        let sync_histogram = counters.write_histogram();
         StoreCounters {
             appended_messages: counters.appended_messages.load(Relaxed),
             appended_bytes: counters.appended_bytes.load(Relaxed),
             commits: counters.commits.load(Relaxed),
-            syncs: counters.commits.load(Relaxed),
+            syncs: sync_histogram.iter().map(|(_, count)| count).sum(),
+            sync_histogram,
             sync_micros: counters.write_micros.load(Relaxed),
             disk_reads: counters.reads.load(Relaxed),
             disk_read_bytes: counters.read_bytes.load(Relaxed),

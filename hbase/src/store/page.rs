@@ -7,7 +7,7 @@ use super::partition::View;
 use super::queue::HBaseQueue;
 use super::rows::MessageRow;
 use super::shared::failed;
-use crate::gateway::{Column, Scan, Values, rows};
+use crate::gateway::{Column, Row, Scan, Values, rows};
 use crate::schema::{ANCHOR, Anchor, HEADERS, INDEX, MESSAGE, parse_row_key, row_key, row_key_behind};
 
 /// Rows of a page.
@@ -40,10 +40,14 @@ pub(super) enum Which {
 /// What was found.
 #[derive(Debug)]
 pub(super) struct Page {
+    /// Empty only on the last page.
     pub(super) rows: Vec<MessageRow>,
     /// There are no more in the range.
     pub(super) is_last: bool,
 }
+
+/// Every message has it.
+pub(super) const MESSAGE_COLUMN: Column<'static> = Column { family: MESSAGE, qualifier: None };
 
 const EVERYTHING: [Column<'static>; 3] = [
     Column { family: MESSAGE, qualifier: None },
@@ -90,19 +94,25 @@ impl HBaseQueue {
         if range.from > range.to {
             return Ok(Page { rows: Vec::new(), is_last: true });
         }
-        let (start, stop) = (row_key(partition, range.from), row_key_behind(partition, range.to));
-        let scan = Scan {
-            start: &start,
-            stop: &stop,
-            columns,
-            not_before_ms: range.not_before_ms,
-            values,
-            limit: range.rows,
-            reversed: false,
-        };
-        let found = self.run(&scan, partition).await?;
-        let is_last = found.0 < range.rows as usize || found.1.last().is_some_and(|row| row.id >= range.to);
-        Ok(Page { rows: found.1, is_last })
+        let (mut start, stop) = (row_key(partition, range.from).to_vec(), row_key_behind(partition, range.to));
+        let Range { not_before_ms, rows: limit, .. } = range;
+        // Set after a page without any message, such as headers that outlived their values. Keys are enough to find the next one.
+        let mut is_seeking = false;
+        loop {
+            let mut scan = Scan { start: &start, stop: &stop, columns, not_before_ms, values, limit, reversed: false };
+            if is_seeking {
+                scan = Scan { columns: &[MESSAGE_COLUMN], values: Values::None, limit: KEYS_PER_CALL, ..scan };
+            }
+            let raw = self.run(&scan).await?;
+            let rows: Vec<_> = raw.iter().filter_map(|row| MessageRow::read(partition, row, scan.values)).collect();
+            let next = raw.last().map(|row| [&row.key[..], &[0]].concat());
+            let next = next.filter(|next| raw.len() >= scan.limit as usize && next[..] < stop[..]);
+            (start, is_seeking) = match (rows.first(), next) {
+                (Some(first), _) if is_seeking => (row_key(partition, first.id).to_vec(), false),
+                (None, Some(next)) => (next, true),
+                (_, next) => return Ok(Page { rows, is_last: next.is_none() }),
+            };
+        }
     }
 
     /// The first anchor in a range, or the last one.
@@ -129,8 +139,7 @@ impl HBaseQueue {
         Ok(id.zip(row.cells.first().and_then(|cell| Anchor::decode(&cell.value))))
     }
 
-    /// The number of rows that came, and those that are messages.
-    async fn run(&self, scan: &Scan<'_>, partition: i16) -> Result<(usize, Vec<MessageRow>), StoreError> {
+    async fn run(&self, scan: &Scan<'_>) -> Result<Vec<Row>, StoreError> {
         let what = "reading from HBase";
         let shared = &self.shared;
         let body = shared
@@ -140,8 +149,6 @@ impl HBaseQueue {
             .map_err(failed(what))?;
         shared.count(|c| &c.reads, 1);
         shared.count(|c| &c.read_bytes, body.len() as u64);
-        let found = rows(&body).map_err(failed(what))?;
-        let messages = found.iter().filter_map(|row| MessageRow::read(partition, row, scan.values)).collect();
-        Ok((found.len(), messages))
+        rows(&body).map_err(failed(what))
     }
 }

@@ -11,8 +11,8 @@ use futures_util::future::BoxFuture;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::PutBatch;
 use hqueue_storage::store::{
-    Append, CommitListener, Committed, Count, Cursor, IdRuns, PartitionStatistics, QueueSpec, QueueStore, ReadBatch, StoreError,
-    TailRead,
+    Append, Backlog, CommitListener, Committed, Count, Cursor, IdRuns, PartitionStatistics, QueueSpec, QueueStore, ReadBatch,
+    StoreError, TailRead,
 };
 use hqueue_storage::tails::Tail;
 use tokio::sync::{Notify, oneshot};
@@ -21,6 +21,7 @@ use super::ids::{Refusal, may_give};
 use super::lane::Lane;
 use super::partition::{CallSize, Partition, View};
 use super::pending::Pending;
+use super::policy::TablePolicy;
 use super::shared::Shared;
 use crate::table::{Identity, TableName};
 
@@ -32,6 +33,7 @@ pub(super) struct HBaseQueue {
     pub(super) table: TableName,
     /// The same, as calls for rows name it.
     pub(super) rows_table: Bytes,
+    pub(super) policy: TablePolicy,
     pub(super) shared: Arc<Shared>,
     slots: Box<[Mutex<Option<Box<Partition>>>]>,
     pub(super) lanes: Box<[Lane]>,
@@ -56,6 +58,7 @@ impl HBaseQueue {
         spec: QueueSpec,
         identity: Identity,
         table: TableName,
+        policy: TablePolicy,
         shared: Arc<Shared>,
         partitions_per_region: i16,
         listener: Arc<dyn CommitListener>,
@@ -68,6 +71,7 @@ impl HBaseQueue {
             spec,
             identity,
             table,
+            policy,
             shared,
             partitions_per_region,
             listener: RwLock::new(listener),
@@ -263,6 +267,22 @@ impl QueueStore for OpenQueue {
             self.0.check(partition)?;
             self.0.count(partition, from, &topics, look_at_most).await
         })
+    }
+
+    fn backlog(
+        &self,
+        partition: i16,
+        from: MessageId,
+        topics: Arc<[Vec<u8>]>,
+    ) -> BoxFuture<'_, Result<Option<Backlog>, StoreError>> {
+        Box::pin(async move {
+            self.0.check(partition)?;
+            self.0.backlog(partition, from, &topics).await.map(Some)
+        })
+    }
+
+    fn truncated_below(&self, partition: i16) -> u64 {
+        self.0.with(partition, |held| held.gone.truncated).ok().flatten().map_or(0, |truncated| truncated.number)
     }
 
     fn statistics(&self, partition: i16) -> BoxFuture<'_, Result<PartitionStatistics, StoreError>> {

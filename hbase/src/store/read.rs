@@ -12,15 +12,11 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::{Block, Cursor, Missing, MissingReason, ReadBatch, StoreError, TailRead};
 
 use super::known::Place;
-use super::page::{KEYS_PER_CALL, Page, Range, Which};
+use super::page::{KEYS_PER_CALL, MESSAGE_COLUMN, Page, Range, Which};
 use super::partition::View;
 use super::queue::{HBaseQueue, note_expired};
 use super::rows::{MessageRow, stored};
 use crate::gateway::Column;
-use crate::schema::MESSAGE;
-
-/// Every message has it.
-pub(super) const MESSAGE_COLUMN: Column<'static> = Column { family: MESSAGE, qualifier: None };
 
 /// A row that can be shown, and its number.
 struct Numbered<'a> {

@@ -8,6 +8,7 @@ use hqueue_protocol::wire::{Encode, Encoding, Kind, WireError, skip};
 
 use super::pending::Chunk;
 use crate::gateway::{Cell, PutCall, Row, Values};
+use crate::generated::TDurability;
 use crate::schema::{ANCHOR, Anchor, HEADERS, INDEX, MESSAGE, parse_row_key, row_key};
 
 /// What a row costs in a call beside its bytes, about.
@@ -17,9 +18,9 @@ const ROW_OVERHEAD: usize = 120;
 const FIELD_DEPTH: usize = 1;
 
 /// A call that writes all of these.
-pub(super) fn put_call(table: &[u8], chunks: &[Chunk]) -> Result<Bytes, WireError> {
+pub(super) fn put_call(table: &[u8], durability: Option<TDurability>, chunks: &[Chunk]) -> Result<Bytes, WireError> {
     let size: usize = chunks.iter().map(|chunk| chunk.slice.bytes.len() + chunk.slice.count as usize * ROW_OVERHEAD).sum();
-    let mut call = PutCall::new(table, size + 100);
+    let mut call = PutCall::new(table, durability, size + 100);
     let mut other_fields = Vec::new();
     for chunk in chunks {
         let mut anchor = chunk.anchor.map(|anchor| anchor.encode());

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
 
 use bytes::Bytes;
 use hqueue_storage::clock::Clock;
@@ -13,12 +14,18 @@ use tokio::time::Instant;
 
 use super::options::HBaseOptions;
 use super::queue::HBaseQueue;
-use crate::gateway::{GatewayError, Gateways};
+use crate::gateway::{GatewayError, GatewayOptions, Gateways, PutCall};
+use crate::generated::TDurability;
+
+/// Upper bounds of the write-time histogram, in microseconds.
+const WRITE_BOUNDS: [u64; 12] = [100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000, 1_000_000, u64::MAX];
 
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) options: HBaseOptions,
     pub(super) gateways: Gateways,
+    /// One more connection, so that periodic calls to a stalled master cannot use up those of puts and reads.
+    pub(super) background: Gateways,
     pub(super) clock: Arc<dyn Clock>,
     pub(super) marks: Arc<dyn Marks>,
     expiry: SharedExpiryClock,
@@ -31,6 +38,7 @@ pub(super) struct Shared {
     pub(super) reserving: AtomicBool,
     /// The table of the records.
     pub(super) records: Bytes,
+    pub(super) records_durability: Option<TDurability>,
     /// Where calls to HBase run: `append` is no future.
     pub(super) runtime: tokio::runtime::Handle,
 }
@@ -42,14 +50,30 @@ pub(super) struct Counters {
     pub(super) appended_bytes: AtomicU64,
     pub(super) commits: AtomicU64,
     pub(super) write_micros: AtomicU64,
+    write_histogram: [AtomicU64; WRITE_BOUNDS.len()],
     pub(super) reads: AtomicU64,
     pub(super) read_bytes: AtomicU64,
+}
+
+impl Counters {
+    pub(super) fn record_write(&self, took: Duration) {
+        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+        self.write_micros.fetch_add(micros, Relaxed);
+        if let Some(count) = self.write_histogram.get(WRITE_BOUNDS.partition_point(|bound| *bound < micros)) {
+            count.fetch_add(1, Relaxed);
+        }
+    }
+
+    pub(super) fn write_histogram(&self) -> Vec<(u64, u64)> {
+        WRITE_BOUNDS.into_iter().zip(self.write_histogram.iter().map(|count| count.load(Relaxed))).collect()
+    }
 }
 
 impl Shared {
     pub(super) fn new(options: HBaseOptions, clock: Arc<dyn Clock>, marks: Arc<dyn Marks>, records: Bytes) -> Self {
         Self {
             gateways: Gateways::new(options.gateway.clone()),
+            background: Gateways::new(GatewayOptions { connections: 1, ..options.gateway.clone() }),
             expiry: SharedExpiryClock::starting(&*clock),
             tails: Tails::new(options.tail_bytes),
             counters: Counters::default(),
@@ -57,6 +81,7 @@ impl Shared {
             closed: AtomicBool::new(false),
             reserving: AtomicBool::new(false),
             records,
+            records_durability: None,
             runtime: tokio::runtime::Handle::current(),
             options,
             clock,
@@ -67,6 +92,11 @@ impl Shared {
     /// The time by which messages expire. Milliseconds since 1970 UTC.
     pub(super) fn expiry_now_ms(&self) -> i64 {
         self.expiry.now_ms(&*self.clock)
+    }
+
+    /// An empty put to the table of the records.
+    pub(super) fn records_call(&self) -> PutCall {
+        PutCall::new(&self.records, self.records_durability, 1000)
     }
 
     pub(super) fn write_deadline(&self) -> Instant {

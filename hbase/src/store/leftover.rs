@@ -1,0 +1,40 @@
+//! Describes a table whose queue is no longer known, so that `create --adopt` can bring it back.
+
+use std::sync::Arc;
+
+use hqueue_storage::store::{CommitListener, Leftover, QueueSpec, StoreError, StoredQueue};
+
+use super::policy::TablePolicy;
+use super::queue::HBaseQueue;
+use super::shared::{Shared, failed};
+use crate::schema::parse_row_key;
+use crate::table::{self, TableName};
+
+#[derive(Debug)]
+struct NoListener;
+
+impl CommitListener for NoListener {
+    fn committed(&self, _: i16) {}
+}
+
+/// Writes nothing. A table created by other tools is not a leftover: a plain `create` adopts it.
+pub(super) async fn find(shared: &Arc<Shared>, table: TableName) -> Result<Option<Leftover>, StoreError> {
+    let what = "looking for an existing table in HBase";
+    let found = table::describe(&shared.gateways, &table, shared.read_deadline()).await.map_err(failed(what))?;
+    let Some(identity) = found.and_then(|found| found.identity) else { return Ok(None) };
+    let last = table::edge_key(&shared.gateways, &table, true, shared.read_deadline()).await.map_err(failed(what))?;
+    let partitions = last.and_then(|key| parse_row_key(&key)).map_or(1, |(partition, _)| partition.saturating_add(1));
+    let spec = QueueSpec { name: table.name.clone(), uid: identity.uid, partitions, ttl_ms: i64::MAX, limit: None };
+    let policy = TablePolicy::read(shared, &table, spec.ttl_ms).await.map_err(failed(what))?;
+    let queue = HBaseQueue::new(spec, identity, table.clone(), policy, Arc::clone(shared), partitions, Arc::new(NoListener));
+    queue.acquire_all().await?;
+    let (mut messages, mut bytes, mut oldest_ms) = (0, 0, shared.clock.now_ms());
+    for partition in 0..partitions {
+        let statistics = queue.statistics(partition).await?;
+        messages += statistics.messages;
+        bytes += statistics.bytes;
+        oldest_ms = statistics.first.map_or(oldest_ms, |first| oldest_ms.min(first.timestamp));
+    }
+    let stored = StoredQueue::new(table.name.clone(), identity.uid, format!("HBase table {table}").into(), bytes);
+    Ok(Some(Leftover::new(stored, messages, partitions, oldest_ms)))
+}
