@@ -45,3 +45,37 @@ fn a_copy_is_equal() {
     };
     assert!(values(&all(&broker, "any")) == values(&from), "all of them are there, once");
 }
+
+/// The queues have the same name, and the headers together exceed the largest request.
+#[test]
+fn a_copy_reaches_another_cluster_with_large_headers() {
+    let (source, target) = (Broker::start(), Broker::start());
+    source.create("q", 1);
+    target.create("q", 1);
+    let headers = Some(BTreeMap::from([("trace".to_owned(), vec![7; 30_000])]));
+    let message = hqueue_protocol::generated::TMessage { headers, ..to_put("t", "v") };
+    for _ in 0..6 {
+        source.gateway().put_messages("q".into(), vec![message.clone(); 100]).unwrap();
+    }
+    let settings = [&format!("hqueue.output.connect={}", target.address())[..], "hqueue.patience=10s"];
+    Program::job(&source.address(), &settings, &["copy", "q", "q"]).end().succeeded();
+    let (from, to) = (source.scan("q", 0), target.scan("q", 0));
+    assert_eq!((from.len(), to.len()), (600, 600));
+    assert!(content(&from[599]) == content(&to[599]));
+}
+
+#[test]
+fn keyed_output_uses_the_header_and_partitions_of_the_sdk() {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    broker.create("keyed", 3);
+    broker.put("q", 0, &(0..50).map(|n| format!("clé {n}")).collect::<Vec<_>>());
+    let settings = ["test.keyed=true", "hqueue.output.partition=key", "hqueue.output.topic=t"];
+    Program::job(&broker.address(), &settings, &["copy", "q", "keyed"]).end().succeeded();
+    let copied: Vec<Message> = (0..3).flat_map(|partition| broker.scan("keyed", partition)).collect();
+    assert_eq!(copied.len(), 50);
+    for message in copied {
+        assert_eq!(message.partition, hqueue::partition_of_key(&message.value, 3));
+        assert_eq!(message.headers[hqueue::KEY_HEADER], message.value);
+    }
+}

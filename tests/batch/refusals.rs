@@ -20,6 +20,8 @@ fn what_cannot_be_is_refused_at_once() {
         (&address, vec![], count("nothing"), "splits of queue nothing: refused by 127.0.0.1:"),
         (&address, vec![], count("a/b"), "refused by"),
         (&address, vec!["hqueue.input.start=yesterday"], count("q"), "hqueue.input.start is \"yesterday\", which is no position"),
+        (&address, vec!["hqueue.input.start=202612242306"], count("q"), "which is no position"),
+        (&address, vec!["hqueue.input.start=1700000000000000"], count("q"), "which is no position"),
         (&address, vec!["hqueue.input.stop=14:05"], count("q"), "hqueue.input.stop is \"14:05\", which is no position"),
         (
             &address,
@@ -34,7 +36,7 @@ fn what_cannot_be_is_refused_at_once() {
         (&nobody, vec!["hqueue.patience=1s"], count("q"), "not done within 1000 ms (hqueue.patience) by 127.0.0.1:"),
         (&address, vec![], copy("nothing"), "output into queue nothing: refused by"),
         (&address, vec![], copy("closed"), "output into queue closed: it is disabled"),
-        (&address, vec!["hqueue.output.partition=some"], copy("q"), "random or same is wanted"),
+        (&address, vec!["hqueue.output.partition=some"], copy("q"), "random or same or key is wanted"),
     ];
     for (broker, settings, words, text) in cases {
         let done = Program::job(broker, &settings, &words).end();

@@ -61,6 +61,14 @@ public class Local {
     }
   }
 
+  /** With -D test.keyed=true: uses each value as its own key. */
+  public static class Keying extends Mapper<HQueueMessageKey, BytesWritable, BytesWritable, BytesWritable> {
+    @Override
+    protected void map(HQueueMessageKey key, BytesWritable value, Context context) throws IOException, InterruptedException {
+      context.write(value, value);
+    }
+  }
+
   /** Shows the splits. */
   public static class Showing extends HQueueInputFormat {
     @Override
@@ -87,6 +95,9 @@ public class Local {
     job.setInputFormatClass(Showing.class);
     if (conf.getLong(PAUSE_AT, 0) > 0) {
       job.setMapperClass(words[0].equals("copy") ? PausingCopy.class : Pausing.class);
+    }
+    if (conf.getBoolean("test.keyed", false)) {
+      job.setMapperClass(Keying.class);
     }
     try {
       job.submit();

@@ -6,8 +6,12 @@ import com.etao.hadoop.hbase.queue.thrift.generated.HQueueService;
 import com.etao.hadoop.hbase.queue.thrift.generated.TErrorCode;
 import java.io.Closeable;
 import java.io.IOException;
+import java.net.InetAddress;
 import java.net.SocketTimeoutException;
+import java.net.UnknownHostException;
 import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Collections;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Set;
@@ -44,13 +48,16 @@ final class Brokers implements Closeable {
   private HQueueService.Client beside;
   private HQueueAdminService.Client admin;
 
-  /** @param first host:port to ask first; empty: the first of those in the configuration */
-  Brokers(Configuration conf, String first, Progressable progress) throws HQueueRefusedException {
+  /**
+   * @param setting INPUT_CONNECT or OUTPUT_CONNECT
+   * @param first host:port to ask first; empty: the first of those in the configuration
+   */
+  Brokers(Configuration conf, String setting, String first, Progressable progress) throws HQueueRefusedException {
     Set<String> all = new LinkedHashSet<>();
     if (!first.isEmpty()) {
       all.add(first);
     }
-    all.addAll(HQueueConfiguration.addresses(conf));
+    all.addAll(HQueueConfiguration.addresses(conf, setting));
     addresses = new ArrayList<>(all);
     callMs = (int) Math.min(Integer.MAX_VALUE, duration(conf, HQueueConfiguration.CALL_TIMEOUT, 30));
     patienceMs = duration(conf, HQueueConfiguration.PATIENCE, 120);
@@ -149,13 +156,33 @@ final class Brokers implements Closeable {
     String address = addresses.get(at);
     int colon = address.lastIndexOf(':');
     int port = Integer.parseInt(address.substring(colon + 1));
-    TSocket opened = new TSocket(new TConfiguration(), address.substring(0, colon), port, callMs, CONNECT_MS);
-    opened.open();
-    socket = opened;
+    socket = open(address.substring(0, colon), port);
     TBinaryProtocol protocol = new TBinaryProtocol(socket);
     gateway = new HQueueService.Client(protocol);
     beside = new HQueueService.Client(protocol);
     admin = new HQueueAdminService.Client(protocol);
+  }
+
+  /** Tries the addresses of a name in random order, which spreads tasks over the brokers behind it. */
+  private TSocket open(String host, int port) throws TException {
+    List<InetAddress> candidates;
+    try {
+      candidates = Arrays.asList(InetAddress.getAllByName(host));
+    } catch (UnknownHostException error) {
+      throw new TException("cannot resolve " + host, error);
+    }
+    Collections.shuffle(candidates);
+    TException last = null;
+    for (InetAddress candidate : candidates) {
+      try {
+        TSocket opened = new TSocket(new TConfiguration(), candidate.getHostAddress(), port, callMs, CONNECT_MS);
+        opened.open();
+        return opened;
+      } catch (TException error) {
+        last = error;
+      }
+    }
+    throw last;
   }
 
   private void disconnect() {

@@ -18,6 +18,8 @@ public final class HQueueConfiguration {
   /** How long no broker may answer, or the partition be offline, before the task fails: 2m. */
   public static final String PATIENCE = "hqueue.patience";
 
+  /** The brokers to read from; default: {@link #CONNECT}. */
+  public static final String INPUT_CONNECT = "hqueue.input.connect";
   public static final String INPUT_QUEUE = "hqueue.input.queue";
   /** A position, inclusive: earliest. */
   public static final String INPUT_START = "hqueue.input.start";
@@ -30,10 +32,12 @@ public final class HQueueConfiguration {
   /** What becomes of a task that meets messages that have expired or are damaged: count (and go on) or fail. */
   public static final String INPUT_ON_MISSING = "hqueue.input.on.missing";
 
+  /** The brokers to write to; default: {@link #CONNECT}. */
+  public static final String OUTPUT_CONNECT = "hqueue.output.connect";
   public static final String OUTPUT_QUEUE = "hqueue.output.queue";
   /** The topic of what is written with a NullWritable as its key. */
   public static final String OUTPUT_TOPIC = "hqueue.output.topic";
-  /** random, or same: that of the key, which is then an HQueueMessageKey. */
+  /** random; same: that of the HQueueMessageKey; key: by the hash of the message key. */
   public static final String OUTPUT_PARTITION = "hqueue.output.partition";
   /** Messages a put, at most: 1000. */
   public static final String OUTPUT_BATCH = "hqueue.output.batch.messages";
@@ -52,13 +56,14 @@ public final class HQueueConfiguration {
     return value;
   }
 
-  /** The brokers' addresses; hqueue:// may stand before them. */
-  static List<String> addresses(Configuration conf) throws HQueueRefusedException {
-    String text = required(conf, CONNECT);
+  /** The brokers in {@code own} (INPUT_CONNECT or OUTPUT_CONNECT), else in CONNECT, with an optional hqueue:// prefix. */
+  static List<String> addresses(Configuration conf, String own) throws HQueueRefusedException {
+    String setting = conf.getTrimmed(own, "").isEmpty() ? CONNECT : own;
+    String text = required(conf, setting);
     List<String> addresses = new ArrayList<>();
     for (String address : text.replaceFirst("^hqueue://", "").split(",", -1)) {
       if (!address.trim().matches("[^:/\\s]+:\\d{1,5}")) {
-        throw new HQueueRefusedException(CONNECT + " is \"" + text + "\": \"" + address + "\" is no host:port of a broker");
+        throw new HQueueRefusedException(setting + " is \"" + text + "\": \"" + address + "\" is no host:port of a broker");
       }
       addresses.add(address.trim());
     }
@@ -78,8 +83,8 @@ public final class HQueueConfiguration {
   static String oneOf(Configuration conf, String setting, String... words) throws HQueueRefusedException {
     String text = conf.getTrimmed(setting, words[0]);
     for (String word : words) {
-      if (word.equals(text)) {
-        return text;
+      if (word.equalsIgnoreCase(text)) {
+        return word;
       }
     }
     throw new HQueueRefusedException(setting + " is \"" + text + "\": " + String.join(" or ", words) + " is wanted");
@@ -105,7 +110,7 @@ public final class HQueueConfiguration {
       return topics;
     }
     for (String topic : text.split(",", -1)) {
-      topics.add(ByteBuffer.wrap(decode(topic)));
+      topics.add(ByteBuffer.wrap(decode(topic.trim())));
       int length = topics.get(topics.size() - 1).remaining();
       if (length < 1 || length > 255) {
         throw new HQueueRefusedException(

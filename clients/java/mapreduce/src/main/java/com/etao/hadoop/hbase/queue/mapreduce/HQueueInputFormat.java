@@ -33,7 +33,8 @@ public class HQueueInputFormat extends InputFormat<HQueueMessageKey, BytesWritab
 
   /** Reads all of this queue, by these brokers (host:port, separated by commas). */
   public static void setQueue(Configuration conf, String brokers, String queue) {
-    conf.set(HQueueConfiguration.CONNECT, brokers);
+    conf.set(HQueueConfiguration.INPUT_CONNECT, brokers);
+    conf.setIfUnset(HQueueConfiguration.CONNECT, brokers);
     conf.set(HQueueConfiguration.INPUT_QUEUE, queue);
   }
 
@@ -55,7 +56,7 @@ public class HQueueInputFormat extends InputFormat<HQueueMessageKey, BytesWritab
     Range range = new Range(conf, System.currentTimeMillis());
     // Settings that only the tasks use: better refused here than there.
     HQueueRecordReader.check(conf);
-    try (Brokers brokers = new Brokers(conf, "", () -> { })) {
+    try (Brokers brokers = new Brokers(conf, HQueueConfiguration.INPUT_CONNECT, "", () -> { })) {
       String what = "splits of queue " + queue;
       ByteBuffer name = ByteBuffer.wrap(queue.getBytes(StandardCharsets.UTF_8));
       TQueueStatus status = brokers.call(what, b -> allOnline(queue, b.admin().queueStatus(name)));

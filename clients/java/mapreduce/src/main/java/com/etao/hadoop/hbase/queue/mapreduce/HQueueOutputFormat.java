@@ -27,7 +27,8 @@ public class HQueueOutputFormat extends OutputFormat<Writable, Writable> {
 
   /** Puts into this queue, by these brokers (host:port, separated by commas), without speculative attempts, which would put twice. */
   public static void setQueue(Configuration conf, String brokers, String queue) {
-    conf.set(HQueueConfiguration.CONNECT, brokers);
+    conf.set(HQueueConfiguration.OUTPUT_CONNECT, brokers);
+    conf.setIfUnset(HQueueConfiguration.CONNECT, brokers);
     conf.set(HQueueConfiguration.OUTPUT_QUEUE, queue);
     conf.setBoolean(MRJobConfig.MAP_SPECULATIVE, false);
     conf.setBoolean(MRJobConfig.REDUCE_SPECULATIVE, false);
@@ -38,7 +39,7 @@ public class HQueueOutputFormat extends OutputFormat<Writable, Writable> {
     Configuration conf = context.getConfiguration();
     String queue = HQueueConfiguration.required(conf, HQueueConfiguration.OUTPUT_QUEUE);
     HQueueRecordWriter.check(conf);
-    try (Brokers brokers = new Brokers(conf, "", () -> { })) {
+    try (Brokers brokers = new Brokers(conf, HQueueConfiguration.OUTPUT_CONNECT, "", () -> { })) {
       ByteBuffer name = ByteBuffer.wrap(queue.getBytes(StandardCharsets.UTF_8));
       TQueueDescription found = brokers.call("output into queue " + queue, b -> b.admin().describeQueue(name));
       if (!"enabled".equals(found.getState())) {

@@ -26,17 +26,24 @@ public class HQueueRecordWriter extends RecordWriter<Writable, Writable> {
   private static final short ANY_PARTITION = -1;
   /** So many batches' bytes wait at most, over all partitions. */
   private static final int WAITING_BATCHES = 16;
+  private static final String KEY_HEADER = "hq-key";
+  /** Bytes that Thrift adds to a message with headers, and to each header. */
+  private static final int MESSAGE_OVERHEAD = 24;
+  private static final int HEADER_OVERHEAD = 8;
 
   private final TaskAttemptContext context;
   private final String queue;
   private final ByteBuffer queueName;
   private final String usualTopic;
   private final boolean keepsPartition;
+  private final boolean isKeyed;
   private final int batchMessages;
   private final int batchBytes;
   private final Brokers brokers;
   private final Map<Short, Batch> batches = new HashMap<>();
   private long waitingBytes;
+  /** Of the queue; 0 until a keyed message needs it. */
+  private int partitions;
 
   private static final class Batch {
     final List<TMessage> messages = new ArrayList<>();
@@ -45,7 +52,7 @@ public class HQueueRecordWriter extends RecordWriter<Writable, Writable> {
 
   /** Refuses settings that cannot be. */
   static void check(Configuration conf) throws HQueueRefusedException {
-    HQueueConfiguration.oneOf(conf, HQueueConfiguration.OUTPUT_PARTITION, "random", "same");
+    HQueueConfiguration.oneOf(conf, HQueueConfiguration.OUTPUT_PARTITION, "random", "same", "key");
     HQueueConfiguration.number(conf, HQueueConfiguration.OUTPUT_BATCH, 1000, 100_000);
     HQueueConfiguration.number(conf, HQueueConfiguration.OUTPUT_BATCH_BYTES, 1 << 20, HQueueConfiguration.MAX_BATCH_BYTES);
   }
@@ -56,11 +63,13 @@ public class HQueueRecordWriter extends RecordWriter<Writable, Writable> {
     queue = HQueueConfiguration.required(conf, HQueueConfiguration.OUTPUT_QUEUE);
     queueName = ByteBuffer.wrap(queue.getBytes(StandardCharsets.UTF_8));
     usualTopic = conf.get(HQueueConfiguration.OUTPUT_TOPIC, "");
-    keepsPartition = HQueueConfiguration.oneOf(conf, HQueueConfiguration.OUTPUT_PARTITION, "random", "same").equals("same");
+    String partitioning = HQueueConfiguration.oneOf(conf, HQueueConfiguration.OUTPUT_PARTITION, "random", "same", "key");
+    keepsPartition = partitioning.equals("same");
+    isKeyed = partitioning.equals("key");
     batchMessages = HQueueConfiguration.number(conf, HQueueConfiguration.OUTPUT_BATCH, 1000, 100_000);
     batchBytes =
         HQueueConfiguration.number(conf, HQueueConfiguration.OUTPUT_BATCH_BYTES, 1 << 20, HQueueConfiguration.MAX_BATCH_BYTES);
-    brokers = new Brokers(conf, "", context);
+    brokers = new Brokers(conf, HQueueConfiguration.OUTPUT_CONNECT, "", context);
   }
 
   @Override
@@ -73,8 +82,13 @@ public class HQueueRecordWriter extends RecordWriter<Writable, Writable> {
     } else if (keepsPartition) {
       throw new HQueueRefusedException(HQueueConfiguration.OUTPUT_PARTITION + " is same: the key has to be an HQueueMessageKey, it is a "
           + key.getClass().getName());
+    } else if (isKeyed && key != null && !(key instanceof NullWritable)) {
+      message.putToHeaders(KEY_HEADER, ByteBuffer.wrap(bytes("key", key)));
     }
-    int length = message.value.remaining() + message.topic.remaining();
+    if (isKeyed && message.isSetHeaders() && message.headers.containsKey(KEY_HEADER)) {
+      partition = partitionOf(message.headers.get(KEY_HEADER).array());
+    }
+    long length = encodedLength(message);
     Batch batch = batches.computeIfAbsent(partition, none -> new Batch());
     if (!batch.messages.isEmpty() && (batch.messages.size() >= batchMessages || batch.bytes + length > batchBytes)) {
       put(partition, batch);
@@ -87,15 +101,38 @@ public class HQueueRecordWriter extends RecordWriter<Writable, Writable> {
     }
   }
 
+  private static long encodedLength(TMessage message) {
+    long length = MESSAGE_OVERHEAD + message.value.remaining() + message.topic.remaining();
+    if (message.isSetHeaders()) {
+      for (Map.Entry<String, ByteBuffer> header : message.headers.entrySet()) {
+        length += HEADER_OVERHEAD + header.getKey().getBytes(StandardCharsets.UTF_8).length + header.getValue().remaining();
+      }
+    }
+    return length;
+  }
+
+  /** The 64-bit FNV-1a hash of the key modulo the partition count, as in the Rust SDK. */
+  private short partitionOf(byte[] key) throws IOException, InterruptedException {
+    if (partitions == 0) {
+      partitions = brokers.call("output into queue " + queue, b -> b.admin().describeQueue(queueName)).getPartitions();
+    }
+    long hash = 0xcbf29ce484222325L;
+    for (byte b : key) {
+      hash = (hash ^ (b & 0xff)) * 0x100000001b3L;
+    }
+    return (short) Long.remainderUnsigned(hash, partitions);
+  }
+
   private byte[] topic(Writable key) throws HQueueRefusedException {
     if (key instanceof HQueueMessageKey) {
       return ((HQueueMessageKey) key).getTopicBytes();
     }
-    if (key != null && !(key instanceof NullWritable)) {
+    if (!isKeyed && key != null && !(key instanceof NullWritable)) {
       return bytes("key (the topic)", key);
     }
     if (usualTopic.isEmpty()) {
-      throw new HQueueRefusedException("the key is a NullWritable, and " + HQueueConfiguration.OUTPUT_TOPIC + " is not set");
+      String reason = isKeyed ? HQueueConfiguration.OUTPUT_PARTITION + " is key" : "the key is a NullWritable";
+      throw new HQueueRefusedException(reason + ", and " + HQueueConfiguration.OUTPUT_TOPIC + " is not set");
     }
     return usualTopic.getBytes(StandardCharsets.UTF_8);
   }

@@ -10,7 +10,9 @@ import java.util.regex.Pattern;
 /** Positions as people write them, the same as on the command line of HQueue. */
 final class Positions {
   private static final Pattern ID = Pattern.compile("\\d{3,19}:\\d{1,5}");
-  private static final Pattern MILLISECONDS = Pattern.compile("\\d{12,18}");
+  /** Excludes what would be misread: dates such as 202612242306, and current times in microseconds. */
+  private static final Pattern MILLISECONDS =
+      Pattern.compile("(?!20\\d\\d[01]\\d[0-3]\\d(\\d{4}|\\d{6}|\\d{9})$)(?![1-3]\\d{15}$)\\d{12,18}");
   private static final Pattern AGO = Pattern.compile("-(\\d{1,12})(ms|s|m|h|d)");
 
   private Positions() {}
@@ -21,11 +23,14 @@ final class Positions {
    * @throws HQueueRefusedException if the text, the value of {@code setting}, is no position
    */
   static TMessageID resolve(String setting, String text, long nowMs, TMessageID last) throws HQueueRefusedException {
-    if (text.equals("earliest")) {
+    if (text.equalsIgnoreCase("earliest")) {
       return Ids.FIRST;
     }
-    if (text.equals("latest")) {
+    if (text.equalsIgnoreCase("latest")) {
       return last == null ? Ids.FIRST : Ids.successor(last);
+    }
+    if (text.equalsIgnoreCase("now")) {
+      return atTime(nowMs);
     }
     try {
       if (ID.matcher(text).matches()) {

@@ -1,5 +1,6 @@
 package com.etao.hadoop.hbase.queue.mapreduce.examples;
 
+import com.etao.hadoop.hbase.queue.mapreduce.HQueueConfiguration;
 import com.etao.hadoop.hbase.queue.mapreduce.HQueueInputFormat;
 import com.etao.hadoop.hbase.queue.mapreduce.HQueueMessageKey;
 import com.etao.hadoop.hbase.queue.mapreduce.HQueueOutputFormat;
@@ -14,13 +15,13 @@ import org.apache.hadoop.util.ToolRunner;
 
 /**
  * Puts a queue's messages into another queue: Copy BROKERS FROM TO. With -D hqueue.output.partition=same they keep their partition and
- * their order.
+ * their order. With -D hqueue.output.connect=BROKERS, TO is in another cluster.
  */
 public class Copy extends Configured implements Tool {
   /** The job, for those who change it. */
   public static Job job(Configuration conf, String brokers, String from, String to) throws IOException {
-    HQueueInputFormat.setQueue(conf, brokers, from);
-    HQueueOutputFormat.setQueue(conf, brokers, to);
+    HQueueInputFormat.setQueue(conf, conf.get(HQueueConfiguration.INPUT_CONNECT, brokers), from);
+    HQueueOutputFormat.setQueue(conf, conf.get(HQueueConfiguration.OUTPUT_CONNECT, brokers), to);
     Job job = Job.getInstance(conf, "queue " + from + " into " + to);
     job.setJarByClass(Copy.class);
     job.setInputFormatClass(HQueueInputFormat.class);

@@ -1,5 +1,6 @@
 package com.etao.hadoop.hbase.queue.mapreduce.examples;
 
+import com.etao.hadoop.hbase.queue.mapreduce.HQueueConfiguration;
 import com.etao.hadoop.hbase.queue.mapreduce.HQueueInputFormat;
 import com.etao.hadoop.hbase.queue.mapreduce.HQueueMessageKey;
 import java.io.IOException;
@@ -39,7 +40,7 @@ public class WordCount extends Configured implements Tool {
 
   /** The job, for those who change it. */
   public static Job job(Configuration conf, String brokers, String queue, String folder) throws IOException {
-    HQueueInputFormat.setQueue(conf, brokers, queue);
+    HQueueInputFormat.setQueue(conf, conf.get(HQueueConfiguration.INPUT_CONNECT, brokers), queue);
     Job job = Job.getInstance(conf, "words of queue " + queue);
     job.setJarByClass(WordCount.class);
     job.setInputFormatClass(HQueueInputFormat.class);
