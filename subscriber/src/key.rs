@@ -1,5 +1,8 @@
 //! Which partition a key belongs to.
 
+/// The header that carries the key of a keyed put. A subscription with `ordering=key` keeps the messages of each key in order.
+pub const KEY_HEADER: &str = "hq-key";
+
 /// The 64-bit FNV-1a hash: begins with `cbf29ce484222325`; each byte is xored in, then the hash is multiplied by `100000001b3`.
 #[must_use]
 pub fn key_hash(key: &[u8]) -> u64 {

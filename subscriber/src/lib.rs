@@ -103,6 +103,14 @@
 //! # });
 //! ```
 //!
+//! | To | Use |
+//! |---|---|
+//! | consume a whole batch at once | [`BatchListener`] with [`Listeners::batch`] |
+//! | run a handler that blocks | [`Listeners::blocking`] |
+//! | answer "busy", or reject a message for good | [`ConsumeError`] |
+//! | consume different keys of one partition in parallel | [`Queue::put_keyed`] and [`HQueueSubscriber::ordering`] |
+//! | limit the number of parallel calls | [`HQueueSubscriber::connections`] |
+//!
 //! # Fetching
 //!
 //! A [`PullConsumer`] sets the pace itself: it fetches, works and commits. The broker keeps its position under a name, or the consumer keeps
@@ -154,6 +162,7 @@
 
 mod admin;
 mod cluster;
+mod consume_error;
 mod dead_letter;
 mod error;
 mod hqueue;
@@ -175,15 +184,16 @@ pub use self::admin::{
     PartitionStatus, QueueDescription, QueueReport, QueueSpec, QueueStatus, QueueSummary, Redriven, SubscriberSpec,
     SubscriptionReport, SubscriptionStatus, WhenFull,
 };
+pub use self::consume_error::{BatchError, ConsumeError};
 pub use self::dead_letter::{DeadLetter, DeadLetters};
 pub use self::error::{Error, ErrorCode};
 pub use self::hqueue::{ConnectOptions, HQueue};
-pub use self::key::{key_hash, partition_of_key};
-pub use self::listener::{Listeners, MessageListener};
+pub use self::key::{KEY_HEADER, key_hash, partition_of_key};
+pub use self::listener::{BatchListener, Listeners, MessageListener};
 pub use self::message::Message;
 pub use self::pull::{Fetched, Polled, PullConsumer};
 pub use self::put::{NewMessage, PendingPut, Placed, PlacedBatch, Producer, ProducerOptions, Target};
 pub use self::queue::Queue;
 pub use self::scan::{CombinedPartitionScanner, PartitionScanner, QueueScanner, Scan};
-pub use self::subscriber::{HQueueSubscriber, Subscription};
+pub use self::subscriber::{DeliveryOrder, HQueueSubscriber, Subscription};
 pub use self::url::is_address;

@@ -3,11 +3,12 @@
 use std::fmt::{self, Display};
 use std::future::Future;
 use std::panic::AssertUnwindSafe;
-use std::pin::Pin;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 
+use crate::consume_error::{BatchError, ConsumeError};
 use crate::message::Message;
 
 /// Consumes messages. Written with an `async fn`, or as a closure `|message: &Message| -> Result<(), E>`.
@@ -30,8 +31,10 @@ use crate::message::Message;
 /// A message is consumed when every listener has returned `Ok`. An error, or a panic, is a failure from this message on: the broker sends
 /// it and what follows again later, to all listeners. Deliveries may come twice; a listener has to bear that.
 ///
-/// Calls of different partitions may run at the same time, those of one partition never do. Code that blocks holds up other
-/// subscriptions of the runtime: use `tokio::task::spawn_blocking` for it.
+/// To answer "busy" or to reject a message for good, use [`ConsumeError`] as the error type.
+///
+/// Calls for different partitions run in parallel. Calls for one partition never do, unless
+/// [`HQueueSubscriber::ordering`](crate::HQueueSubscriber::ordering) allows it. For code that blocks, use [`Listeners::blocking`].
 pub trait MessageListener: Send + Sync + 'static {
     type Error: Display;
 
@@ -50,16 +53,87 @@ where
     }
 }
 
-type Consumed<'a> = Pin<Box<dyn Future<Output = Result<(), String>> + Send + 'a>>;
-
-/// A listener of any kind.
-trait AnyListener: Send + Sync {
-    fn consume_any<'a>(&'a self, message: &'a Message) -> Consumed<'a>;
+/// Consumes all the messages of a call at once, for example in one database transaction. They belong to one partition, in order, and
+/// there is at least one. Written with an `async fn`, or as a closure `|messages: &[Message]| -> Result<(), BatchError>`.
+///
+/// ```
+/// use hqueue::{BatchError, BatchListener, ConsumeError, Listeners, Message};
+///
+/// struct Printer;
+///
+/// impl BatchListener for Printer {
+///     async fn consume_batch(&self, messages: &[Message]) -> Result<(), BatchError> {
+///         for (index, message) in messages.iter().enumerate() {
+///             let text = str::from_utf8(&message.value).map_err(|error| ConsumeError::rejected(error).at(index))?;
+///             println!("{text}");
+///         }
+///         Ok(())
+///     }
+/// }
+///
+/// let listeners = Listeners::batch(Printer);
+/// ```
+///
+/// A panic fails the whole batch.
+pub trait BatchListener: Send + Sync + 'static {
+    fn consume_batch(&self, messages: &[Message]) -> impl Future<Output = Result<(), BatchError>> + Send;
 }
 
-impl<L: MessageListener> AnyListener for L {
-    fn consume_any<'a>(&'a self, message: &'a Message) -> Consumed<'a> {
-        Box::pin(async move { self.consume(message).await.map_err(|error| error.to_string()) })
+impl<F> BatchListener for F
+where
+    F: Fn(&[Message]) -> Result<(), BatchError> + Send + Sync + 'static,
+{
+    fn consume_batch(&self, messages: &[Message]) -> impl Future<Output = Result<(), BatchError>> + Send {
+        std::future::ready(self(messages))
+    }
+}
+
+/// Passes a batch to a [`MessageListener`], without an allocation per message.
+struct EachMessage<L>(L);
+
+impl<L: MessageListener> BatchListener for EachMessage<L> {
+    async fn consume_batch(&self, messages: &[Message]) -> Result<(), BatchError> {
+        for (index, message) in messages.iter().enumerate() {
+            let call = async { self.0.consume(message).await.map_err(|error| ConsumeError::from_listener(&error)) };
+            catch_panic(call).await.map_err(|error| error.at(index))?;
+        }
+        Ok(())
+    }
+}
+
+/// Runs a listener on Tokio's blocking threads.
+struct Blocking<F>(Arc<F>);
+
+impl<F, E> BatchListener for Blocking<F>
+where
+    F: Fn(&Message) -> Result<(), E> + Send + Sync + 'static,
+    E: Display + 'static,
+{
+    async fn consume_batch(&self, messages: &[Message]) -> Result<(), BatchError> {
+        let (listener, messages) = (Arc::clone(&self.0), messages.to_vec());
+        let consume = move |(index, message): (usize, Message)| {
+            let call = AssertUnwindSafe(|| listener(&message).map_err(|error| ConsumeError::from_listener(&error)));
+            std::panic::catch_unwind(call).unwrap_or_else(|panic| Err(panicked(&*panic))).map_err(|error| error.at(index))
+        };
+        tokio::task::spawn_blocking(|| messages.into_iter().enumerate().try_for_each(consume))
+            .await
+            .map_err(ConsumeError::failed)?
+    }
+}
+
+/// The object-safe form of a listener.
+trait AnyListener: Send + Sync {
+    fn consume_any<'a>(&'a self, messages: &'a [Message]) -> BoxFuture<'a, Result<(), BatchError>>;
+}
+
+impl<L: BatchListener> AnyListener for L {
+    fn consume_any<'a>(&'a self, messages: &'a [Message]) -> BoxFuture<'a, Result<(), BatchError>> {
+        Box::pin(catch_panic(async {
+            self.consume_batch(messages).await.map_err(|error| match messages.len() {
+                count if error.consumed < count => error,
+                count => ConsumeError::Failed(format!("{error}, but the batch has only {count} messages")).at(0),
+            })
+        }))
     }
 }
 
@@ -73,44 +147,50 @@ impl fmt::Debug for Listeners {
     }
 }
 
-/// The first message that was not consumed.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Failure {
-    /// How many before it were.
-    pub(crate) consumed: usize,
-    pub(crate) reason: String,
-}
-
 impl Listeners {
     /// One listener.
     pub fn one(listener: impl MessageListener) -> Self {
         Self::default().and(listener)
     }
 
-    /// One more, called behind those that are there.
+    /// One listener that takes whole batches.
+    pub fn batch(listener: impl BatchListener) -> Self {
+        Self(vec![Arc::new(listener)])
+    }
+
+    /// One listener that may block. Each call gets a thread, so slow calls run in parallel and do not stall the runtime.
+    pub fn blocking<E: Display + 'static>(listener: impl Fn(&Message) -> Result<(), E> + Send + Sync + 'static) -> Self {
+        Self::batch(Blocking(Arc::new(listener)))
+    }
+
+    /// Adds a listener, called after the others. Several listeners get one message at a time, a batch listener too.
     #[must_use]
     pub fn and(mut self, listener: impl MessageListener) -> Self {
-        self.0.push(Arc::new(listener));
+        self.0.push(Arc::new(EachMessage(listener)));
         self
     }
 
     /// Hands messages over, one after the other, until one fails.
-    pub(crate) async fn consume(&self, messages: &[Message]) -> Result<(), Failure> {
-        for (consumed, message) in messages.iter().enumerate() {
+    pub(crate) async fn consume(&self, messages: &[Message]) -> Result<(), BatchError> {
+        if let [only] = &self.0[..] {
+            return only.consume_any(messages).await;
+        }
+        for (index, message) in messages.chunks(1).enumerate() {
             for listener in &self.0 {
-                // The call itself may panic, too, before there is a future.
-                let call = AssertUnwindSafe(async { listener.consume_any(message).await });
-                let result = call.catch_unwind().await.unwrap_or_else(|panic| Err(panic_text(&*panic)));
-                result.map_err(|reason| Failure { consumed, reason })?;
+                listener.consume_any(message).await.map_err(|failure| failure.error.at(index))?;
             }
         }
         Ok(())
     }
 }
 
-fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
+async fn catch_panic<E: From<ConsumeError>>(call: impl Future<Output = Result<(), E>>) -> Result<(), E> {
+    AssertUnwindSafe(call).catch_unwind().await.unwrap_or_else(|panic| Err(panicked(&*panic).into()))
+}
+
+fn panicked(panic: &(dyn std::any::Any + Send)) -> ConsumeError {
     let text = panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    format!("the listener panicked: {}", text.unwrap_or("without a text"))
+    ConsumeError::Failed(format!("the listener panicked: {}", text.unwrap_or("without a text")))
 }
 
 #[cfg(test)]
@@ -133,8 +213,8 @@ mod tests {
         values.iter().map(message).collect()
     }
 
-    fn failure(consumed: usize, reason: &str) -> Result<(), Failure> {
-        Err(Failure { consumed, reason: reason.to_owned() })
+    fn failure(consumed: usize, reason: &str) -> Result<(), BatchError> {
+        Err(ConsumeError::failed(reason).at(consumed))
     }
 
     /// Notes what it is given under a name.
@@ -157,6 +237,23 @@ mod tests {
         assert_eq!(listeners.consume(&messages(&["1", "2", "bad", "4"])).await, failure(2, "no"));
         assert_eq!(*seen.lock().unwrap(), ["a:1", "b:1", "a:2", "b:2", "a:bad"]);
         assert_eq!(listeners.consume(&[]).await, Ok(()));
+    }
+
+    #[tokio::test]
+    async fn busy_is_recognized_from_every_kind_of_listener() {
+        let busy = |m: &Message| if m.value == "2" { Err(ConsumeError::Busy) } else { Ok(()) };
+        let boxed = move |m: &Message| busy(m).map_err(Box::<dyn std::error::Error + Send + Sync>::from);
+        let batch = |_: &[Message]| Err(ConsumeError::Busy.at(1));
+        for listeners in [Listeners::one(busy), Listeners::one(boxed), Listeners::blocking(busy), Listeners::batch(batch)] {
+            assert_eq!(listeners.consume(&messages(&["1", "2"])).await, Err(ConsumeError::Busy.at(1)));
+        }
+    }
+
+    #[tokio::test]
+    async fn an_index_outside_the_batch_acknowledges_nothing() {
+        let listeners = Listeners::batch(|all: &[Message]| Err(ConsumeError::rejected("no").at(all.len())));
+        let reason = "message 2 of the batch: rejected: no, but the batch has only 2 messages";
+        assert_eq!(listeners.consume(&messages(&["1", "2"])).await, failure(0, reason));
     }
 
     #[tokio::test]

@@ -6,6 +6,8 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::wire::binary::{self, Binary};
 use hqueue_protocol::wire::{Encoding, Kind, WireError, skip};
 
+use crate::key::KEY_HEADER;
+
 /// A message of a queue.
 ///
 /// Topic, value and header values are views into the bytes that came over the connection: cloning copies nothing, and a message that
@@ -24,6 +26,12 @@ pub struct Message {
 const FIELD_DEPTH: usize = 3;
 
 impl Message {
+    /// The key that it was put with: the header [`KEY_HEADER`].
+    #[must_use]
+    pub fn key(&self) -> Option<&Bytes> {
+        self.headers.iter().rfind(|(name, _)| name == KEY_HEADER).map(|(_, key)| key)
+    }
+
     fn blank() -> Self {
         Self { partition: 0, id: MessageId::MIN, topic: Bytes::new(), value: Bytes::new(), headers: Vec::new() }
     }

@@ -86,10 +86,13 @@ impl Queue {
         let partition = match target {
             Target::Any => crate::put::ANY_PARTITION,
             Target::Partition(partition) => self.check_target(partition)?,
-            Target::Key(key) => self.partition_of_key(&key).await?,
+            Target::Key(ref key) => self.partition_of_key(key).await?,
         };
         let mut args = PutArgs::new(self.name(), partition);
-        messages.iter().try_for_each(|message| args.push(message))?;
+        messages.iter().try_for_each(|message| match &target {
+            Target::Key(key) => args.push(&message.clone().with_key(key.clone())),
+            Target::Any | Target::Partition(_) => args.push(message),
+        })?;
         let body = self.hqueue.client().call_encoded(PutArgs::METHOD, args.finish()).await?;
         read_put_result(&body, messages.len())
     }

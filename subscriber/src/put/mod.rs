@@ -14,6 +14,8 @@ pub(crate) use self::result::read_put_result;
 use bytes::Bytes;
 use hqueue_protocol::id::MessageId;
 
+use crate::key::KEY_HEADER;
+
 /// A message to be put.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewMessage {
@@ -37,6 +39,12 @@ impl NewMessage {
         self.headers.push((name.into(), value.into()));
         self
     }
+
+    /// Sets the key header, replacing one that was copied from another message.
+    pub(crate) fn with_key(mut self, key: Bytes) -> Self {
+        self.headers.retain(|(name, _)| name != KEY_HEADER);
+        self.header(KEY_HEADER, key)
+    }
 }
 
 /// Which partition a message is put into.
@@ -47,6 +55,7 @@ pub enum Target {
     /// This one, 0 to the queue's partitions - 1.
     Partition(i16),
     /// That of a key, so that all messages of the key stay in order: [`partition_of_key`](crate::partition_of_key).
+    /// The key is stored in the header [`KEY_HEADER`].
     Key(Bytes),
 }
 

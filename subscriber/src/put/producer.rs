@@ -128,10 +128,10 @@ impl Producer {
     ///
     /// Cancel-safe: a future that is dropped before it is done has put nothing.
     pub async fn enqueue(&self, target: Target, message: NewMessage) -> Result<PendingPut, Error> {
-        let partition = match target {
-            Target::Any => ANY_PARTITION,
-            Target::Partition(partition) => self.queue.check_target(partition)?,
-            Target::Key(key) => self.queue.partition_of_key(&key).await?,
+        let (partition, message) = match target {
+            Target::Any => (ANY_PARTITION, message),
+            Target::Partition(partition) => (self.queue.check_target(partition)?, message),
+            Target::Key(key) => (self.queue.partition_of_key(&key).await?, message.with_key(key)),
         };
         let shared = &self.shared;
         let bytes = PutArgs::message_len(&message).min(shared.options.pending_bytes as usize);

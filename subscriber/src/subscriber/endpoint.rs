@@ -11,6 +11,8 @@ pub(super) struct Endpoint {
     pub(super) bound: SocketAddr,
     /// Said by the user, and not found out.
     pub(super) advertised: Option<String>,
+    /// `None`: the subscription's option applies.
+    pub(super) connections: Option<u16>,
 }
 
 impl Endpoint {

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_metadata::MAX_CONNECTIONS;
 use hqueue_protocol::client::RpcClient;
 use hqueue_protocol::server::{Server, ServerOptions};
 use tokio::net::TcpListener;
@@ -14,17 +15,21 @@ use tokio_util::task::TaskTracker;
 
 use super::endpoint::Endpoint;
 use super::registration::Registration;
+use super::sequencer::DeliveryOrder;
 use super::service::SubscriberService;
 use super::subscription::Subscription;
 use super::zookeeper::SubscriberZooKeeper;
+use crate::admin::Admin;
 use crate::cluster::Cluster;
-use crate::error::Error;
+use crate::error::{Error, ErrorCode};
 use crate::hqueue::HQueue;
 use crate::listener::Listeners;
 use crate::url;
 
 /// When a subscriber stops, calls that are still in hand may take so long to end.
 const STOP_GRACE: Duration = Duration::from_secs(10);
+/// How long brokers may take to notice a subscriber that has registered in ZooKeeper.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A subscriber of a queue: a Thrift server on a port of this machine, announced to the broker, which calls it with messages.
 ///
@@ -35,6 +40,7 @@ const STOP_GRACE: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub struct HQueueSubscriber {
     client: RpcClient,
+    admin: Admin,
     /// Where it registers itself; `None`: a broker does it.
     cluster: Option<Arc<Cluster>>,
     queue: String,
@@ -42,6 +48,8 @@ pub struct HQueueSubscriber {
     listeners: Listeners,
     listen: Option<SocketAddr>,
     advertised: Option<String>,
+    connections: Option<u16>,
+    order: Option<DeliveryOrder>,
     running: Option<Running>,
 }
 
@@ -67,7 +75,19 @@ impl HQueueSubscriber {
     pub(crate) fn new(hqueue: &HQueue, queue: &str, subscription: Subscription, listeners: Listeners) -> Self {
         let (client, cluster) = (hqueue.new_client(), hqueue.cluster());
         let queue = queue.to_owned();
-        Self { client, cluster, queue, subscription, listeners, listen: None, advertised: None, running: None }
+        Self {
+            client,
+            admin: hqueue.admin(),
+            cluster,
+            queue,
+            subscription,
+            listeners,
+            listen: None,
+            advertised: None,
+            connections: None,
+            order: None,
+            running: None,
+        }
     }
 
     /// Listens there; port 0 takes a free one. Default: a free port of the address by which the broker is reached.
@@ -84,6 +104,22 @@ impl HQueueSubscriber {
         self
     }
 
+    /// Has each broker use up to `count` connections (1 to 256) to this process, each with one call at a time. Default: the
+    /// subscription's `connections` option, which is `auto` for a new one.
+    #[must_use]
+    pub fn connections(mut self, count: u16) -> Self {
+        self.connections = Some(count);
+        self
+    }
+
+    /// Chooses which messages are consumed in parallel. [`start`](Self::start) stores it as the subscription's `ordering` option, so
+    /// all processes of one name should agree. Default: the option is left alone, and calls for one partition never overlap here.
+    #[must_use]
+    pub fn ordering(mut self, order: DeliveryOrder) -> Self {
+        self.order = Some(order);
+        self
+    }
+
     /// Begins to listen and registers. When this returns the broker knows the subscriber and will call it; with `zk://` the nodes are
     /// written, and brokers see them within moments. Does nothing if it runs.
     ///
@@ -96,11 +132,19 @@ impl HQueueSubscriber {
         if let Some(address) = self.advertised.as_ref().filter(|a| !url::is_address(a)) {
             return Err(Error::Invalid(format!("{address:?} is no address of an endpoint (host:port)")));
         }
+        if let Some(count) = self.connections.filter(|count| !(1..=MAX_CONNECTIONS).contains(count)) {
+            return Err(Error::Invalid(format!("{count} connections: expected 1 to {MAX_CONNECTIONS}")));
+        }
         let listener = self.bind().await?;
         let bound = listener.local_addr().map_err(|error| cannot_listen("a port", &error))?;
-        let endpoint = Endpoint { bound, advertised: self.advertised.clone() };
+        let endpoint = Endpoint { bound, advertised: self.advertised.clone(), connections: self.connections };
         let calls = TaskTracker::new();
-        let service = SubscriberService::new(self.subscription.name.clone(), self.listeners.clone(), calls.clone());
+        let service = SubscriberService::new(
+            self.subscription.name.clone(),
+            self.listeners.clone(),
+            self.order.unwrap_or_default(),
+            calls.clone(),
+        );
         let options = ServerOptions { stop_grace: STOP_GRACE, ..ServerOptions::default() };
         let server = Server::new(options, Arc::new(service)).map_err(|error| Error::Invalid(error.to_string()))?;
         let (leave, close) = (CancellationToken::new(), CancellationToken::new());
@@ -112,11 +156,13 @@ impl HQueueSubscriber {
         let abandoned = leave.clone().drop_guard();
         let (registration, registered) = self.announce(endpoint, leave.clone());
         let registered = match registered.await {
-            Ok(registered) => registered,
+            Ok(Ok(())) => self.store_ordering().await,
+            Ok(Err(error)) => Err(error),
             Err(_) => Err(Error::Unreachable("the registration has ended badly".to_owned())),
         };
         let mut running = Running { bound, leave, close, registration, server, calls };
         if let Err(error) = registered {
+            running.leave.cancel();
             ended(&mut running.registration).await;
             running.close.cancel();
             ended(&mut running.server).await;
@@ -125,6 +171,20 @@ impl HQueueSubscriber {
         abandoned.disarm();
         self.running = Some(running);
         Ok(())
+    }
+
+    async fn store_ordering(&self) -> Result<(), Error> {
+        let Some(order) = self.order else { return Ok(()) };
+        let options = [("ordering".to_owned(), order.option().to_owned())].into();
+        let began = tokio::time::Instant::now();
+        loop {
+            match self.admin.set_subscriber(&self.queue, &self.subscription.name, &options).await {
+                Err(error) if error.code() == Some(ErrorCode::NotFound) && began.elapsed() < DISCOVERY_TIMEOUT => {
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                }
+                result => return result,
+            }
+        }
     }
 
     /// Begins to register, in a task; the receiver is told how that went.
@@ -136,7 +196,9 @@ impl HQueueSubscriber {
             Some(cluster) => tokio::spawn(async move {
                 match endpoint.address(&client, &subscription.name).await {
                     Ok(address) => {
-                        SubscriberZooKeeper::new(cluster, client, queue, subscription, address).run(ready, leave).await;
+                        SubscriberZooKeeper::new(cluster, client, queue, subscription, address, endpoint.connections)
+                            .run(ready, leave)
+                            .await;
                     }
                     // Nobody may wait any more.
                     Err(error) => drop(ready.send(Err(error.into()))),

@@ -4,10 +4,12 @@
 mod endpoint;
 mod hqueue_subscriber;
 mod registration;
+mod sequencer;
 mod service;
 mod subscription;
 mod zookeeper;
 
 pub use self::hqueue_subscriber::HQueueSubscriber;
+pub use self::sequencer::DeliveryOrder;
 pub use self::subscription::Subscription;
 pub(crate) use self::subscription::position_text;

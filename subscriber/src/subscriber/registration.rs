@@ -36,7 +36,8 @@ impl Registration {
     /// Announces the endpoint; returns the registration's id.
     async fn subscribe(&self) -> Result<i64, ClientError> {
         let address = self.endpoint.address(&self.client, &self.subscription.name).await?;
-        let registration = self.subscription.registration(address.clone());
+        let mut registration = self.subscription.registration(address.clone());
+        registration.connections = self.endpoint.connections.map(|count| count.to_string());
         let args = SubscribeArgs { queue_name: self.queue.clone().into_bytes(), registration };
         let TRegistered { registration_i_d: id, .. } = self.client.call::<Subscribe>(&args).await?;
         tracing::info!(queue = self.queue, subscriber = self.subscription.name, address, "registered");

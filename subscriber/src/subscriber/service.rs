@@ -1,7 +1,6 @@
 //! Answers `consumeMessages`.
 
-use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use hqueue_protocol::rpc::{ConsumeMessages, Method};
 use hqueue_protocol::server::{Call, Reply, ReplyFuture, Service};
@@ -9,11 +8,15 @@ use hqueue_protocol::wire::binary::Binary;
 use hqueue_protocol::wire::{Encoding, Kind, Protocol, skip};
 use tokio_util::task::TaskTracker;
 
-use crate::listener::{Failure, Listeners};
+use super::sequencer::{DeliveryOrder, Sequencer};
+use crate::consume_error::{BatchError, ConsumeError};
+use crate::listener::Listeners;
 use crate::message::Message;
 
 /// Nothing is consumed, the call comes again.
 const FAILED: i32 = -1;
+const BUSY: i32 = -2;
+const REJECTED: i32 = -3;
 
 /// The subscriber's side of the calls that a broker makes.
 #[derive(Debug)]
@@ -28,13 +31,12 @@ struct Shared {
     /// For the log.
     name: String,
     listeners: Listeners,
-    /// Held while messages of a partition are consumed. As many as there are partitions.
-    partitions: Mutex<HashMap<i16, Arc<tokio::sync::Mutex<()>>>>,
+    sequencer: Sequencer,
 }
 
 impl SubscriberService {
-    pub(super) fn new(name: String, listeners: Listeners, calls: TaskTracker) -> Self {
-        Self { shared: Arc::new(Shared { name, listeners, partitions: Mutex::default() }), calls }
+    pub(super) fn new(name: String, listeners: Listeners, order: DeliveryOrder, calls: TaskTracker) -> Self {
+        Self { shared: Arc::new(Shared { name, listeners, sequencer: Sequencer::new(order) }), calls }
     }
 }
 
@@ -81,20 +83,18 @@ fn read_messages(call: &Call) -> Result<Vec<Message>, String> {
 impl Shared {
     async fn consume(&self, messages: &[Message]) -> i32 {
         let Some(first) = messages.first() else { return 0 };
-        // A call that the broker has given up may still be running when its messages come again.
-        let partition = Arc::clone(self.lock().entry(first.partition).or_default());
-        let _in_order = partition.lock().await;
-        match self.listeners.consume(messages).await {
-            Ok(()) => 0,
-            Err(Failure { consumed, reason }) => {
-                let id = messages.get(consumed).map(|m| m.id.to_string()).unwrap_or_default();
-                tracing::warn!(subscriber = self.name, partition = first.partition, id, reason, "a message was not consumed");
-                if consumed == 0 { FAILED } else { i32::try_from(consumed).unwrap_or(FAILED) }
-            }
+        let Err(BatchError { consumed, error }) = self.sequencer.run(messages, self.listeners.consume(messages)).await else {
+            return 0;
+        };
+        if error != ConsumeError::Busy {
+            let (id, reason) = (messages.get(consumed).map(|m| m.id.to_string()).unwrap_or_default(), error.to_string());
+            tracing::warn!(subscriber = self.name, partition = first.partition, id, reason, "a message was not consumed");
         }
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<i16, Arc<tokio::sync::Mutex<()>>>> {
-        self.partitions.lock().unwrap_or_else(PoisonError::into_inner)
+        match error {
+            _ if consumed > 0 => i32::try_from(consumed).unwrap_or(FAILED),
+            ConsumeError::Failed(_) => FAILED,
+            ConsumeError::Busy => BUSY,
+            ConsumeError::Rejected(_) => REJECTED,
+        }
     }
 }

@@ -64,6 +64,7 @@ impl SubscriberZooKeeper {
         queue: String,
         subscription: Subscription,
         address: String,
+        connections: Option<u16>,
     ) -> Self {
         let registration = fastrand::i64(1..);
         let record = AddressRecord {
@@ -71,6 +72,7 @@ impl SubscriberZooKeeper {
             transport: Some("framed".to_owned()),
             protocol: Some("binary".to_owned()),
             registration: Some(registration),
+            connections,
             ..AddressRecord::default()
         };
         let topics = TopicsRecord(subscription.topics.iter().map(|topic| topic.to_vec()).collect());

@@ -1,0 +1,61 @@
+//! How a listener declines a message.
+
+use std::any::Any;
+use std::fmt::Display;
+
+/// Why a listener did not consume a message. Any other error type of a listener counts as [`ConsumeError::Failed`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ConsumeError {
+    /// The broker counts an attempt and retries after a backoff.
+    #[error("{0}")]
+    Failed(String),
+    /// The broker retries later without counting an attempt.
+    #[error("the listener is busy")]
+    Busy,
+    /// The message can never be consumed. The broker treats it as out of attempts, and by default dead-letters it.
+    #[error("rejected: {0}")]
+    Rejected(String),
+}
+
+impl ConsumeError {
+    /// [`ConsumeError::Failed`] from any error, for use with `map_err`.
+    pub fn failed(reason: impl Display) -> Self {
+        Self::Failed(reason.to_string())
+    }
+
+    /// [`ConsumeError::Rejected`] from any error, for use with `map_err`.
+    pub fn rejected(reason: impl Display) -> Self {
+        Self::Rejected(reason.to_string())
+    }
+
+    /// Applies the error to the message at `index` of a batch, and acknowledges the messages before it.
+    ///
+    /// A reply carries either a count or an error. If `index` is not 0, the broker therefore sends that message again at the start of
+    /// a batch, and acts on the answer to that call.
+    #[must_use]
+    pub const fn at(self, index: usize) -> BatchError {
+        BatchError { consumed: index, error: self }
+    }
+
+    pub(crate) fn from_listener<E: Display + 'static>(error: &E) -> Self {
+        let any: &dyn Any = error;
+        let boxed = || any.downcast_ref::<Box<dyn std::error::Error + Send + Sync>>()?.downcast_ref::<Self>();
+        any.downcast_ref::<Self>().or_else(boxed).cloned().unwrap_or_else(|| Self::failed(error))
+    }
+}
+
+/// The first message of a batch that was not consumed, and why. Created by [`ConsumeError::at`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("message {consumed} of the batch: {error}")]
+pub struct BatchError {
+    pub(crate) consumed: usize,
+    pub(crate) error: ConsumeError,
+}
+
+/// Applies the error to the first message.
+impl From<ConsumeError> for BatchError {
+    fn from(error: ConsumeError) -> Self {
+        error.at(0)
+    }
+}

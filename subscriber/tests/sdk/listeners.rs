@@ -1,0 +1,90 @@
+//! Batch listeners, busy and reject, keys, and slow listeners in parallel.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+
+use hqueue::{
+    ConsumeError, DeliveryOrder, KEY_HEADER, Listeners, Message, NewMessage, Position, ProducerOptions, Scan, Subscription,
+    Target,
+};
+
+use crate::support::cluster::Cluster;
+use crate::support::{Broker, Seen};
+
+fn from_earliest() -> Subscription {
+    Subscription::new("s").from(Position::Earliest)
+}
+
+#[tokio::test]
+async fn a_batch_listener_can_be_busy_and_reject_one_message() {
+    let mut broker = Broker::start().await;
+    let queue = broker.queue("q", 1).await;
+    let values: Vec<String> = (0..100).map(|n| n.to_string()).collect();
+    queue.put_batch(&values.iter().map(|value| NewMessage::new("t", value.clone())).collect::<Vec<_>>()).await.unwrap();
+    let (seen, largest, refusals) = (Seen::default(), Arc::new(AtomicUsize::new(0)), AtomicUsize::new(0));
+    let (record, sizes) = (seen.listener(), largest.clone());
+    let listener = move |messages: &[Message]| {
+        sizes.fetch_max(messages.len(), SeqCst);
+        for (index, message) in messages.iter().enumerate() {
+            if message.value == "50" {
+                let error = if refusals.fetch_add(1, SeqCst) < 3 { ConsumeError::Busy } else { ConsumeError::rejected("bad") };
+                return Err(error.at(index));
+            }
+            record(message).unwrap();
+        }
+        Ok(())
+    };
+    let mut subscriber = queue.create_subscriber(from_earliest(), Listeners::batch(listener));
+    subscriber.start().await.unwrap();
+    seen.wait_for(&values.iter().map(String::as_str).filter(|value| *value != "50").collect::<Vec<_>>()).await;
+    assert!(largest.load(SeqCst) > 1);
+    let letter = queue.dead_letters("s").await.unwrap().next_batch(1).await.unwrap().remove(0);
+    assert_eq!(letter.attempts, 1, "busy is not an attempt, and a rejection is final");
+    subscriber.stop("test").await;
+    broker.stop().await;
+}
+
+#[tokio::test]
+async fn every_keyed_put_sets_the_key_header_once() {
+    let mut broker = Broker::start().await;
+    let queue = broker.queue("q", 1).await;
+    let copied = NewMessage::new("t", "v").header(KEY_HEADER, "old");
+    queue.put_keyed("a", "t", "v").await.unwrap();
+    queue.put_all(Target::Key("b".into()), std::slice::from_ref(&copied)).await.unwrap();
+    queue.producer(ProducerOptions::default()).unwrap().put(Target::Key("c".into()), copied).await.unwrap();
+    queue.put("t", "v").await.unwrap();
+    let messages = queue.partition_scanner(0, Scan::all()).next_batch(10).await.unwrap();
+    let keys: Vec<_> = messages.iter().map(|message| (message.key().cloned(), message.headers.len())).collect();
+    assert_eq!(keys, [(Some("a".into()), 1), (Some("b".into()), 1), (Some("c".into()), 1), (None, 0)]);
+    broker.stop().await;
+}
+
+#[tokio::test]
+async fn an_invalid_number_of_connections_is_rejected() {
+    let mut broker = Broker::start().await;
+    let queue = broker.queue("q", 1).await;
+    for count in [0, 257] {
+        let error = queue.create_subscriber(from_earliest(), Listeners::default()).connections(count).start().await.unwrap_err();
+        assert!(error.to_string().contains("expected 1 to 256"), "{error}");
+    }
+    broker.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connections_and_ordering_also_work_through_zookeeper() {
+    let cluster = Cluster::start(1).await;
+    let queue = cluster.create_queue(&cluster.connect().await, 1).await;
+    queue.put("other", "unwanted").await.unwrap();
+    queue.put("t", "before").await.unwrap();
+    let seen = Seen::default();
+    let subscriber = queue.create_subscriber(from_earliest().topic("t"), Listeners::one(seen.listener()));
+    let mut subscriber = subscriber.connections(3).ordering(DeliveryOrder::None);
+    subscriber.start().await.unwrap();
+    seen.wait_for(&["before"]).await;
+    queue.put_batch(&[NewMessage::new("other", "unwanted"), NewMessage::new("t", "after")]).await.unwrap();
+    seen.wait_for(&["before", "after"]).await;
+    let address = cluster.node(0, "address").await.unwrap().payload;
+    assert!(String::from_utf8_lossy(&address).contains(r#""connections":3"#));
+    subscriber.stop("test").await;
+    cluster.stop().await;
+}
