@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use hqueue_bench::failure::{Doing, Failure, Outcome};
 use hqueue_bench::hbase::HBase;
@@ -46,11 +47,19 @@ enum Command {
 }
 
 const SHORT_PUTS: u64 = 200;
+/// Not a [`Scenario`], because that exported enum is exhaustive.
+const HANDLERS: &str = "handlers";
+
+fn scenario_names() -> impl Iterator<Item = PossibleValue> {
+    let handlers = PossibleValue::new(HANDLERS).help("Handlers of 1, 5 and 50 ms, in the SDK and in a stock Java server");
+    Scenario::value_variants().iter().filter_map(ValueEnum::to_possible_value).chain([handlers])
+}
 
 #[derive(Args, Debug)]
 struct RunOptions {
     /// What to measure
-    scenarios: Vec<Scenario>,
+    #[arg(value_parser = PossibleValuesParser::new(scenario_names()))]
+    scenarios: Vec<String>,
     /// Rounds; in each, every side runs once
     #[arg(long, default_value_t = 5)]
     rounds: usize,
@@ -182,10 +191,12 @@ async fn run(options: RunOptions) -> Outcome<()> {
         places,
     };
     let wanted = match options.scenarios.as_slice() {
-        [] if options.short => vec![Scenario::Syncs, Scenario::Tput1k, Scenario::PutLat, Scenario::EndToEnd],
+        [] if options.short => {
+            [Scenario::Syncs, Scenario::Tput1k, Scenario::PutLat, Scenario::EndToEnd].map(|s| s.to_string()).to_vec()
+        }
         [] => {
             let is_measured = |scenario: &&Scenario| **scenario != Scenario::HBase || bench.places.hbase.is_some();
-            Scenario::value_variants().iter().filter(is_measured).copied().collect()
+            Scenario::value_variants().iter().filter(is_measured).map(Scenario::to_string).chain([HANDLERS.to_owned()]).collect()
         }
         named => named.to_vec(),
     };
@@ -195,8 +206,11 @@ async fn run(options: RunOptions) -> Outcome<()> {
     }
     for scenario in wanted {
         let began = Instant::now();
-        report.scenarios.extend(scenarios::run(scenario, &bench).await?);
-        report.took.push(Took { scenario: scenario.to_string(), minutes: began.elapsed().as_secs_f64() / 60.0 });
+        report.scenarios.extend(match scenario.as_str() {
+            HANDLERS => scenarios::run_handlers(&bench).await?,
+            name => scenarios::run(Scenario::from_str(name, false).map_err(Failure::Usage)?, &bench).await?,
+        });
+        report.took.push(Took { scenario, minutes: began.elapsed().as_secs_f64() / 60.0 });
         if let Some(path) = &options.json {
             write_json(path, &report)?;
         }

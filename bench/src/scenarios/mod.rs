@@ -9,6 +9,7 @@ mod file_queue;
 mod flow;
 mod goals;
 mod growth;
+mod handlers;
 mod hbase;
 mod idle;
 mod push_latency;
@@ -25,6 +26,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
+pub use self::handlers::run_handlers;
 use crate::failure::Outcome;
 use crate::report::ScenarioReport;
 use crate::sides::Places;

@@ -1,6 +1,5 @@
 //! HQueue through its own client library, as an application uses it.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -78,13 +77,13 @@ pub(super) async fn consume(broker: SocketAddr, load: &Load, number: usize, inta
     for queue in 0..load.queues {
         let queue = hqueue.queue(&queue_name(queue)).map_err(failed("opening a queue"))?;
         let intake = Arc::clone(intake);
-        let listener = move |message: &Message| {
-            let new = intake.take([&*message.value], intake.now_ns());
+        let listener = move |messages: &[Message]| {
+            let new = intake.take(messages.iter().map(|message| &*message.value), intake.now_ns());
             intake.acknowledged(new);
-            Ok::<_, Infallible>(())
+            Ok(())
         };
         let wanted = Subscription::new(format!("receiver{number}")).from(Position::Earliest);
-        let mut subscriber = queue.create_subscriber(wanted, Listeners::one(listener));
+        let mut subscriber = queue.create_subscriber(wanted, Listeners::batch(listener));
         subscriber.start().await.map_err(failed("subscribing"))?;
         tasks.spawn(async move {
             // It serves as long as it is not dropped.
