@@ -118,7 +118,10 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) fn start(port: u16, shared: Arc<Shared>) -> Self {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).expect("the consumer's port is free");
+        // After a restart, a child that another thread is spawning may still hold the previous listener.
+        let listener = crate::wait_for("the consumer's port is free", crate::PATIENCE, || {
+            TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()
+        });
         let stopping = Arc::new(AtomicBool::new(false));
         let accepting = {
             let (shared, stopping) = (Arc::clone(&shared), Arc::clone(&stopping));
