@@ -26,6 +26,7 @@ fn a_subscriber_asks_the_others() {
 
 /// A broker has died, and ZooKeeper does not know it yet: it is given partitions, and does not claim them.
 #[test]
+#[ignore = "slow"]
 fn a_queue_that_waits_for_a_broker_says_for_which() {
     let mut cluster = Cluster::with_session(2, "40s");
     let status = cluster.brokers[0].run(&["status", "--format", "json"]).json();

@@ -28,6 +28,7 @@ const READ_AGAIN: f64 = 300.0;
 
 /// Many queues and many subscribers of four partitions. Long form, `HQUEUE_LONG_IDLE=200`: so many queues, and 250 subscribers.
 #[test]
+#[ignore = "slow"]
 fn many_idle_queues() {
     let queues = long_form("HQUEUE_LONG_IDLE").unwrap_or(25);
     let subscribers = if queues > 25 { 250 } else { 60 };

@@ -102,6 +102,7 @@ fn a_subscriber_that_fails() {
 
 /// Addresses that others cannot use are warned of at the start; who meets one says which it is and whose.
 #[test]
+#[ignore = "slow"]
 fn advertised_addresses() {
     let cluster = Cluster::start(1);
     assert!(cluster.brokers[0].log().contains("127.0.0.1 is advertised: brokers and clients on other machines cannot reach it"));

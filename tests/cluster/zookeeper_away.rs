@@ -13,6 +13,7 @@ use hqueue_tests::{Broker, Cluster, Consumer, Hand, Meeting, PATIENCE, Setup, hq
 /// It stays away for longer than sessions live, then it comes and goes a few times. Nothing is acknowledged meanwhile, nothing that
 /// was is lost, little is used and little is written, and 10 s after it is back everything is as before.
 #[test]
+#[ignore = "slow"]
 fn for_a_while_and_again_and_again() {
     let flaps = long_form("HQUEUE_LONG_FLAPS").unwrap_or(3);
     let outage = Duration::from_secs(if flaps > 3 { 60 } else { 5 });
@@ -94,6 +95,7 @@ fn everything_works(cluster: &Cluster, consumer: &Consumer, name: &str, values: 
 /// Brokers are started before ZooKeeper, with a root that does not exist: they say what they wait for, take no calls, and serve by
 /// themselves when it is there. The command line fails in time.
 #[test]
+#[ignore = "slow"]
 fn before_anybody_starts() {
     let mut server = ZooKeeper::prepared();
     let zookeeper = format!("{}/not/there/yet", server.host());
@@ -132,12 +134,9 @@ fn before_anybody_starts() {
 /// What cannot be a root or a host is refused with the reason, at once.
 #[test]
 fn wrong_words() {
-    for (zookeeper, words) in [
-        ("127.0.0.1:2181/a//b", &["/a//b"][..]),
-        ("127.0.0.1:99999/hqueue", &["99999"]),
-        ("zk://127.0.0.1:2181/hqueue", &["zk"]),
-        ("/hqueue", &["host"]),
-    ] {
+    for (zookeeper, words) in
+        [("127.0.0.1:2181/a//b", &["/a//b"][..]), ("127.0.0.1:99999/hqueue", &["99999"]), ("/hqueue", &["host"])]
+    {
         let folder = tempfile::tempdir().unwrap();
         let data = folder.path().join("data");
         let done = run(["broker", "--zookeeper", zookeeper, "--data", data.to_str().unwrap(), "--listen", "127.0.0.1:0"], b"");

@@ -35,14 +35,9 @@ fn is_stored(broker: &Broker, ids: &[Id]) -> bool {
 }
 
 #[test]
+#[ignore = "needs the right to mount a tmpfs"]
 fn a_full_disk() {
-    let disk = match SmallDisk::mount(320) {
-        Ok(disk) => disk,
-        Err(why) => {
-            println!("not tested here: {why}");
-            return;
-        }
-    };
+    let disk = SmallDisk::mount(320).unwrap();
     // Another program's file, which goes away later.
     let ballast = disk.path().join("ballast");
     let mut broker = Broker::with(Setup { data: Some(disk.path().join("data")), ..Setup::default() });

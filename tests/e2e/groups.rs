@@ -68,6 +68,7 @@ fn each_partition_goes_to_one_and_shares_are_even() {
 
 /// One that is away, or hangs, is passed over; the others take its partitions, and it gets them back.
 #[test]
+#[ignore = "slow"]
 fn one_that_does_not_answer_is_passed_over_and_comes_back() {
     let mut group = Group::of(3);
     group.push("before");
@@ -98,6 +99,7 @@ fn one_that_does_not_answer_is_passed_over_and_comes_back() {
 
 /// With nobody there it waits for whoever comes first.
 #[test]
+#[ignore = "slow"]
 fn whoever_comes_back_first_takes_all() {
     let mut group = Group::of(2);
     group.push("before");

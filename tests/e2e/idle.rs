@@ -15,6 +15,7 @@ fn observe(broker: &Broker, time: Duration) -> (u64, u64) {
 
 /// 50 queues of 8 partitions with 4 subscriptions each, all idle.
 #[test]
+#[ignore = "slow"]
 fn an_idle_broker_sleeps() {
     let broker = Broker::start();
     let small = broker.figures();

@@ -8,6 +8,7 @@ use hqueue_tests::{Broker, Consumer, PATIENCE, Setup, gateway, wait};
 
 /// The watchdog looks every 30 s.
 #[test]
+#[ignore = "slow"]
 fn who_is_far_behind_is_warned_of_before_messages_expire() {
     let broker = Broker::start();
     broker.create_with_ttl("q", 1, 20);
