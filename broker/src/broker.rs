@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::advertised::advertised;
 use crate::api::BrokerIdentity;
-use crate::cluster::{Balancer, Claims, Cluster, Lease, Members, Peers, make_roots};
+use crate::cluster::{Balancer, Claims, Cluster, Lease, Members, Peers};
 use crate::data_folder::{DataFolder, SessionBook};
 use crate::gateway::ThriftGateway;
 use crate::http::{self, MetricsSource};
@@ -61,20 +61,19 @@ impl Broker {
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let coordinator = open_coordination(&options, &folder, Arc::clone(&disk)).await?;
         let own = matches!(options.coordination, Coordination::Embedded);
-        identity::check(&*coordinator, &folder, own).await?;
-        let store = open_store(&options, &folder, &coordinator, &name, disk).await?;
         let (metadata, scope) = (MetadataStore::new(Arc::clone(&coordinator)), TaskScope::current());
+        identity::check(&metadata, &folder, own).await?;
+        let store = open_store(&options, &folder, &metadata, &name, disk).await?;
         // Bound early to learn the port, which is advertised before it accepts connections.
         let socket = bind(options.listen)?;
         let address = socket.local_addr().map_err(|error| StartError::Listen { address: options.listen, error })?;
         let identity = BrokerIdentity { name: name.clone(), address: advertised(&options, address).await? };
         let placement = if own {
             let record = BrokerRecord::new(identity.address.clone(), Moment::now().0);
-            metadata.create_node(paths::BROKERS, &[]).await?;
             coordinator.create(&paths::broker(&name), &record.to_payload(), NodeKind::Ephemeral).await?;
             Placement::Standalone
         } else {
-            join(&coordinator, &folder, &name, &identity.address, store.is_remote(), &scope).await?
+            join(&coordinator, &folder, &name, &identity.address, store.is_remote(), &scope).await
         };
         let services = Services::start(identity, metadata, Arc::clone(&store), placement, &scope).await?;
         services.reconciler.loaded(LISTEN_DELAY).await;
@@ -179,8 +178,7 @@ async fn join(
     address: &str,
     is_shared: bool,
     scope: &TaskScope,
-) -> Result<Placement, StartError> {
-    make_roots(coordinator).await?;
+) -> Placement {
     let book = Arc::new(SessionBook::open(folder));
     let (name_, address) = (name.to_owned(), address.to_owned());
     let members = Arc::new(Members::new(Arc::clone(coordinator), Arc::clone(&book), name_, address, is_shared));
@@ -191,7 +189,7 @@ async fn join(
     let claims =
         Claims { coordinator: Arc::clone(coordinator), lease: Lease::new(&**coordinator), book, broker: name.to_owned() };
     let cluster = Arc::new(Cluster { members, balancer, claims, peers: Peers::default() });
-    Ok(if is_shared { Placement::Shared(cluster) } else { Placement::Pinned(cluster) })
+    if is_shared { Placement::Shared(cluster) } else { Placement::Pinned(cluster) }
 }
 
 /// Queues that nobody knows of any more must not be taken for rubbish.

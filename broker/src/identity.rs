@@ -1,11 +1,11 @@
-//! Which cluster a data folder belongs to: an id in coordination, and the same in the folder. A folder that is started below another
-//! root, by a mistyped address or in another mode, must not take its messages for those of a queue that was dropped.
+//! Checks that a data directory may join a cluster. Both store the cluster id, which catches a mistyped root or the wrong mode.
 
-use hqueue_coordination::{CoordinationError, Coordinator, Node, create_all};
+use hqueue_coordination::CoordinationError;
+use hqueue_metadata::{MetadataStore, paths};
 use uuid::Uuid;
 
+use crate::cluster::retry_startup;
 use crate::data_folder::{DataFolder, DataFolderError};
-use hqueue_metadata::paths;
 
 /// Why a folder does not belong here.
 #[derive(Debug, thiserror::Error)]
@@ -15,61 +15,37 @@ pub enum IdentityError {
     #[error(transparent)]
     DataFolder(#[from] DataFolderError),
     #[error(
-        "the data folder {folder} belongs to cluster {known}, and this is {found}: is it another root, another ZooKeeper, or another \
-         mode than before? To give its messages up, take another folder; if the cluster is the same and was made anew, remove {file}"
+        "the data folder {folder} belongs to cluster {known}, but this is {found}: check the ZooKeeper address, its root and the mode. \
+         If ZooKeeper's data was lost, remove {file}, start again and restore the queues with create --adopt"
     )]
     Other { folder: String, file: String, known: String, found: String },
+    #[error(
+        "{broker} was decommissioned, and other brokers now have its partitions. Its messages in {folder} are untouched, and \
+         docs/recovery.md shows how to read them. To rejoin the cluster, start with an empty data directory"
+    )]
+    Decommissioned { broker: String, folder: String },
 }
 
-/// Compares the ids; where there is none, makes one. `own`: coordination lives in this very folder.
-pub async fn check(coordinator: &dyn Coordinator, folder: &DataFolder, own: bool) -> Result<(), IdentityError> {
-    create_all(coordinator, paths::BROKERS).await?;
-    let known = folder.cluster_id()?;
-    let found = read(coordinator).await?;
-    match (known, found) {
-        (Some(known), Some(found)) if known == found => Ok(()),
-        (None, Some(found)) => Ok(folder.keep_cluster_id(&found)?),
-        // What coordination in this folder knew was given up by hand.
-        (Some(known), None) if own => {
-            let id = write(coordinator, &known).await?;
-            Ok(folder.keep_cluster_id(&id)?)
+/// Compares the ids, and creates one if there is none. `is_embedded` means that the metadata is stored in this directory.
+pub async fn check(metadata: &MetadataStore, folder: &DataFolder, is_embedded: bool) -> Result<(), IdentityError> {
+    retry_startup(|| metadata.check_format()).await?;
+    let (broker, path) = (folder.broker_name()?, folder.path().display().to_string());
+    let tombstone = paths::decommissioned(&broker);
+    if retry_startup(|| metadata.exists(&tombstone)).await? {
+        return Err(IdentityError::Decommissioned { broker, folder: path });
+    }
+    let proposed = match (folder.cluster_id()?, retry_startup(|| metadata.cluster_id()).await?) {
+        (Some(known), Some(found)) if known == found => return Ok(()),
+        // The operator has truncated the journal.
+        (Some(known), None) if is_embedded => known,
+        (Some(known), found) if folder.has_queues() => {
+            let (file, found) =
+                (folder.cluster_file().display().to_string(), found.unwrap_or_else(|| "one without an id".into()));
+            return Err(IdentityError::Other { folder: path, file, known, found });
         }
-        (known, None) if known.is_none() || !folder.has_queues() => {
-            let id = write(coordinator, &Uuid::new_v4().to_string()).await?;
-            Ok(folder.keep_cluster_id(&id)?)
-        }
-        // There is nothing to lose.
-        (Some(_), Some(found)) if !folder.has_queues() => Ok(folder.keep_cluster_id(&found)?),
-        (known, found) => Err(IdentityError::Other {
-            folder: folder.path().display().to_string(),
-            file: folder.cluster_file().display().to_string(),
-            known: known.unwrap_or_default(),
-            found: found.unwrap_or_else(|| "one without an id".to_owned()),
-        }),
-    }
-}
-
-async fn read(coordinator: &dyn Coordinator) -> Result<Option<String>, CoordinationError> {
-    Ok(coordinator.get(paths::BROKERS).await?.and_then(id_of))
-}
-
-fn id_of(node: Node) -> Option<String> {
-    String::from_utf8(node.payload).ok().filter(|id| !id.is_empty())
-}
-
-/// Writes the id unless another broker was faster; returns what stands there then.
-async fn write(coordinator: &dyn Coordinator, id: &str) -> Result<String, CoordinationError> {
-    // That it is empty and which version it has is seen in one look: who writes in between makes ours fail.
-    let node = coordinator.get(paths::BROKERS).await?;
-    let version = node.as_ref().map_or(0, |node| node.version);
-    if let Some(theirs) = node.and_then(id_of) {
-        return Ok(theirs);
-    }
-    match coordinator.set(paths::BROKERS, id.as_bytes(), Some(version)).await {
-        Ok(_) => Ok(id.to_owned()),
-        Err(CoordinationError::BadVersion { .. }) => Ok(read(coordinator).await?.unwrap_or_else(|| id.to_owned())),
-        Err(error) => Err(error),
-    }
+        _ => Uuid::new_v4().to_string(),
+    };
+    Ok(folder.keep_cluster_id(&retry_startup(|| metadata.create_cluster_id(&proposed)).await?)?)
 }
 
 #[cfg(test)]
@@ -81,8 +57,8 @@ mod tests {
 
     use super::*;
 
-    fn coordinator(folder: &tempfile::TempDir) -> EmbeddedCoordinator {
-        EmbeddedCoordinator::open(Arc::new(RealDisk), folder.path()).unwrap()
+    fn coordinator(folder: &tempfile::TempDir) -> MetadataStore {
+        MetadataStore::new(Arc::new(EmbeddedCoordinator::open(Arc::new(RealDisk), folder.path()).unwrap()))
     }
 
     #[tokio::test]

@@ -8,7 +8,7 @@ use hqueue_storage::admin::StoreAdmin;
 
 use crate::api::{Api, BrokerIdentity};
 use crate::catalog::QueueRegistry;
-use crate::cluster::Lease;
+use crate::cluster::{Lease, retry_startup};
 use crate::dead_letters::DeadLetters;
 use crate::placement::Placement;
 use crate::reconcile::{Reconciler, SubscriptionFactory};
@@ -34,7 +34,7 @@ impl Services {
         placement: Placement,
         scope: &TaskScope,
     ) -> Result<Self, CoordinationError> {
-        metadata.create_node(paths::QUEUES, &[]).await?;
+        retry_startup(|| metadata.create_node(paths::QUEUES, &[])).await?;
         let registry = Arc::new(QueueRegistry::new(metadata.clone()));
         let router = Arc::new(Router::new(Arc::clone(&registry), placement.clone(), Lease::new(&**metadata.coordinator())));
         let checkpoints = Arc::new(CheckpointUpdater::new(Arc::clone(metadata.coordinator()), scope.clone()));

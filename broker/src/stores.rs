@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_coordination::SharedCoordinator;
 use hqueue_hbase::store::{HBaseOptions, HBaseStore};
+use hqueue_metadata::{MetadataStore, StoreKind};
 use hqueue_storage::admin::StoreAdmin;
 use hqueue_storage::clock::SystemClock;
 use hqueue_storage::disk::Disk;
@@ -15,7 +15,7 @@ use crate::cluster::BrokerMarks;
 use crate::data_folder::DataFolder;
 use crate::options::{Coordination, Options, Store};
 use crate::start_error::StartError;
-use crate::store_kind::{self, StoreKind};
+use crate::store_kind;
 
 /// HBase has to answer within this time, or it is said that it does not.
 const OPEN_PATIENCE: Duration = Duration::from_secs(30);
@@ -27,12 +27,12 @@ pub const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 pub async fn open_store(
     options: &Options,
     folder: &DataFolder,
-    coordinator: &SharedCoordinator,
+    metadata: &MetadataStore,
     name: &str,
     disk: Arc<dyn Disk>,
 ) -> Result<Arc<dyn StoreAdmin>, StartError> {
     let Store::HBase(hbase) = &options.store else {
-        store_kind::check(&**coordinator, &StoreKind::Log).await?;
+        store_kind::check(metadata, &StoreKind::Log).await?;
         return Ok(open_log(options, folder, disk)?);
     };
     if folder.has_queues() {
@@ -43,7 +43,7 @@ pub async fn open_store(
         owns_everything: matches!(options.coordination, Coordination::Embedded),
         ..(**hbase).clone()
     };
-    let marks = Arc::new(BrokerMarks::new(Arc::clone(coordinator), name.to_owned()));
+    let marks = Arc::new(BrokerMarks::new(Arc::clone(metadata.coordinator()), name.to_owned()));
     let (store, cluster) = loop {
         let began = tokio::time::Instant::now();
         let opened = async {
@@ -64,7 +64,7 @@ pub async fn open_store(
         tokio::time::sleep_until(began + WAIT_LOG_INTERVAL).await;
     };
     let kind = StoreKind::HBase { cluster, namespace: store.namespace().to_owned() };
-    store_kind::check(&**coordinator, &kind).await?;
+    store_kind::check(metadata, &kind).await?;
     Ok(Arc::new(store))
 }
 

@@ -45,10 +45,6 @@ impl Assignment {
         Self { ranges, over }
     }
 
-    pub fn to_payload(&self) -> Vec<u8> {
-        Record::to_payload(self)
-    }
-
     /// Decodes the assignment of a queue with this many partitions.
     pub fn from_payload(payload: &[u8], partitions: i16) -> Result<Self, String> {
         let assignment: Self = from_json(payload)?;

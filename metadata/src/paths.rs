@@ -22,6 +22,11 @@ pub fn decommissioned(broker: &str) -> String {
     format!("{DECOMMISSIONED}/{broker}")
 }
 
+/// Records the drop of a queue for a broker that was down and still has its data.
+pub fn dropped(uid: uuid::Uuid) -> String {
+    format!("/dropped/{uid}")
+}
+
 /// A broker's id reservation in a shared store.
 pub fn mark(broker: &str) -> String {
     format!("{MARKS}/{broker}")

@@ -53,9 +53,6 @@ pub struct QueueRecord {
     pub state: QueueState,
     /// Milliseconds since 1970 UTC.
     pub created: i64,
-    /// Set by a standalone broker until the queue's storage exists.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub creating: bool,
     #[serde(flatten, default)]
     pub retention: Retention,
 }
@@ -140,16 +137,8 @@ impl QueueRecord {
             return Err(unknown_key(key));
         }
         let retention = Retention::from_spec(spec)?;
-        let record = Self {
-            uid: Uuid::new_v4(),
-            partitions,
-            ttl_seconds,
-            configuration,
-            state: QueueState::Enabled,
-            created,
-            creating: false,
-            retention,
-        };
+        let record =
+            Self { uid: Uuid::new_v4(), partitions, ttl_seconds, configuration, state: QueueState::Enabled, created, retention };
         Ok((name, record))
     }
 
@@ -162,7 +151,6 @@ impl QueueRecord {
             configuration: BTreeMap::new(),
             state: QueueState::Enabled,
             created,
-            creating: false,
             // No limit: a dead letter must not be evicted, and rejecting one would block its partition.
             retention: Retention::default(),
         }

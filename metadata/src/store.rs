@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue_coordination::CoordinationError::{BadVersion, NoNode, NodeExists};
-use hqueue_coordination::{CoordinationError, Node, NodeKind, Purpose, SharedCoordinator, delete_tree, parent_of};
+use hqueue_coordination::{CoordinationError, Node, NodeKind, Purpose, SharedCoordinator, check_path, delete_tree, parent_of};
 use serde_json::Value;
 
 use crate::cluster::{BALANCER_OFF, FormatRecord};
 use crate::record::{from_json, patch};
 use crate::registration::Primaries;
-use crate::{AddressRecord, Checkpoint, MetadataError, QueueRecord, Record, RegistrationWriter, SubscriptionRecord};
+use crate::{AddressRecord, Assignment, Checkpoint, MetadataError, QueueRecord, Record, RegistrationWriter, SubscriptionRecord};
 use crate::{TopicsRecord, Versioned, paths};
 
 /// The newest layout version that this release supports. A tree without a version node has version 1.
@@ -106,6 +106,41 @@ impl MetadataStore {
     pub async fn create_queue(&self, queue: &str, record: &QueueRecord) -> Result<bool, MetadataError> {
         let payload = record.to_payload();
         Ok(self.initialize(&paths::queue(queue), &payload).await?.payload == payload)
+    }
+
+    /// Writes the assignment of a queue that is about to be created, so that the balancer does not choose one.
+    pub async fn preassign(&self, queue: &str, assignment: &Assignment) -> Result<(), MetadataError> {
+        let path = paths::assignment(queue);
+        self.create_node(&paths::queue(queue), &[]).await?;
+        if !self.create(&path, assignment).await? && self.queue(queue).await?.is_none() {
+            self.coordinator.set(&path, &assignment.to_payload(), None).await?;
+        }
+        Ok(())
+    }
+
+    pub async fn queue_names(&self) -> Result<Vec<String>, MetadataError> {
+        Ok(self.coordinator.children(paths::QUEUES).await?.unwrap_or_default())
+    }
+
+    /// Empty if the queue is not assigned yet.
+    pub async fn assignment(&self, queue: &str) -> Result<Assignment, MetadataError> {
+        Ok(self.get(&paths::assignment(queue)).await?.map(|found| found.record).unwrap_or_default())
+    }
+
+    /// Whether the node exists. An invalid path names no node.
+    pub async fn exists(&self, path: &str) -> Result<bool, MetadataError> {
+        Ok(check_path(path).is_ok() && self.coordinator.get(path).await?.is_some())
+    }
+
+    /// Prepares a partition's checkpoints for an empty log. They keep their ids, which new ids have to exceed.
+    pub async fn reset_checkpoint_counts(&self, queue: &str, partition: i16) -> Result<(), MetadataError> {
+        for subscriber in self.coordinator.children(&paths::partition(queue, partition)).await?.unwrap_or_default() {
+            let path = paths::checkpoint(queue, partition, &subscriber);
+            let Some(node) = self.coordinator.get(&path).await? else { continue };
+            let Ok(old) = Checkpoint::from_payload(&node.payload, node.version) else { continue };
+            self.compare_and_set(&path, &node, &old.moved_to(Checkpoint::at(old.id)).to_payload()).await?;
+        }
+        Ok(())
     }
 
     /// Deletes a queue's subtree. Returns `false` if its node is no longer as `seen`, since the name may belong to a new queue.

@@ -6,6 +6,7 @@ mod brokers_cut;
 mod brokers_deliver;
 mod brokers_fail;
 mod brokers_moves;
+mod brokers_recovery;
 mod conformance;
 mod distributed;
 mod foreign_tools;

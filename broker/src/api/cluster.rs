@@ -1,14 +1,16 @@
-//! Cluster commands: moving partitions and switching the balancer.
+//! Cluster commands: moving partitions, switching the balancer and decommissioning brokers.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue_coordination::Observed;
 use hqueue_metadata::{Assignment, MetadataStore, OwnerRecord, Record, paths};
-use hqueue_protocol::generated::TErrorCode;
+use hqueue_protocol::generated::{TErrorCode, TLostPartitions};
 use hqueue_protocol::rpc;
 
-use super::RequestContext;
+use super::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::QueueRegistry;
 use crate::cluster::Cluster;
 use crate::placement::Placement;
@@ -46,6 +48,12 @@ impl ClusterAdmin {
         if self.metadata.update(&paths::assignment(name), reassign).await?.is_none() {
             return Err(Refusal::in_progress(format!("queue {name} is not assigned to brokers yet")));
         }
+        self.wait_for_owner(name, partition, broker).await?;
+        tracing::info!(queue = %name, partition, broker, "moved by command");
+        Ok(())
+    }
+
+    async fn wait_for_owner(&self, name: &str, partition: i16, broker: &str) -> Result<(), Refusal> {
         let mut owner = self.metadata.coordinator().watch_node(&paths::owner(name, partition));
         let is_target = |payload: &[u8]| OwnerRecord::from_payload(payload).is_ok_and(|o| o.broker == *broker && o.epoch > 0);
         let claimed = owner.wait_for(|seen| matches!(seen, Observed::Seen(Some(node)) if is_target(&node.payload)));
@@ -54,8 +62,71 @@ impl ClusterAdmin {
                 "broker {broker} has not claimed partition {partition} of queue {name} yet"
             )));
         }
-        tracing::info!(queue = %name, partition, broker, "moved by command");
         Ok(())
+    }
+
+    /// Gives up a broker that is down, and returns its partitions. The one decisive write is its tombstone, after which the balancer
+    /// reassigns them even if this command is interrupted.
+    pub async fn decommission(
+        &self,
+        _: RequestContext,
+        args: rpc::DecommissionBrokerArgs,
+    ) -> Result<Vec<TLostPartitions>, Refusal> {
+        let broker = args.broker.trim();
+        let lost = self.partitions_of_down_broker(broker).await?;
+        if !args.dry_run {
+            for (queue, partitions) in &lost {
+                let reset = |p| self.metadata.reset_checkpoint_counts(queue, p);
+                stream::iter(partitions.clone()).map(Ok).try_for_each_concurrent(CONCURRENT_REQUESTS, reset).await?;
+            }
+            // It may have come back in the meantime.
+            self.check_down(broker).await?;
+            self.metadata.create_node(&paths::decommissioned(broker), &[]).await?;
+            tracing::warn!(broker, queues = lost.len(), "broker decommissioned: its partitions restart empty");
+            for (name, partitions) in &lost {
+                let Some(queue) = self.registry.get(name.as_bytes()) else { continue };
+                let is_reassigned = || partitions.iter().all(|p| queue.assigned_broker(*p).is_some_and(|now| *now != *broker));
+                if !self.registry.wait_until(MOVE_TIMEOUT, is_reassigned).await {
+                    return Err(Refusal::in_progress(format!(
+                        "{broker} is decommissioned, but queue {name} is not reassigned yet"
+                    )));
+                }
+                for partition in partitions {
+                    self.wait_for_owner(name, *partition, &queue.assigned_broker(*partition).unwrap_or_default()).await?;
+                }
+            }
+        }
+        let describe =
+            |(queue, partitions): (String, _)| TLostPartitions { queue_name: Some(queue.into()), partitions: Some(partitions) };
+        Ok(lost.into_iter().map(describe).collect())
+    }
+
+    async fn partitions_of_down_broker(&self, broker: &str) -> Result<Vec<(String, Vec<i16>)>, Refusal> {
+        self.check_down(broker).await?;
+        let (mut lost, mut known) = (Vec::new(), BTreeSet::new());
+        for queue in self.metadata.queue_names().await? {
+            let assignment = self.metadata.assignment(&queue).await?;
+            known.extend(assignment.counts().into_keys());
+            lost.push((queue, assignment.partitions_of(broker).collect::<Vec<_>>()));
+        }
+        lost.retain(|(_, partitions)| !partitions.is_empty());
+        if lost.is_empty() && !self.metadata.exists(&paths::decommissioned(broker)).await? {
+            return Err(Refusal::not_found(format!(
+                "no broker {broker:?} has partitions; those that do are {:?}",
+                Vec::from_iter(known)
+            )));
+        }
+        Ok(lost)
+    }
+
+    async fn check_down(&self, broker: &str) -> Result<(), Refusal> {
+        let why = match self.placement {
+            Placement::Standalone => "a standalone broker has no cluster",
+            Placement::Shared(_) => "with HBase, the partitions of a broker that is down move automatically",
+            _ if self.metadata.exists(&paths::broker(broker)).await? => "it is running, or its session has not expired yet",
+            _ => return Ok(()),
+        };
+        Err(Refusal::new(TErrorCode::WRONG_STATE, format!("cannot decommission {broker:?}: {why}")))
     }
 
     /// When off, the balancer assigns only new queues and the partitions of brokers that left.

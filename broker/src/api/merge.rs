@@ -2,18 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use hqueue_protocol::generated::{TQueueStatus, TQueueSummary, TSubscriptionStatus};
+use hqueue_protocol::generated::{TPartitionStatus, TQueueStatus, TSubscriptionStatus};
 
 /// The worst first: what is shown when brokers see a subscription differently.
 const STATES: [&str; 8] = ["broken", "blocked", "failing", "retrying", "paused", "active", "waiting", ""];
 
 /// Adds what another broker says of a queue: each answers for its own partitions.
-pub fn merge_statuses(status: &mut TQueueStatus, other: TQueueStatus) {
-    let online = other.partitions.unwrap_or_default().into_iter().filter(|p| p.state.as_deref() == Some("online"));
-    let partitions = status.partitions.get_or_insert_default();
-    for theirs in online {
-        if let Some(ours) = partitions.iter_mut().find(|p| p.partition == theirs.partition) {
-            *ours = theirs;
+pub fn merge_statuses(status: &mut TQueueStatus, broker: &str, other: TQueueStatus) {
+    status.warnings = union(status.warnings.take(), other.warnings);
+    for (ours, theirs) in status.partitions.iter_mut().flatten().zip(other.partitions.unwrap_or_default()) {
+        if is_online(&theirs) || (!is_online(ours) && ours.owner.as_deref() == Some(broker)) {
+            *ours = TPartitionStatus { owner: Some(broker.to_owned()), ..theirs };
         }
     }
     let mut by_name: BTreeMap<Vec<u8>, TSubscriptionStatus> =
@@ -26,6 +25,10 @@ pub fn merge_statuses(status: &mut TQueueStatus, other: TQueueStatus) {
         }
     }
     status.subscriptions = Some(by_name.into_values().collect());
+}
+
+pub fn is_online(partition: &TPartitionStatus) -> bool {
+    partition.state.as_deref() == Some("online")
 }
 
 fn merge_subscription(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatus {
@@ -64,13 +67,13 @@ fn merge_subscription(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscr
             all.sort_by_key(|c| c.partition);
             Some(all)
         },
-        warnings: None,
-        blocked_keys: None,
-        connections: None,
+        warnings: union(a.warnings, b.warnings),
+        blocked_keys: union(a.blocked_keys, b.blocked_keys),
+        connections: a.connections.into_iter().chain(b.connections).reduce(i32::saturating_add),
     }
 }
 
-fn union<T: Ord>(a: Option<Vec<T>>, b: Option<Vec<T>>) -> Option<Vec<T>> {
+pub fn union<T: Ord>(a: Option<Vec<T>>, b: Option<Vec<T>>) -> Option<Vec<T>> {
     let mut all = a.unwrap_or_default();
     all.extend(b.unwrap_or_default());
     all.sort();
@@ -78,20 +81,9 @@ fn union<T: Ord>(a: Option<Vec<T>>, b: Option<Vec<T>>) -> Option<Vec<T>> {
     Some(all)
 }
 
-/// Adds what another broker says of the queues that it knows.
-pub fn merge_summaries(summaries: &mut [TQueueSummary], others: Vec<TQueueSummary>) {
-    for theirs in others {
-        if let Some(ours) = summaries.iter_mut().find(|s| s.name == theirs.name) {
-            ours.lag_messages =
-                Some(ours.lag_messages.unwrap_or_default().saturating_add(theirs.lag_messages.unwrap_or_default()));
-            ours.subscriptions = ours.subscriptions.max(theirs.subscriptions);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use hqueue_protocol::generated::{TCheckpoint, TPartitionStatus};
+    use hqueue_protocol::generated::TCheckpoint;
 
     use super::*;
 
@@ -121,7 +113,7 @@ mod tests {
     #[test]
     fn each_broker_answers_for_its_partitions() {
         let mut merged = status(0, subscription("active", 2, Some(0)));
-        merge_statuses(&mut merged, status(1, subscription("retrying", 3, Some(1))));
+        merge_statuses(&mut merged, "b", status(1, subscription("retrying", 3, Some(1))));
         assert!(merged.partitions.unwrap().iter().all(|p| p.state.as_deref() == Some("online")));
         let merged = merged.subscriptions.unwrap().remove(0);
         assert_eq!((merged.state.as_deref(), merged.lag_messages), (Some("retrying"), Some(5)));
@@ -131,7 +123,7 @@ mod tests {
     #[test]
     fn who_has_nothing_of_a_subscription_has_no_say() {
         let mut merged = status(0, subscription("waiting", 0, None));
-        merge_statuses(&mut merged, status(1, subscription("active", 3, Some(1))));
+        merge_statuses(&mut merged, "b", status(1, subscription("active", 3, Some(1))));
         assert_eq!(merged.subscriptions.unwrap().remove(0).state.as_deref(), Some("active"));
     }
 }

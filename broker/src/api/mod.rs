@@ -4,7 +4,9 @@
 //! broker's part of a command that another broker is running.
 
 mod cluster;
+mod diagnostics;
 mod leases;
+mod leftovers;
 mod merge;
 mod messages;
 mod positions;
@@ -28,6 +30,8 @@ use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::admin::StoreAdmin;
 
 use self::cluster::ClusterAdmin;
+pub use self::leftovers::FindLeftover;
+use self::leftovers::Leftovers;
 use self::messages::MessageAdmin;
 use self::positions::Positions;
 pub use self::producer::{EncodedPut, Producer};
@@ -73,6 +77,7 @@ pub struct Api {
     reader: Reader,
     scanners: Scanners,
     queues: QueueAdmin,
+    leftovers: Arc<Leftovers>,
     subscriptions: SubscriptionAdmin,
     positions: Arc<Positions>,
     registrations: Arc<Registrations>,
@@ -99,11 +104,13 @@ impl Api {
         let positions = Arc::new(Positions::new(metadata(), registry(), router(), records(), checkpoints()));
         let registrations =
             Registrations::start(metadata(), registry(), router(), records(), Arc::clone(&positions), checkpoints(), scope);
+        let leftovers = Arc::new(Leftovers::new(metadata(), router(), store()));
         Self {
             producer: Producer::new(registry(), router(), scope.stop.clone()),
             reader: Reader::new(metadata(), registry(), router(), checkpoints()),
             scanners: Scanners::new(registry(), router(), scope),
-            queues: QueueAdmin::new(metadata(), registry(), router(), store()),
+            queues: QueueAdmin::new(metadata(), registry(), router(), store(), Arc::clone(&leftovers)),
+            leftovers,
             subscriptions: SubscriptionAdmin::new(
                 registry(),
                 router(),
@@ -134,6 +141,10 @@ impl Api {
 
     pub fn queues(&self) -> &QueueAdmin {
         &self.queues
+    }
+
+    pub fn leftovers(&self) -> &Leftovers {
+        &self.leftovers
     }
 
     pub fn subscriptions(&self) -> &SubscriptionAdmin {

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_coordination::{CoordinationError, Observed};
-use hqueue_metadata::{MetadataStore, QueueRecord, QueueState, Record, Versioned, paths};
+use hqueue_coordination::{CoordinationError, Observed, Purpose};
+use hqueue_metadata::{MetadataError, MetadataStore, QueueRecord, QueueState, Record, Versioned, paths};
 use hqueue_protocol::generated::{TErrorCode, TQueueDescription};
 use hqueue_protocol::names::QueueName;
 use hqueue_protocol::rpc;
@@ -12,8 +12,9 @@ use hqueue_storage::admin::StoreAdmin;
 use uuid::Uuid;
 
 use super::RequestContext;
+use super::leftovers::Leftovers;
 use crate::catalog::letter_format::{dead_letter_queue, is_dead_letter_queue};
-use crate::catalog::{QueueRegistry, Unavailable, create_queue};
+use crate::catalog::{QueueRegistry, Unavailable, create_queue, queue_exists, wait_until_served};
 use crate::placement::Placement;
 use crate::reconcile::truncate_shared;
 use crate::refusal::Refusal;
@@ -30,6 +31,7 @@ pub struct QueueAdmin {
     registry: Arc<QueueRegistry>,
     router: Arc<Router>,
     store: Arc<dyn StoreAdmin>,
+    leftovers: Arc<Leftovers>,
 }
 
 impl QueueAdmin {
@@ -38,8 +40,9 @@ impl QueueAdmin {
         registry: Arc<QueueRegistry>,
         router: Arc<Router>,
         store: Arc<dyn StoreAdmin>,
+        leftovers: Arc<Leftovers>,
     ) -> Self {
-        Self { metadata, registry, router, store }
+        Self { metadata, registry, router, store, leftovers }
     }
 
     /// Creates a queue and returns notices about its configuration.
@@ -49,8 +52,48 @@ impl QueueAdmin {
             record.check_for_hbase().map_err(Refusal::invalid)?;
         }
         self.store.check_settings(&record.configuration).map_err(Refusal::invalid)?;
-        let notices = record.notices(self.store.is_remote());
-        create_queue(&self.registry, &self.metadata, self.router.placement(), name.as_str(), record).await?;
+        let (name, mut notices) = (name.as_str(), record.notices(self.store.is_remote()));
+        if args.spec.adopt == Some(true) {
+            notices.extend(self.adopt(name, record).await?);
+            return Ok(notices);
+        }
+        if self.metadata.queue(name).await?.is_some() {
+            return Err(queue_exists(name));
+        }
+        // The balancer keeps the brokers even, so our share stands for theirs.
+        let brokers = self.router.placement().cluster().map_or(1, |cluster| cluster.members.brokers().len().max(1));
+        let share = (0..record.partitions).step_by(brokers).map(|p| paths::owner(name, p));
+        self.metadata.coordinator().ephemeral_quota().reserve(share, Purpose::Ownership).map_err(MetadataError::from)?;
+        let letters = dead_letter_queue(name);
+        let (of_queue, of_letters) = tokio::join!(self.leftovers.check_absent(name), self.leftovers.check_absent(&letters));
+        of_queue.and(of_letters)?;
+        create_queue(&self.registry, &self.metadata, self.router.placement(), name, record).await?;
+        Ok(notices)
+    }
+
+    /// Adopts the data of a queue and of its dead-letter queue, whichever has no record. A failure never deletes data.
+    async fn adopt(&self, name: &str, record: QueueRecord) -> Result<Vec<String>, Refusal> {
+        let (placement, exists) = (self.router.placement(), self.metadata.queue(name).await?.is_some());
+        let (letters, mut selected, mut notices) = (dead_letter_queue(name), Vec::new(), Vec::new());
+        for (name, mut record) in [(name, record.clone()), (&letters, record.for_dead_letters(record.created))] {
+            let found = self.leftovers.select(name, &mut record).await?;
+            selected.extend((!found.is_empty()).then_some((name, record, found)));
+        }
+        match selected.first() {
+            None if exists => return Err(queue_exists(name)),
+            None => {
+                return Err(Refusal::not_found(format!("the running brokers have no stored messages of queue {name} to adopt")));
+            }
+            // Only dead letters are left.
+            Some((first, ..)) if *first != name && !exists => {
+                create_queue(&self.registry, &self.metadata, placement, name, record).await?;
+            }
+            Some(_) => {}
+        }
+        for (name, record, found) in selected {
+            notices.extend(self.leftovers.adopt(name, &record, &found).await?);
+            wait_until_served(&self.registry, &self.metadata, placement, name, &record).await?;
+        }
         Ok(notices)
     }
 
@@ -88,14 +131,27 @@ impl QueueAdmin {
 
     /// Deletes a disabled queue with its subscribers, dead letters and messages. Returns once nothing is left of it.
     pub async fn drop_queue(&self, _: RequestContext, args: rpc::DropQueueArgs) -> Result<(), Refusal> {
-        let name = self.user_queue(&args.queue_name).await?;
+        let letters = dead_letter_queue(&String::from_utf8_lossy(&args.queue_name));
+        let name = match self.user_queue(&args.queue_name).await {
+            Err(refusal) if refusal.is_not_found() && self.drop_letters(&letters).await? => return Ok(()),
+            other => other?,
+        };
+        // Dead letters go first, so that an interrupted drop does not leave them to a later queue of this name.
+        if self.metadata.queue(&name).await?.is_some_and(|queue| queue.record.state != QueueState::Enabled) {
+            self.drop_letters(&letters).await?;
+        }
         // From here on no dead letters are created, and a restart completes the drop.
         let queue = self.write_state(&name, QueueState::Dropping).await?;
-        let letters = dead_letter_queue(&name);
-        if self.metadata.queue(&letters).await?.is_some() {
-            self.wait_until_deleted(&letters, self.write_state(&letters, QueueState::Dropping).await?.record.uid).await?;
-        }
+        self.drop_letters(&letters).await?;
         self.wait_until_deleted(&name, queue.record.uid).await
+    }
+
+    /// Returns whether the dead-letter queue existed.
+    async fn drop_letters(&self, name: &str) -> Result<bool, Refusal> {
+        if QueueName::parse(name).is_err() || self.metadata.queue(name).await?.is_none() {
+            return Ok(false);
+        }
+        self.wait_until_deleted(name, self.write_state(name, QueueState::Dropping).await?.record.uid).await.map(|()| true)
     }
 
     /// Deletes all messages on every broker. Subscribers continue with the next put.

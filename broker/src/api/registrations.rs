@@ -101,11 +101,13 @@ impl Registrations {
             return Err(Refusal::new(TErrorCode::TOO_LARGE, format!("a broker has at most {MAX_REGISTRATIONS} registrations")));
         }
         let _lock = self.records.lock(&queue, &name).await?;
-        self.create_or_extend(&queue, &name, &wanted, |p| overrides.get(&p).copied().unwrap_or(from)).await?;
         // A second registration of the same address comes from a restarted process.
         for replaced in self.leases.remove_if(|r| r.belongs_to(&queue, &name) && r.address == address.address) {
             replaced.remove_nodes().await;
         }
+        let partitions = queue.partitions_or_all(&wanted.partitions);
+        self.metadata.check_registration_fits(queue.name.as_str(), &name, &partitions)?;
+        self.create_or_extend(&queue, &name, &wanted, |p| overrides.get(&p).copied().unwrap_or(from)).await?;
         let registration = Arc::new(Registration {
             id,
             queue: queue.name.to_string(),
@@ -113,7 +115,7 @@ impl Registrations {
             subscriber: name.clone(),
             writer: self.metadata.registration(queue.name.as_str(), &name, &address, &TopicsRecord(wanted.topics)),
             address: address.address,
-            partitions: queue.partitions_or_all(&wanted.partitions),
+            partitions,
         });
         self.write_nodes(&registration).await?;
         self.leases.insert(id, Arc::clone(&registration));

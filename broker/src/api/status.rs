@@ -1,6 +1,6 @@
 //! Status reports. Each broker reports on its own partitions, and the one that was asked merges the reports.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,15 +12,18 @@ use hqueue_storage::admin::StoreAdmin;
 use hqueue_storage::store::PartitionStatistics;
 
 use super::RequestContext;
-use super::merge::{merge_statuses, merge_summaries};
-use super::subscription_status::{lag, or_default_if_unowned, subscription_status};
+use super::diagnostics::{StoreProbe, queue_warnings, unserved_data};
+use super::merge::{is_online, merge_statuses, union};
+use super::subscription_status::{lag, or_default_if_unowned, with_lag};
 use crate::catalog::{Queue, QueueRegistry, Unavailable};
 use crate::cluster::hex;
+use crate::placement::Placement;
 use crate::refusal::Refusal;
 use crate::routing::{Access, Route, Router};
 use crate::wire::{to_i32, to_i64};
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+const CUT_OFF: &str = "this broker is cut off from ZooKeeper: it accepts no puts, and its view of other brokers may be stale";
 
 /// This broker's name and advertised address.
 #[derive(Debug)]
@@ -58,41 +61,62 @@ impl Status {
     }
 
     pub async fn queue(&self, context: RequestContext, args: rpc::QueueStatusArgs) -> Result<TQueueStatus, Refusal> {
-        let mut status = self.queue_local(context, args.clone()).await?;
-        for (broker, report) in self.router.broadcast::<rpc::QueueStatus>(&args, PEER_TIMEOUT).await {
+        let (local, reports) = tokio::join!(self.queue_local(context, args.clone()), self.ask_peers::<rpc::QueueStatus>(&args));
+        let (mut status, mut warnings) = (local?, Vec::new());
+        for (broker, report) in reports {
             match report {
-                Ok(mut report) => {
-                    status.warnings.get_or_insert_default().extend(report.warnings.take().unwrap_or_default());
-                    merge_statuses(&mut status, report);
-                }
-                Err(refusal) => tracing::warn!(broker, "no status from it: {refusal}"),
+                Ok(report) => merge_statuses(&mut status, &broker, report),
+                Err(refusal) => warnings.push(format!("no status from {broker}: {refusal}")),
             }
         }
+        let mut owners = BTreeSet::new();
+        for partition in status.partitions.iter_mut().flatten().filter(|partition| !is_online(partition)) {
+            let owner = partition.owner.clone().unwrap_or_default();
+            partition.reason.get_or_insert_with(|| format!("its broker {owner} does not report it"));
+            owners.insert(owner);
+        }
+        if !owners.is_empty() {
+            status.subscriptions.iter_mut().flatten().for_each(|subscription| subscription.lag_exact = Some(false));
+        }
+        warnings.extend(owners.iter().filter_map(|owner| self.down_warning(owner)));
+        warnings.extend((!self.router.has_session()).then(|| CUT_OFF.to_owned()));
+        status.warnings = union(status.warnings, Some(warnings));
         Ok(status)
     }
 
     pub async fn queue_local(&self, _: RequestContext, args: rpc::QueueStatusArgs) -> Result<TQueueStatus, Refusal> {
-        let (mut partitions, mut subscriptions, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut partitions, mut subscriptions, mut probe) = (Vec::new(), Vec::new(), StoreProbe::new(&*self.store));
+        let mut warnings = unserved_data(&*self.store, &self.registry, &self.identity.name, Some(&args.queue_name)).await;
         let state = match self.registry.find(&args.queue_name).await {
             Ok(queue) => {
                 for partition in 0..queue.partitions() {
-                    partitions.push(self.partition(&queue, partition).await?);
+                    partitions.push(self.partition(&queue, partition, &mut probe).await);
                 }
                 for subscription in queue.subscriptions() {
-                    subscriptions.push(subscription_status(&queue, &subscription).await?);
+                    subscriptions
+                        .push(with_lag(&subscription, &probe.read(lag(&queue, &subscription)).await.unwrap_or_default()));
                 }
-                warnings.extend(self.store.warnings(queue.name.as_str()));
+                warnings.extend(self.open_queue_warnings(&queue).await);
                 queue.record().0.state
             }
             Err(refusal) => {
                 let queue = self.registry.unavailable().into_iter().find(|queue| queue.name.as_bytes() == args.queue_name);
                 let Some(queue @ Unavailable { record: Some(record), .. }) = &queue else { return Err(refusal) };
-                let offline = |p| partition_status(p, String::new(), false, None, PartitionStatistics::default());
+                let offline = |p| {
+                    partition_status(
+                        p,
+                        String::new(),
+                        false,
+                        Some("the queue is not open".to_owned()),
+                        PartitionStatistics::default(),
+                    )
+                };
                 partitions.extend((0..record.partitions).map(offline));
                 warnings.push(self.warning(queue));
                 record.state
             }
         };
+        warnings.extend(probe.warning(&self.identity.name));
         Ok(TQueueStatus {
             name: Some(args.queue_name),
             state: Some(state.name().to_owned()),
@@ -103,11 +127,20 @@ impl Status {
     }
 
     pub async fn cluster(&self, context: RequestContext, args: rpc::ClusterStatusArgs) -> Result<TClusterStatus, Refusal> {
-        let mut status = self.cluster_local(context, args.clone()).await?;
-        for (broker, report) in self.router.broadcast::<rpc::ClusterStatus>(&args, PEER_TIMEOUT).await {
-            let Ok(report) = report.map_err(|refusal| status.trouble = Some(refusal.message)) else { continue };
-            merge_summaries(status.queues.get_or_insert_default(), report.queues.unwrap_or_default());
-            status.warnings.get_or_insert_default().extend(report.warnings.unwrap_or_default());
+        let (local, reports) =
+            tokio::join!(self.cluster_local(context, args.clone()), self.ask_peers::<rpc::ClusterStatus>(&args));
+        let mut status = local?;
+        let down = status.brokers.iter().flatten().filter_map(|broker| self.down_warning(broker.name.as_ref()?));
+        status.warnings.get_or_insert_default().extend(down);
+        for (broker, report) in reports {
+            let theirs: BTreeMap<_, _> = report.iter().flat_map(|r| r.queues.iter().flatten()).map(|q| (&q.name, q)).collect();
+            for summary in status.queues.iter_mut().flatten() {
+                self.merge_summary(summary, &broker, theirs.get(&summary.name).copied());
+            }
+            let Ok(report) = report.map_err(|refusal| status.trouble = status.trouble.take().or(Some(refusal.message))) else {
+                continue;
+            };
+            status.warnings = union(status.warnings, report.warnings);
             // Only a broker itself knows whether it is the balancer.
             if let Some(known) = status.brokers.iter_mut().flatten().find(|known| known.name.as_ref() == Some(&broker)) {
                 known.balancer = report.brokers.iter().flatten().find(|b| b.name == known.name).and_then(|b| b.balancer);
@@ -117,7 +150,8 @@ impl Status {
     }
 
     pub async fn cluster_local(&self, _: RequestContext, _: rpc::ClusterStatusArgs) -> Result<TClusterStatus, Refusal> {
-        let (mut queues, mut warnings) = (BTreeMap::new(), Vec::new());
+        let (mut queues, mut probe) = (BTreeMap::new(), StoreProbe::new(&*self.store));
+        let mut warnings = unserved_data(&*self.store, &self.registry, &self.identity.name, None).await;
         let mut add = |name: &str, partitions: i16, offline: i32, subscriptions: usize, lag: u64| {
             let summary = TQueueSummary {
                 name: Some(name.into()),
@@ -136,16 +170,17 @@ impl Status {
         for queue in self.registry.queues() {
             let (subscriptions, mut total_lag) = (queue.subscriptions(), 0);
             for subscription in &subscriptions {
-                total_lag += lag(&queue, subscription).await?.messages;
+                total_lag += probe.read(lag(&queue, subscription)).await.unwrap_or_default().messages;
             }
-            let offline = (0..queue.partitions()).filter_map(|p| self.router.route(&queue, p, Access::Write).offline_reason());
-            add(queue.name.as_str(), queue.partitions(), to_i32(offline.count()), subscriptions.len(), total_lag);
+            let failed = queue.store.write_failure().map_or(0, |_| (0..queue.partitions()).filter(|p| queue.owns(*p)).count());
+            add(queue.name.as_str(), queue.partitions(), self.unrouted(&queue) + to_i32(failed), subscriptions.len(), total_lag);
+            warnings.extend(self.open_queue_warnings(&queue).await);
         }
-        let cut_off = "this broker is cut off from ZooKeeper: what it says of others is old, and it takes no puts";
+        warnings.extend(probe.warning(&self.identity.name));
         Ok(TClusterStatus {
             brokers: Some(self.brokers()),
             queues: Some(queues.into_values().collect()),
-            trouble: (!self.router.has_session()).then(|| cut_off.to_owned()),
+            trouble: (!self.router.has_session()).then(|| CUT_OFF.to_owned()),
             warnings: Some(warnings),
         })
     }
@@ -182,13 +217,53 @@ impl Status {
         format!("queue {} is offline on broker {}: {}", queue.name, self.identity.name, queue.reason)
     }
 
-    async fn partition(&self, queue: &Queue, partition: i16) -> Result<TPartitionStatus, Refusal> {
+    async fn open_queue_warnings(&self, queue: &Queue) -> Vec<String> {
+        let warnings = queue_warnings(queue, &self.registry, self.router.placement(), &self.identity.name).await;
+        [warnings, self.store.warnings(queue.name.as_str())].concat()
+    }
+
+    fn down_warning(&self, broker: &str) -> Option<String> {
+        let Placement::Pinned(cluster) = self.router.placement() else { return None };
+        (self.router.has_session() && !broker.is_empty() && !cluster.members.brokers().contains_key(broker)).then(|| {
+            format!("{broker} is down: start it again or, if its data is lost for good, run: hqueue decommission {broker}")
+        })
+    }
+
+    async fn ask_peers<M: rpc::Method>(&self, args: &M::Args) -> Vec<(String, Result<M::Success, Refusal>)> {
+        // A peer may first have to wait for its own call to a remote store to time out.
+        self.router.broadcast::<M>(args, if self.store.is_remote() { 2 * PEER_TIMEOUT } else { PEER_TIMEOUT }).await
+    }
+
+    /// The number of partitions that have no broker.
+    fn unrouted(&self, queue: &Queue) -> i32 {
+        to_i32((0..queue.partitions()).filter_map(|p| self.router.route(queue, p, Access::Write).offline_reason()).count())
+    }
+
+    /// Adds a peer's figures. Without a report, all of its partitions count as offline.
+    fn merge_summary(&self, ours: &mut TQueueSummary, broker: &str, theirs: Option<&TQueueSummary>) {
+        if let Some(theirs) = theirs {
+            ours.lag_messages = ours.lag_messages.map(|lag| lag.saturating_add(theirs.lag_messages.unwrap_or_default()));
+            ours.subscriptions = ours.subscriptions.max(theirs.subscriptions);
+        }
+        let Some(queue) = ours.name.as_ref().and_then(|name| self.registry.get(name)) else { return };
+        let assigned = to_i32(queue.assignment().unwrap_or_default().partitions_of(broker).count());
+        let failed = theirs
+            .and_then(|theirs| theirs.offline)
+            .map_or(assigned, |n| n.saturating_sub(self.unrouted(&queue)).clamp(0, assigned));
+        ours.offline = ours.offline.map(|offline| offline + failed).min(ours.partitions);
+    }
+
+    async fn partition(&self, queue: &Queue, partition: i16, probe: &mut StoreProbe) -> TPartitionStatus {
+        let statistics = async { Ok(or_default_if_unowned(queue.store.statistics(partition).await)?) };
         let (owner, statistics) = match self.router.route(queue, partition, Access::Read) {
-            Route::Local => (self.identity.name.clone(), or_default_if_unowned(queue.store.statistics(partition).await)?),
+            Route::Local => (self.identity.name.clone(), probe.read(statistics).await.unwrap_or_default()),
             _ => (queue.assigned_broker(partition).unwrap_or_default().to_string(), PartitionStatistics::default()),
         };
-        let route = self.router.route(queue, partition, Access::Write);
-        Ok(partition_status(partition, owner, route == Route::Local, route.offline_reason(), statistics))
+        let route = match self.router.route(queue, partition, Access::Write) {
+            Route::Local => queue.store.write_failure().map_or(Route::Local, Route::Offline),
+            other => other,
+        };
+        partition_status(partition, owner, route == Route::Local, route.offline_reason(), statistics)
     }
 
     /// The live brokers, and those that are down but still have partitions assigned.

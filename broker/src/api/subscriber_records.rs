@@ -67,9 +67,13 @@ impl SubscriberRecords {
         let (path, deadline) = (paths::changing_subscriber(queue, name), Instant::now() + LOCK_TIMEOUT);
         let is_stale =
             |node: &Node| node.owner_session.is_none_or(|s| Some(s) != claims.lease.last_session() && claims.book.contains(s));
-        while let Claim::Taken(_) = claim(&**coordinator, &path, claims.broker.as_bytes(), is_stale).await? {
+        while let Claim::Taken(held) = claim(&**coordinator, &path, claims.broker.as_bytes(), is_stale).await? {
             let mut node = coordinator.watch_node(&path);
             if timeout_at(deadline, node.wait_for(|seen| matches!(seen, Observed::Seen(None)))).await.is_err() {
+                if held.owner_session == claims.lease.last_session() {
+                    // No other command runs on this broker, so a cancelled one has left the node.
+                    break;
+                }
                 return Err(Refusal::busy(format!("subscriber {name} of queue {queue} is being changed by another command")));
             }
         }
@@ -103,6 +107,14 @@ impl SubscriberRecords {
         let found: Vec<i16> = (0..queue.partitions()).zip(&nodes).filter(|(_, node)| node.is_some()).map(|(p, _)| p).collect();
         let partitions = if found.len() == nodes.len() { Vec::new() } else { found.clone() };
         Ok((!found.is_empty()).then(|| SubscriptionRecord { partitions, ..Default::default() }))
+    }
+
+    /// Whether an endpoint is registered in any partition.
+    pub(super) async fn is_registered(&self, queue: &Queue, name: &str) -> Result<bool, Refusal> {
+        let list =
+            |p| async move { self.metadata.coordinator().children(&paths::checkpoint(queue.name.as_str(), p, name)).await };
+        let lists: Vec<_> = stream::iter(0..queue.partitions()).map(list).buffered(CONCURRENT_REQUESTS).try_collect().await?;
+        Ok(lists.iter().flatten().flatten().any(|child| paths::address_suffix(child).is_some()))
     }
 
     pub(super) async fn require(&self, queue: &Queue, name: &str) -> Result<SubscriptionRecord, Refusal> {

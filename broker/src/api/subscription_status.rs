@@ -14,6 +14,8 @@ use crate::wire::{to_i32, to_i64};
 /// How many messages may be inspected for one subscription's filtered lag, in a store without topic metadata.
 const MAX_INSPECTED: u64 = 100_000;
 
+/// The default stands for an unknown lag.
+#[derive(Default)]
 pub(super) struct Lag {
     pub(super) messages: u64,
     exact: bool,
@@ -25,7 +27,10 @@ pub(super) struct Lag {
 
 /// One subscription, as `status` and `list_subscribers` show it.
 pub async fn subscription_status(queue: &Queue, subscription: &Subscription) -> Result<TSubscriptionStatus, Refusal> {
-    let lag = lag(queue, subscription).await?;
+    Ok(with_lag(subscription, &lag(queue, subscription).await?))
+}
+
+pub(super) fn with_lag(subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus {
     let shared = subscription.shared();
     let counters = &shared.counters;
     let read = |counter: &std::sync::atomic::AtomicU64| Some(to_i64(counter.load(Ordering::Relaxed)));
@@ -33,7 +38,7 @@ pub async fn subscription_status(queue: &Queue, subscription: &Subscription) -> 
     let checkpoints =
         workers.iter().map(|w| TCheckpoint { partition: Some(w.partition()), id: Some(w.checkpoint().id.to_string()) }).collect();
     let last_error = shared.last_error();
-    Ok(TSubscriptionStatus {
+    TSubscriptionStatus {
         name: Some(shared.name.as_bytes().to_vec()),
         state: Some(subscription.state().name().to_owned()),
         endpoints: Some(subscription.endpoint_addresses()),
@@ -53,7 +58,7 @@ pub async fn subscription_status(queue: &Queue, subscription: &Subscription) -> 
         warnings: None,
         blocked_keys: None,
         connections: None,
-    })
+    }
 }
 
 pub(super) async fn lag(queue: &Queue, subscription: &Subscription) -> Result<Lag, Refusal> {

@@ -44,7 +44,7 @@ impl SubscriptionAdmin {
         Self { registry, router, records, positions, registrations, checkpoints }
     }
 
-    /// Adds a subscriber. One that so far has only checkpoints keeps them, but cannot be given fixed addresses.
+    /// Adds a subscriber. Checkpoints without a record, such as those of an interrupted attempt, are kept.
     pub async fn add(&self, _: RequestContext, args: rpc::AddSubscriberArgs) -> Result<(), Refusal> {
         let (queue, spec) = (self.registry.find(&args.queue_name).await?, args.spec);
         let (name, from) = (check_name(&spec.name.unwrap_or_default())?, parse_position(spec.start_position.as_deref())?);
@@ -58,8 +58,10 @@ impl SubscriptionAdmin {
         apply_options(&mut record, &spec.options.unwrap_or_default()).map_err(Refusal::invalid)?;
         let _lock = self.records.lock(&queue, &name).await?;
         let is_fixed = !record.addresses.is_empty();
-        let existing = if is_fixed { self.records.find(&queue, &name).await } else { self.records.stored(&queue, &name).await };
-        if existing?.is_some() {
+        let is_unused = is_fixed && self.records.find(&queue, &name).await?.is_none();
+        if self.records.stored(&queue, &name).await?.is_some()
+            || (is_fixed && !is_unused && self.records.is_registered(&queue, &name).await?)
+        {
             return Err(already_exists(&queue, &name));
         }
         let partitions = queue.partitions_or_all(&record.partitions);
@@ -68,7 +70,7 @@ impl SubscriptionAdmin {
             added = self.records.create(&queue, &name, &record).await;
         }
         // The name was unused, so a failed attempt leaves no checkpoints behind.
-        if is_fixed
+        if is_unused
             && added.is_err()
             && self.records.stored(&queue, &name).await == Ok(None)
             && let Err(refusal) = self.positions.delete(&queue, &name, partitions).await

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_coordination::Observed;
+use hqueue_coordination::{Observed, delete_tree};
 use hqueue_metadata::{MetadataError, MetadataStore, QueueRecord, QueueState, paths};
 use hqueue_protocol::generated::TErrorCode;
 
@@ -25,16 +25,31 @@ pub async fn create_queue(
     record: QueueRecord,
 ) -> Result<Arc<Queue>, Refusal> {
     if !metadata.create_queue(name, &record).await? {
-        return Err(Refusal::new(TErrorCode::EXISTS, format!("queue {name} exists already")));
+        return Err(queue_exists(name));
     }
+    let served = wait_until_served(registry, metadata, placement, name, &record).await;
+    if served.is_err() && registry.get_opening(name.as_bytes()).is_none() && registry.error(name).is_some() {
+        roll_back(metadata, placement, name).await?;
+    }
+    served
+}
+
+pub fn queue_exists(name: &str) -> Refusal {
+    Refusal::new(TErrorCode::EXISTS, format!("queue {name} exists already"))
+}
+
+/// Waits until the queue of a newly written record is open and every partition has an owner.
+pub async fn wait_until_served(
+    registry: &QueueRegistry,
+    metadata: &MetadataStore,
+    placement: &Placement,
+    name: &str,
+    record: &QueueRecord,
+) -> Result<Arc<Queue>, Refusal> {
     let timeout = TIMEOUT + TIMEOUT_PER_PARTITION * u32::from(record.partitions.unsigned_abs());
     let opened = || registry.get_opening(name.as_bytes()).filter(|queue| queue.uid == record.uid);
     let queue = match registry.wait_for(timeout, || opened().map(Ok).or_else(|| registry.error(name).map(Err))).await {
-        Some(Ok(queue)) => queue,
-        Some(Err(refusal)) => {
-            roll_back(metadata, placement, name).await?;
-            return Err(refusal);
-        }
+        Some(opened) => opened?,
         None => {
             let why = match placement.cluster() {
                 Some(cluster) if cluster.claims.lease.session().is_none() => "is cut off from ZooKeeper",
@@ -56,7 +71,7 @@ pub async fn create_queue(
 
 async fn roll_back(metadata: &MetadataStore, placement: &Placement, name: &str) -> Result<(), MetadataError> {
     if !placement.partitions_move() {
-        return metadata.delete(&paths::queue(name)).await.map(drop);
+        return Ok(delete_tree(&**metadata.coordinator(), &paths::queue(name)).await?);
     }
     // Another broker may have created the table by now.
     let drop_queue = |record: &mut QueueRecord| {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::stream::{self, StreamExt};
-use hqueue_coordination::{CoordinationError, Node, SharedCoordinator, Watched, create_all};
+use hqueue_coordination::{Node, SharedCoordinator, Watched};
 use hqueue_metadata::{Assignment, MetadataError, MetadataStore, QueueRecord, QueueState, Record, is_balancer_on, paths};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -125,11 +125,8 @@ impl Balancer {
             let Ok(record) = QueueRecord::from_payload(&node.payload) else { continue };
             let partitions = record.partitions;
             if record.state == QueueState::Dropping {
-                if !self.is_shared
-                    && !has_owner(watched, &name, partitions).await?
-                    && self.store.delete_queue(&name, &node).await?
-                {
-                    tracing::info!(queue = name, "removed");
+                if !self.is_shared && !has_owner(watched, &name, partitions).await? {
+                    self.finish_drop(&name, &record, &node).await?;
                 }
             } else if let Ok(assignment) =
                 assigned.as_ref().map(|node| Assignment::from_payload(&node.payload, partitions)).transpose()
@@ -139,6 +136,18 @@ impl Balancer {
             }
         }
         Ok((queues, snapshot))
+    }
+
+    async fn finish_drop(&self, queue: &str, record: &QueueRecord, node: &Node) -> Result<(), MetadataError> {
+        for broker in self.store.assignment(queue).await.unwrap_or_default().counts().into_keys() {
+            if !self.store.exists(&paths::broker(&broker)).await? {
+                self.store.create_node(&paths::dropped(record.uid), queue.as_bytes()).await?;
+            }
+        }
+        if self.store.delete_queue(queue, node).await? {
+            tracing::info!(queue, "removed");
+        }
+        Ok(())
     }
 
     /// A conflicting write is not an error: its watch triggers another pass.
@@ -175,12 +184,4 @@ async fn has_owner(watched: &mut Watched, queue: &str, partitions: i16) -> Resul
         }
     }
     Ok(false)
-}
-
-/// Makes the nodes that everything stands below.
-pub async fn make_roots(coordinator: &SharedCoordinator) -> Result<(), CoordinationError> {
-    for path in [paths::BROKERS, paths::QUEUES, paths::BALANCER] {
-        create_all(&**coordinator, path).await?;
-    }
-    Ok(())
 }

@@ -25,13 +25,13 @@ mod spreading;
 
 use std::sync::Arc;
 
-pub use balancer::{Balancer, make_roots};
+pub use balancer::Balancer;
 pub use claims::{Claimed, Claims, release};
 pub use lease::Lease;
 pub use marks::BrokerMarks;
 pub use members::{Members, hex};
 pub use ownership::{Ownership, Stay};
-pub use pace::Pace;
+pub use pace::{Pace, retry_startup};
 pub use peers::Peers;
 
 /// What a broker among others works with.

@@ -3,6 +3,9 @@
 use std::fmt::Display;
 use std::time::Duration;
 
+use hqueue_coordination::CoordinationError;
+use hqueue_metadata::MetadataError;
+
 use crate::backoff;
 
 const MIN: Duration = Duration::from_millis(100);
@@ -42,5 +45,19 @@ impl Pace {
                 Some(backoff::delay(MIN, MAX, self.failures, fastrand::f64()))
             }
         }
+    }
+}
+
+/// Repeats an idempotent startup step for as long as ZooKeeper is unreachable.
+pub async fn retry_startup<T, E, F>(step: impl Fn() -> F) -> Result<T, CoordinationError>
+where
+    E: Into<MetadataError>,
+    F: Future<Output = Result<T, E>>,
+{
+    let mut pace = Pace::new("waiting for ZooKeeper");
+    loop {
+        let result = step().await.map_err(|error| CoordinationError::from(error.into()));
+        let Err(error @ CoordinationError::Away(_)) = result else { return result };
+        tokio::time::sleep(pace.after(&Err(error)).unwrap_or(MAX)).await;
     }
 }

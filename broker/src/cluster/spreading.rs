@@ -168,6 +168,8 @@ fn give(queue: &Spread, mut target: BTreeMap<&str, usize>, over: BTreeSet<String
 
 #[cfg(test)]
 mod tests {
+    use hqueue_metadata::Record;
+
     use super::*;
 
     fn brokers(names: &[&str]) -> BTreeSet<String> {

@@ -9,7 +9,7 @@ use hqueue_protocol::rpc::{self, Method};
 use hqueue_protocol::server::{Call, Reply, ReplyFuture, Service};
 use hqueue_protocol::stored::{self, PutShape};
 
-use crate::api::{Api, RequestContext};
+use crate::api::{Api, FindLeftover, RequestContext};
 use crate::routing::Origin;
 
 /// Maps methods to `api` handlers. Returns from the enclosing function if one of them matches.
@@ -109,6 +109,7 @@ fn client_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Cal
         GetQueueLocations => status.locations,
         GetDataLocations => status.data_locations,
         MovePartition => cluster.move_partition,
+        DecommissionBroker => cluster.decommission,
         SwitchBalancer => cluster.switch_balancer,
         IsBalancerOn => cluster.is_balancer_on,
     }
@@ -117,6 +118,10 @@ fn client_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Cal
 
 /// The `owner:` methods: this broker's part of a command that another broker is running.
 fn owner_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call) -> ReplyFuture {
+    if is::<FindLeftover>(method) {
+        let handler = move |args| async move { api.leftovers().find_local(context, args).await };
+        return codec::handle::<FindLeftover, _, _>(call, handler, codec::success::<FindLeftover>);
+    }
     dispatch! { api, context, method, call;
         TruncateQueue => queues.truncate_local,
         AddSubscriber => positions.initialize_local,

@@ -58,6 +58,14 @@ impl<'a> Partitions<'a> {
             Placement::Pinned(cluster) => {
                 let owners = self.assigned(&cluster.claims, watched).await?;
                 let assigned: Vec<i16> = owners.iter().map(|(p, _)| *p).collect();
+                // Partitions are taken away only if this broker was decommissioned just as it came back.
+                release(
+                    &cluster.claims,
+                    name,
+                    &queue.ownership,
+                    all.filter(|p| assigned.binary_search(p).is_err()).collect::<Vec<_>>(),
+                )
+                .await;
                 queue.store.set_share(i16::try_from(assigned.len()).unwrap_or(i16::MAX));
                 if let Some(unread) = &queue.unread {
                     assigned.iter().filter(|p| queue.ownership.claim_of(**p).is_none()).for_each(|p| unread.unknown(*p));

@@ -40,6 +40,9 @@ pub(crate) struct Create {
     /// With drop_oldest: reject puts rather than drop messages that a subscriber has not consumed.
     #[arg(long, requires = "max_bytes")]
     keep_unread: bool,
+    /// Restore the stored messages of an earlier queue of this name whose metadata was lost. Start all brokers first.
+    #[arg(long)]
+    adopt: bool,
     #[command(flatten)]
     connection: Connection,
 }
@@ -85,8 +88,9 @@ impl Create {
             spec.configuration.insert(key, value);
         }
         let admin = self.connection.open().await?.admin();
+        let create = async { if self.adopt { admin.adopt_queue(&spec).await } else { admin.create_queue(&spec).await } };
         let notices = tokio::select! {
-            created = admin.create_queue(&spec) => created?,
+            created = create => created?,
             Some(failure) = show_progress(&self.connection, &spec) => return Err(failure),
         };
         notices.iter().for_each(|notice| say(format_args!("note: {notice}")));

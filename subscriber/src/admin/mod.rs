@@ -94,6 +94,16 @@ impl Admin {
 
     /// Makes a queue; returns when every partition has an owner. Says which parts of the configuration have no effect here.
     pub async fn create_queue(&self, spec: &QueueSpec) -> Result<Vec<String>, Error> {
+        self.create(spec, false).await
+    }
+
+    /// Creates a queue over the stored messages of an earlier queue of this name whose metadata was lost. Every broker that has some
+    /// of them must be running. The notices say what was adopted.
+    pub async fn adopt_queue(&self, spec: &QueueSpec) -> Result<Vec<String>, Error> {
+        self.create(spec, true).await
+    }
+
+    async fn create(&self, spec: &QueueSpec, adopt: bool) -> Result<Vec<String>, Error> {
         let timeout = CALL_TIMEOUT + CREATE_TIMEOUT_PER_PARTITION * spec.partitions.unsigned_abs();
         let spec = TQueueSpec {
             name: Some(spec.name.clone().into_bytes()),
@@ -105,7 +115,7 @@ impl Admin {
             when_full: (spec.max_bytes.is_some() || spec.when_full != WhenFull::default())
                 .then(|| spec.when_full.name().to_owned()),
             keep_unread: spec.keep_unread.then_some(true),
-            adopt: None,
+            adopt: adopt.then_some(true),
         };
         Ok(self.client.with_call_timeout(timeout).call::<rpc::CreateQueue>(&rpc::CreateQueueArgs { spec }).await?)
     }
@@ -216,6 +226,23 @@ impl Admin {
     /// Off, the balancer gives away new queues and what gone brokers had, and moves nothing else.
     pub async fn switch_balancer(&self, on: bool) -> Result<(), Error> {
         Ok(self.client.call::<rpc::SwitchBalancer>(&rpc::SwitchBalancerArgs { on }).await?)
+    }
+
+    /// Removes a broker that is permanently down. Returns its partitions by queue, which restart empty on the other brokers.
+    pub async fn decommission_broker(&self, broker: &str) -> Result<BTreeMap<String, Vec<i16>>, Error> {
+        self.decommission(broker, false).await
+    }
+
+    /// Returns the partitions whose messages [`decommission_broker`](Self::decommission_broker) would lose. Changes nothing.
+    pub async fn plan_decommission(&self, broker: &str) -> Result<BTreeMap<String, Vec<i16>>, Error> {
+        self.decommission(broker, true).await
+    }
+
+    async fn decommission(&self, broker: &str, dry_run: bool) -> Result<BTreeMap<String, Vec<i16>>, Error> {
+        let lost =
+            self.client.call::<rpc::DecommissionBroker>(&rpc::DecommissionBrokerArgs { broker: broker.into(), dry_run }).await?;
+        let name = |name: Option<Vec<u8>>| String::from_utf8_lossy(&name.unwrap_or_default()).into_owned();
+        Ok(lost.into_iter().map(|lost| (name(lost.queue_name), lost.partitions.unwrap_or_default())).collect())
     }
 
     /// Whether the balancer is on.
