@@ -228,6 +228,8 @@ pub struct Leftover {
     pub messages: u64,
     /// The adopting queue needs at least this many partitions.
     pub min_partitions: i16,
+    /// The partitions that have messages on this broker. Empty for a store that brokers share.
+    pub partitions: Vec<i16>,
     /// No message arrived before this time, in milliseconds since 1970 UTC. The adopting queue's TTL counts from arrival.
     pub oldest_ms: i64,
 }
@@ -235,7 +237,7 @@ pub struct Leftover {
 impl Leftover {
     #[must_use]
     pub const fn new(stored: StoredQueue, messages: u64, min_partitions: i16, oldest_ms: i64) -> Self {
-        Self { stored, messages, min_partitions, oldest_ms }
+        Self { stored, messages, min_partitions, partitions: Vec::new(), oldest_ms }
     }
 }
 

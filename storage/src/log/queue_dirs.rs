@@ -133,8 +133,13 @@ impl<'a> QueueDirs<'a> {
     fn inspect(&self, dir: &QueueDir) -> io::Result<Option<Leftover>> {
         let Some(stored) = self.describe(dir)? else { return Ok(None) };
         let scan = Scan::read(self.disk, &dir.path, stored.uid, 0, Ending::Killed)?;
-        let leftover =
-            Leftover { stored, messages: scan.messages(), min_partitions: scan.partitions(), oldest_ms: scan.oldest_ms()? };
+        let leftover = Leftover {
+            stored,
+            messages: scan.messages(),
+            min_partitions: scan.partitions(),
+            partitions: scan.live_partitions(),
+            oldest_ms: scan.oldest_ms()?,
+        };
         Ok((leftover.messages > 0).then_some(leftover))
     }
 

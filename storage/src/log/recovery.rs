@@ -102,6 +102,11 @@ impl<'a> Scan<'a> {
         self.log.marks.iter().map(|mark| mark.committed.next_number.saturating_sub(mark.trim.number)).sum()
     }
 
+    pub(super) fn live_partitions(&self) -> Vec<i16> {
+        let marks = (0..i16::MAX).zip(&self.log.marks);
+        marks.filter(|(_, mark)| mark.committed.next_number > mark.trim.number).map(|(partition, _)| partition).collect()
+    }
+
     pub(super) fn partitions(&self) -> i16 {
         i16::try_from(self.log.marks.len()).unwrap_or(i16::MAX)
     }

@@ -21,6 +21,7 @@ async fn leftover_data_survives_a_recreated_queue_and_is_adopted() {
     assert_eq!(store.leftover("unused").await.unwrap(), None);
     let found = store.leftover("q").await.unwrap().unwrap();
     assert_eq!((found.stored.uid, found.messages, found.min_partitions, found.oldest_ms), (UID, 60, 2, START_MS));
+    assert_eq!(found.partitions, [1]);
     assert_eq!(store.stored_queues().await.unwrap(), [found.stored]);
 
     rig.spec.uid = OTHER;
