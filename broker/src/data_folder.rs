@@ -4,8 +4,15 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
+use hqueue_storage::data_format::{self, BROKER_NAME_FILE};
+use hqueue_storage::disk::RealDisk;
 use uuid::Uuid;
+
+/// How long a start waits for the lock: a process that was just stopped may still be exiting.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+const LOCK_RETRY: Duration = Duration::from_millis(20);
 
 /// A data folder that is ours. The lock ends with it, also when the process is killed.
 #[derive(Debug)]
@@ -17,23 +24,23 @@ pub struct DataFolder {
 /// Why a data folder cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DataFolderError {
-    #[error("the data folder {0} is in use by another broker")]
-    InUse(PathBuf),
+    #[error("the data folder {path} is in use by another process{}", pid.map(|pid| format!(" (pid {pid})")).unwrap_or_default())]
+    InUse { path: PathBuf, pid: Option<u32> },
     #[error("the data folder {path} cannot be used: {error}")]
     Io { path: PathBuf, error: io::Error },
 }
 
 impl DataFolder {
-    /// Makes the folder if it is not there, and locks it.
+    /// Creates the directory if needed, locks it and brings it to the current format version. Fails on a newer version.
     pub fn open(path: &Path) -> Result<Self, DataFolderError> {
         let failed = |error| DataFolderError::Io { path: path.to_owned(), error };
         fs::create_dir_all(path).map_err(failed)?;
-        let lock = OpenOptions::new().create(true).truncate(false).write(true).open(path.join("lock")).map_err(failed)?;
-        match lock.try_lock() {
-            Ok(()) => Ok(Self { path: path.to_owned(), _lock: lock }),
-            Err(TryLockError::WouldBlock) => Err(DataFolderError::InUse(path.to_owned())),
-            Err(TryLockError::Error(error)) => Err(failed(error)),
+        let folder = Self { path: path.to_owned(), _lock: lock(path)? };
+        if data_format::check(&RealDisk, path).map_err(failed)? < data_format::VERSION {
+            folder.broker_name()?;
+            data_format::upgrade(&RealDisk, path, data_format::VERSION).map_err(failed)?;
         }
+        Ok(folder)
     }
 
     #[must_use]
@@ -79,9 +86,10 @@ impl DataFolder {
 
     /// The broker's name: made at the first start, kept in the folder.
     pub fn broker_name(&self) -> Result<String, DataFolderError> {
-        let path = self.path.join("broker-name");
+        let path = self.path.join(BROKER_NAME_FILE);
         let failed = |error| DataFolderError::Io { path: path.clone(), error };
-        match fs::read_to_string(&path) {
+        // An upgrade appends a line that is not UTF-8.
+        match fs::read(&path).map(|bytes| String::from_utf8_lossy(&bytes).trim().lines().next().unwrap_or_default().to_owned()) {
             Ok(name) if !name.trim().is_empty() => return Ok(name.trim().to_owned()),
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -111,6 +119,28 @@ impl DataFolder {
         unknown.sort();
         unknown
     }
+}
+
+/// Takes the data lock and writes our pid into its file.
+fn lock(dir: &Path) -> Result<File, DataFolderError> {
+    let failed = |error| DataFolderError::Io { path: dir.to_owned(), error };
+    let path = dir.join("lock");
+    let mut file = OpenOptions::new().create(true).truncate(false).write(true).open(&path).map_err(failed)?;
+    let deadline = Instant::now() + LOCK_TIMEOUT;
+    while let Err(error) = file.try_lock() {
+        match error {
+            TryLockError::WouldBlock if Instant::now() < deadline => std::thread::sleep(LOCK_RETRY),
+            TryLockError::WouldBlock => {
+                // If the lock is only shared, `hqueue verify` holds it and the pid is that of an earlier broker.
+                let text = file.try_lock_shared().err().and_then(|_| fs::read_to_string(&path).ok());
+                return Err(DataFolderError::InUse { path: dir.to_owned(), pid: text.and_then(|text| text.trim().parse().ok()) });
+            }
+            TryLockError::Error(error) => return Err(failed(error)),
+        }
+    }
+    // Best effort: a broker must start on a full disk.
+    let _ = file.set_len(0).and_then(|()| writeln!(file, "{}", std::process::id()));
+    Ok(file)
 }
 
 /// So many sessions are remembered: more than can live at the same time.
@@ -177,8 +207,27 @@ mod tests {
         let first = DataFolder::open(folder.path()).unwrap();
         let error = DataFolder::open(folder.path()).unwrap_err();
         assert!(error.to_string().contains(folder.path().to_str().unwrap()), "{error}");
-        drop(first);
+        assert!(error.to_string().contains(&format!("pid {}", std::process::id())), "{error}");
+        std::thread::spawn(move || {
+            std::thread::sleep(LOCK_RETRY * 5);
+            drop(first);
+        });
         DataFolder::open(folder.path()).unwrap();
+    }
+
+    #[test]
+    fn an_upgrade_keeps_the_name_and_locks_out_older_releases() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = DataFolder::open(dir.path()).unwrap();
+        let name = folder.broker_name().unwrap();
+        // How the first release reads the name. It exits on any error but NotFound.
+        let first_release = || fs::read_to_string(dir.path().join("broker-name")).map_err(|error| error.kind());
+        assert_eq!(first_release(), Ok(name.clone()));
+        data_format::upgrade(&RealDisk, dir.path(), data_format::VERSION + 1).unwrap();
+        assert_eq!(first_release(), Err(io::ErrorKind::InvalidData));
+        assert_eq!(folder.broker_name().unwrap(), name);
+        drop(folder);
+        assert!(DataFolder::open(dir.path()).unwrap_err().to_string().contains("format version 2"));
     }
 
     #[test]
