@@ -96,6 +96,8 @@ impl Writer {
         if self.batch.is_empty() {
             return Ok(());
         }
+        // If the disk still fails, the append reports the original error.
+        let _ = self.journal.repair(&mut |snapshot| self.inner.tree().snapshot(&mut |parts| snapshot.push(parts)));
         let kept = self.journal.append(&self.batch);
         match &kept {
             Ok(()) if self.failing => tracing::info!("coordination keeps nodes again"),

@@ -61,19 +61,20 @@ async fn a_full_disk_does_not_stop_a_start_or_an_end() {
 }
 
 #[tokio::test]
-async fn after_a_failed_sync_nothing_persistent_is_written_until_a_restart() {
+async fn after_a_failed_sync_nothing_persistent_is_written_until_the_disk_works_again() {
     let disk = SimulatedDisk::new();
     let c = open(&disk);
     c.create("/p", b"kept", NodeKind::Persistent).await.unwrap();
-    disk.fail_syncs(0, 1);
+    disk.fail_syncs(0, 1000);
     let first = c.set("/p", b"lost", None).await.unwrap_err();
     assert!(first.may_have_happened() && !first.is_retryable(), "{first}");
     let later = c.set("/p", b"lost too", None).await.unwrap_err();
     assert!(matches!(&later, E::Failed(reason) if reason.contains("until it is reopened")), "{later}");
     the_rest_goes_on(&c).await;
-    drop(c);
-    let c = open(&disk);
+    disk.fail_syncs(0, 0);
     c.set("/p", b"works", None).await.unwrap();
+    drop(c);
+    assert_eq!(open(&disk).get("/p").await.unwrap().unwrap().payload, b"works");
 }
 
 #[tokio::test]
