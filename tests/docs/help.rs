@@ -92,6 +92,7 @@ fn prepare(session: &mut Session, name: &str) {
     }
     match name {
         "drop" | "enable" => script.push_str("hqueue disable q1\n"),
+        "verify" => script.push_str("mkdir -p hqueue-data/queues\n"),
         "resume" => script.push_str("hqueue pause q1 mailer\n"),
         _ => {}
     }

@@ -147,6 +147,8 @@ fn a_damaged_byte_costs_one_block() {
                 // Behind the neighbour's block, before the last ones: those may pass for a torn tail.
                 let first = b.windows(8).position(|w| w == b"xxxxxxxx").unwrap();
                 at = random.usize(first..end_of_data(b) * 3 / 4);
+                // Another version digit is an unsupported format, not damage.
+                at += usize::from(b[..at].ends_with(b"HQB"));
                 b[at] ^= 1 << random.u8(0..8);
             });
         });

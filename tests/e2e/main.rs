@@ -11,6 +11,7 @@ mod clients;
 mod clock;
 mod crash;
 mod damage;
+mod data_directory;
 mod dead_letters;
 mod disk_full;
 mod durability;

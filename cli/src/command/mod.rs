@@ -31,6 +31,7 @@ mod status;
 mod subscribe;
 mod subscription_options;
 mod truncate_queue;
+mod verify;
 
 use clap::{Parser, Subcommand};
 
@@ -91,6 +92,7 @@ pub(crate) enum Command {
     Locations(locations::Locations),
     Move(move_partition::Move),
     Balancer(balancer::Balancer),
+    Verify(verify::Verify),
     Shell(Shell),
     Completions(completions::Completions),
 }
@@ -145,6 +147,7 @@ impl Command {
             Self::Locations(command) => command.run().await,
             Self::Move(command) => command.run().await,
             Self::Balancer(command) => command.run().await,
+            Self::Verify(command) => command.run(),
             Self::Shell(command) => command.run().await,
             Self::Completions(command) => command.run(),
         }

@@ -8,6 +8,7 @@ mod ranges;
 mod status;
 mod table;
 mod trouble;
+mod verification;
 
 pub(crate) use self::escape::escaped;
 pub(crate) use self::explanation::print_explanation;
@@ -18,6 +19,7 @@ pub(crate) use self::status::{
     print_subscribers,
 };
 pub(crate) use self::trouble::whose;
+pub(crate) use self::verification::print_verification;
 
 use std::fmt::Display;
 use std::io::{self, Write};

@@ -1,0 +1,88 @@
+//! `hqueue verify`
+
+use std::fs::{self, File, TryLockError};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use clap::Args;
+use hqueue_coordination::embedded::JOURNAL_NAME;
+use hqueue_storage::data_format::BROKER_NAME_FILE;
+use hqueue_storage::disk::{Disk, RealDisk};
+use hqueue_storage::journal::Journal;
+use hqueue_storage::log::{self, Finding, Report};
+
+use crate::connection::Format;
+use crate::failure::Failure;
+use crate::output::print_verification;
+use crate::progress;
+
+/// Check the data directory of a stopped broker, or a backup of it.
+///
+/// Verifies every checksum and reports damaged blocks, missing segments and unsupported formats. Nothing is written, so it also works on a
+/// read-only snapshot. Exit code 0: no problems; 1: problems were found, or the directory cannot be checked.
+#[derive(Args, Debug)]
+pub(crate) struct Verify {
+    /// The directory that was given to --data.
+    #[arg(value_name = "DIR")]
+    dir: PathBuf,
+    /// How data is printed.
+    #[arg(long, value_name = "FORMAT", value_enum, default_value_t = Format::Text)]
+    format: Format,
+}
+
+impl Verify {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        let report =
+            verify(&self.dir).map_err(|error| Failure::failed(format_args!("cannot verify {}: {error}", self.dir.display())))?;
+        let printed = print_verification(self.format, &report);
+        match report.problems.len() {
+            0 => printed,
+            1 => Err(Failure::failed("found 1 problem")),
+            count => Err(Failure::failed(format_args!("found {count} problems"))),
+        }
+    }
+}
+
+fn verify(dir: &Path) -> io::Result<Report> {
+    if !fs::read_dir(dir)?.flatten().any(|entry| entry.file_name() == "queues" || entry.file_name() == BROKER_NAME_FILE) {
+        return Err(io::Error::other("not a data directory; pass the directory that was given to --data"));
+    }
+    let _lock = lock_shared(&dir.join("lock"))?;
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let bar = progress::bytes(Some(0));
+    let report = log::verify(&disk, dir, &mut |done, total| {
+        if bar.length() != Some(total) {
+            bar.set_length(total);
+        }
+        bar.set_position(done);
+    });
+    bar.finish_and_clear();
+    let mut report = report?;
+    // Only a standalone broker has a journal.
+    let coordination = dir.join("coordination");
+    if coordination.exists() {
+        let path = coordination.join(JOURNAL_NAME);
+        match Journal::verify(&*disk, &path) {
+            Ok(None) => {}
+            Ok(Some(end)) => {
+                report.notes.push(Finding::new(&path, format_args!("incomplete write at byte {end}, normal after a crash")))
+            }
+            Err(error) => report.problems.push(Finding::new(&path, error)),
+        }
+    }
+    Ok(report)
+}
+
+/// Keeps brokers out. A backup may have no lock file.
+fn lock_shared(path: &Path) -> io::Result<Option<File>> {
+    let file = match File::open(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        file => file?,
+    };
+    if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
+        let pid = io::read_to_string(file)?.trim().parse::<u32>().map(|pid| format!(" (pid {pid})")).unwrap_or_default();
+        return Err(io::Error::other(format!("it is in use by a broker{pid}; stop the broker or verify a snapshot")));
+    }
+    Ok(Some(file))
+}
