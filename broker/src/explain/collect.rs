@@ -222,6 +222,7 @@ mod tests {
         let call = What::Call(Call {
             first: MessageId::new(1, 0),
             last: MessageId::new(9, 0),
+            gaps: Vec::new(),
             consumed_to: None,
             endpoint: "a:1".into(),
             attempt: 1,

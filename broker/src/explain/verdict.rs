@@ -7,7 +7,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::MissingReason;
 
 use super::facts::{Facts, Held, Letter, Past};
-use crate::subscription::{Call, FlightPlace, Mover, OnItsWay, Standing, What};
+use crate::subscription::{Call, InFlightCall, MessageState, Mover, Obstacle, Standing, What};
 use crate::time::Moment;
 
 /// Where a message stands with a subscription.
@@ -26,7 +26,7 @@ pub(super) enum Verdict {
         at: Moment,
         call: Call,
     },
-    InFlight(OnItsWay),
+    InFlight(InFlightCall),
     Waiting(Wait),
     /// Its topic is not wanted; or was not when its turn came, and is by now.
     Filtered {
@@ -65,6 +65,8 @@ pub(super) struct Wait {
     pub(super) wait: Option<Duration>,
     pub(super) endpoint: Option<Arc<str>>,
     pub(super) since: Option<Moment>,
+    /// The key that is blocked, under key ordering.
+    pub(super) key: Option<Box<[u8]>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,7 +100,7 @@ pub(super) fn explanation(facts: &Facts) -> Verdict {
     if let Some(call) = under_way(facts, standing) {
         return Verdict::InFlight(call.clone());
     }
-    if facts.id <= standing.checkpoint || standing.flight == Some(FlightPlace::Done) {
+    if standing.is_finished {
         return finished(facts, standing);
     }
     if facts.wanted == Some(false) {
@@ -119,8 +121,8 @@ fn unread(facts: &Facts) -> Verdict {
     }
 }
 
-fn under_way<'a>(facts: &Facts, standing: &'a Standing) -> Option<&'a OnItsWay> {
-    let carries = |call: &&OnItsWay| (call.first..=call.last).contains(&facts.id) && facts.wanted != Some(false);
+fn under_way<'a>(facts: &Facts, standing: &'a Standing) -> Option<&'a InFlightCall> {
+    let carries = |call: &&InFlightCall| call.carries(facts.id) && facts.wanted != Some(false);
     standing.calls.iter().find(carries)
 }
 
@@ -187,7 +189,13 @@ fn passed(facts: &Facts, past: &Past) -> Option<Verdict> {
 impl Wait {
     /// What has nothing to do with single messages.
     const fn for_all(reason: Reason) -> Self {
-        Self { reason, behind: None, attempts: None, wait: None, endpoint: None, since: None }
+        Self { reason, behind: None, attempts: None, wait: None, endpoint: None, since: None, key: None }
+    }
+
+    /// The message `id` is the obstacle, or is ordered after it.
+    fn because_of(obstacle: &Obstacle, reason: Reason, id: MessageId) -> Self {
+        let (behind, attempts) = (Some(obstacle.id).filter(|first| *first < id), Some(obstacle.attempts).filter(|n| *n > 0));
+        Self { behind, attempts, wait: obstacle.wait, key: obstacle.key.clone(), ..Self::for_all(reason) }
     }
 }
 
@@ -195,8 +203,8 @@ impl Wait {
 fn waiting(facts: &Facts, standing: &Standing) -> Wait {
     let behind = facts.first.filter(|first| *first < facts.id);
     by_order(facts)
-        .or_else(|| by_poison(facts, standing, behind))
-        .or_else(|| by_endpoint(facts, standing, behind))
+        .or_else(|| by_poison(facts, standing.obstacle.as_ref()?))
+        .or_else(|| by_endpoint(facts, standing))
         .or_else(|| by_failure(facts, standing, behind))
         .unwrap_or_else(|| by_others(facts, standing, behind))
 }
@@ -210,57 +218,37 @@ fn by_order(facts: &Facts) -> Option<Wait> {
     }))
 }
 
-fn by_poison(facts: &Facts, standing: &Standing, behind: Option<MessageId>) -> Option<Wait> {
-    match standing.flight {
-        Some(FlightPlace::Blocked { attempts }) => {
-            return Some(Wait { attempts: Some(attempts), ..Wait::for_all(Reason::Blocked) });
-        }
-        Some(FlightPlace::Burying) => return Some(Wait::for_all(Reason::DeadLetterQueue)),
-        _ => {}
+fn by_poison(facts: &Facts, obstacle: &Obstacle) -> Option<Wait> {
+    match obstacle.state {
+        MessageState::Blocked => Some(Wait::because_of(obstacle, Reason::Blocked, facts.id)),
+        MessageState::DeadLettering => Some(Wait::because_of(obstacle, Reason::DeadLetterQueue, facts.id)),
+        _ => None,
     }
-    if let Some(letter) = standing.burying {
-        return Some(Wait { behind: Some(letter).filter(|letter| *letter < facts.id), ..Wait::for_all(Reason::DeadLetterQueue) });
-    }
-    standing.is_blocked.then(|| Wait { behind, attempts: Some(standing.attempts), ..Wait::for_all(Reason::Blocked) })
 }
 
-fn by_endpoint(facts: &Facts, standing: &Standing, behind: Option<MessageId>) -> Option<Wait> {
+fn by_endpoint(facts: &Facts, standing: &Standing) -> Option<Wait> {
     let Some(endpoint) = facts.endpoint.clone() else { return Some(Wait::for_all(Reason::NoEndpoint)) };
-    if facts.endpoint_is_away {
-        return Some(Wait { endpoint: Some(endpoint), wait: standing.wait, ..Wait::for_all(Reason::EndpointAway) });
-    }
-    let attempts = Some(standing.attempts);
-    facts.is_failing.then(|| Wait { behind, attempts, wait: standing.wait, ..Wait::for_all(Reason::Failing) })
+    let wait = standing.obstacle.as_ref().and_then(|obstacle| obstacle.wait);
+    facts.endpoint_is_away.then(|| Wait { endpoint: Some(endpoint), wait, ..Wait::for_all(Reason::EndpointAway) })
 }
 
 fn by_failure(facts: &Facts, standing: &Standing, behind: Option<MessageId>) -> Option<Wait> {
-    if let Some(FlightPlace::Waiting { attempts, wait }) = standing.flight {
-        let wait = Some(wait).filter(|wait| !wait.is_zero());
-        let reason = if attempts > 0 { Reason::Retrying } else { wait.map(|_| Reason::Busy)? };
-        return Some(Wait { attempts: Some(attempts), wait, ..Wait::for_all(reason) });
+    match &standing.obstacle {
+        Some(obstacle) if facts.is_failing => Some(Wait::because_of(obstacle, Reason::Failing, facts.id)),
+        Some(obstacle) if obstacle.is_deferred => obstacle.wait.map(|_| Wait::because_of(obstacle, Reason::Busy, facts.id)),
+        Some(obstacle) => Some(Wait::because_of(obstacle, Reason::Retrying, facts.id)),
+        None => facts.is_failing.then(|| Wait { behind, attempts: Some(0), ..Wait::for_all(Reason::Failing) }),
     }
-    if standing.is_without_order {
-        return None;
-    }
-    if standing.attempts > 0 {
-        // Those of its own batch are no others' fault.
-        let is_of_the_batch = standing.attempts_to.is_none_or(|to| facts.id <= to);
-        let behind = behind.filter(|_| !is_of_the_batch);
-        let attempts = Some(standing.attempts);
-        return Some(Wait { behind, attempts, wait: standing.wait, ..Wait::for_all(Reason::Retrying) });
-    }
-    let reason = if standing.is_busy { Reason::Busy } else { standing.wait.map(|_| Reason::Retrying)? };
-    Some(Wait { behind, wait: standing.wait, ..Wait::for_all(reason) })
 }
 
 fn by_others(facts: &Facts, standing: &Standing, behind: Option<MessageId>) -> Wait {
     if let Some(pace) = standing.pace {
         return Wait { behind, wait: Some(pace), ..Wait::for_all(Reason::Rate) };
     }
-    if standing.is_gathering {
+    if standing.is_lingering {
         return Wait { behind, ..Wait::for_all(Reason::Linger) };
     }
-    if standing.span_is_full && standing.flight.is_none() {
+    if standing.span_is_full {
         return Wait { behind, ..Wait::for_all(Reason::Span) };
     }
     let oldest = standing.calls.iter().filter(|call| !call.is_redelivery).min_by_key(|call| call.began);

@@ -9,7 +9,8 @@ use hqueue_storage::store::MissingReason;
 use super::facts::{Facts, Held, Letter, Past};
 use super::verdict::{Reason, Verdict, Wait, explanation};
 use super::words;
-use crate::subscription::{Call, CallResult, Event, FlightPlace, Mover, OnItsWay, Standing, What};
+use crate::subscription::MessageState::{self, Blocked, DeadLettering, Ready};
+use crate::subscription::{Call, CallResult, Event, Obstacle, Mover, InFlightCall, Standing, What};
 use crate::time::Moment;
 
 fn id(ms: i64) -> MessageId {
@@ -18,22 +19,11 @@ fn id(ms: i64) -> MessageId {
 
 fn standing(checkpoint: i64) -> Standing {
     Standing {
-        checkpoint: id(checkpoint),
-        began: None,
-        attempts: 0,
-        attempts_to: None,
-        is_without_order: false,
-        flight: None,
-        span_is_full: false,
-        calls_are_full: false,
-        is_blocked: false,
-        burying: None,
-        is_busy: false,
-        wait: None,
-        pace: None,
-        is_gathering: false,
-        calls: Vec::new(),
-    }
+is_finished: checkpoint >= 10, began: None, obstacle: None, span_is_full: false, calls_are_full: false, pace: None, is_lingering: false, calls: Vec::new() } }
+
+/// Without attempts, the consumer was busy.
+fn obstacle(at: i64, state: MessageState, attempts: u32) -> Option<Obstacle> {
+    Some(Obstacle { id: id(at), state, attempts, is_deferred: attempts == 0, wait: Some(Duration::from_secs(9)), key: None })
 }
 
 /// Of message 10, stored and wanted, of a subscription that is well and stands there.
@@ -52,7 +42,7 @@ fn call(first: i64, last: i64, consumed_to: Option<i64>, result: CallResult) -> 
     Call {
         first: id(first),
         last: id(last),
-        consumed_to: consumed_to.map(id),
+gaps: Vec::new(), consumed_to: consumed_to.map(id),
         endpoint: "a:1".into(),
         attempt: 3,
         result,
@@ -72,9 +62,9 @@ fn moved(by: Mover, from: i64, to: i64) -> Past {
     past(What::Moved { by, from: id(from), to: id(to) })
 }
 
-fn on_its_way(first: i64, last: i64) -> OnItsWay {
+fn on_its_way(first: i64, last: i64) -> InFlightCall {
     let (began, attempts) = (Moment(1_700_000_000_000), 2);
-    OnItsWay { first: id(first), last: id(last), endpoint: "a:1".into(), began, attempts, is_redelivery: false }
+    InFlightCall { first: id(first), last: id(last), gaps: Vec::new(), messages: 1, endpoint: "a:1".into(), began, attempts, is_redelivery: false }
 }
 
 #[track_caller]
@@ -171,7 +161,7 @@ fn a_letter_tells_more_than_the_checkpoint() {
     let buried = Facts { past: vec![past(What::Buried { id: id(10) })], ..facts(20) };
     assert_eq!(state(&buried), "letter_gone");
     assert_eq!(state(&Facts { letters_away: Some("away".to_owned()), ..buried }), "dead_lettered", "nothing else is known");
-    let pushed = with(dead(20), |_, s| s.calls = vec![OnItsWay { is_redelivery: true, ..on_its_way(10, 10) }]);
+    let pushed = with(dead(20), |_, s| s.calls = vec![InFlightCall { is_redelivery: true, ..on_its_way(10, 10) }]);
     assert_eq!(state(&pushed), "in_flight");
     let told = words::standing(b"s", &dead(20), &explanation(&dead(20)));
     assert_eq!((told.attempts, told.letter_i_d, told.last_error.as_deref()), (Some(4), Some(words::wire(id(99))), Some("no")));
@@ -179,37 +169,26 @@ fn a_letter_tells_more_than_the_checkpoint() {
 
 #[test]
 fn a_message_waits_for_the_nearest_obstacle() {
-    let endless = |s: &mut Standing| s.wait = Some(Duration::from_secs(9));
     let behind = |f: &mut Facts| (f.first, f.ahead) = (Some(id(6)), 4);
     for (facts, wanted, waits_behind) in [
         (facts(5), "waiting next", None),
         (with(facts(5), |f, _| behind(f)), "waiting messages", Some(6)),
         (with(facts(5), |f, _| f.held = Some(Held::Paused)), "waiting paused", None),
-        (with(facts(5), |f, s| (f.held, s.is_blocked) = (Some(Held::Disabled), true)), "waiting disabled", None),
+        (with(facts(5), |f, s| (f.held, s.obstacle) = (Some(Held::Disabled), obstacle(10, Blocked, 2))), "waiting disabled", None),
         (with(facts(5), |f, _| f.held = Some(Held::Changing)), "waiting changing", None),
-        (with(facts(5), |_, s| s.is_blocked = true), "waiting blocked", None),
-        (with(facts(5), |f, s| (f.first, s.is_blocked) = (Some(id(6)), true)), "waiting blocked", Some(6)),
-        (with(facts(5), |_, s| s.burying = Some(id(10))), "waiting dead_letter_queue", None),
-        (with(facts(5), |_, s| s.burying = Some(id(7))), "waiting dead_letter_queue", Some(7)),
-        (with(facts(5), |f, s| (f.endpoint, s.attempts) = (None, 3)), "waiting no_endpoint", None),
-        (with(facts(5), |f, s| (f.endpoint_is_away, s.attempts) = (true, 3)), "waiting endpoint_away", None),
+        (with(facts(5), |_, s| s.obstacle = obstacle(10, Blocked, 2)), "waiting blocked", None),
+        (with(facts(5), |_, s| s.obstacle = obstacle(6, Blocked, 2)), "waiting blocked", Some(6)),
+        (with(facts(5), |_, s| s.obstacle = obstacle(10, DeadLettering, 2)), "waiting dead_letter_queue", None),
+        (with(facts(5), |_, s| s.obstacle = obstacle(7, DeadLettering, 2)), "waiting dead_letter_queue", Some(7)),
+        (with(facts(5), |f, s| (f.endpoint, s.obstacle) = (None, obstacle(10, Ready, 3))), "waiting no_endpoint", None),
+        (with(facts(5), |f, s| (f.endpoint_is_away, s.obstacle) = (true, obstacle(10, Ready, 3))), "waiting endpoint_away", None),
         (with(facts(5), |f, _| f.is_failing = true), "waiting failing", None),
-        (with(facts(5), |_, s| (s.attempts, s.attempts_to) = (2, Some(id(10)))), "waiting retrying", None),
-        (
-            with(facts(5), |f, s| (f.first, s.attempts, s.attempts_to) = (Some(id(6)), 2, Some(id(9)))),
-            "waiting retrying",
-            Some(6),
-        ),
-        (
-            with(facts(5), |_, s| {
-                s.is_busy = true;
-                endless(s);
-            }),
-            "waiting busy",
-            None,
-        ),
+(with(facts(5), |_, s| s.obstacle = obstacle(10, Ready, 2)), "waiting retrying", None),
+(with(facts(5), |_, s| s.obstacle = obstacle(6, Ready, 2)), "waiting retrying", Some(6)),
+(with(facts(5), |_, s| s.obstacle = obstacle(10, Ready, 0)), "waiting busy", None),
+(with(facts(5), |_, s| s.span_is_full = true), "waiting span", None),
         (with(facts(5), |_, s| s.pace = Some(Duration::from_secs(1))), "waiting rate_limit", None),
-        (with(facts(5), |_, s| s.is_gathering = true), "waiting linger", None),
+        (with(facts(5), |_, s| s.is_lingering = true), "waiting linger", None),
         (with(facts(5), |_, s| (s.calls, s.calls_are_full) = (vec![on_its_way(6, 8)], true)), "waiting call", Some(6)),
         (with(facts(5), |f, _| f.window_is_full = true), "waiting window", None),
     ] {
@@ -219,19 +198,10 @@ fn a_message_waits_for_the_nearest_obstacle() {
 }
 
 #[test]
-fn without_order_a_message_waits_by_itself() {
-    let at = |place| with(facts(5), move |_, s| (s.is_without_order, s.attempts, s.flight) = (true, 2, place));
-    let waits = |attempts, seconds| Some(FlightPlace::Waiting { attempts, wait: Duration::from_secs(seconds) });
-    assert_eq!(state(&at(None)), "waiting next", "the attempts are those of others");
-    assert_eq!(state(&at(waits(2, 3))), "waiting retrying");
-    assert_eq!(state(&at(waits(0, 3))), "waiting busy");
-    assert_eq!(state(&at(waits(0, 0))), "waiting next");
-    assert_eq!(state(&at(Some(FlightPlace::Blocked { attempts: 2 }))), "waiting blocked");
-    assert_eq!(state(&at(Some(FlightPlace::Burying))), "waiting dead_letter_queue");
-    let done = at(Some(FlightPlace::Done));
-    assert_eq!(state(&Facts { past: vec![consumed(9, 12, 12)], ..done.clone() }), "delivered", "above the checkpoint");
-    assert_eq!(state(&done), "below_checkpoint");
-    assert_eq!(state(&with(at(None), |_, s| s.span_is_full = true)), "waiting span");
+fn a_call_does_not_carry_the_messages_of_other_keys() {
+    let in_call = |gaps| with(facts(5), |_, s| s.calls = vec![InFlightCall { gaps, ..on_its_way(8, 12) }]);
+    assert_eq!(state(&in_call(vec![id(9)..=id(9)])), "in_flight");
+    assert_eq!(state(&in_call(vec![id(9)..=id(10)])), "waiting next");
 }
 
 /// Whatever the facts are.
@@ -243,8 +213,8 @@ fn nothing_is_said_that_is_not_known() {
         let facts = any(&mut random);
         let verdict = explanation(&facts);
         let told = words::standing(b"s", &facts, &verdict);
-        let checkpoint = facts.standing.as_ref().map(|s| s.checkpoint);
-        let is_done = facts.standing.as_ref().is_some_and(|s| facts.id <= s.checkpoint || s.flight == Some(FlightPlace::Done));
+        let standing = facts.standing.as_ref();
+        let is_done = facts.standing.as_ref().is_some_and(|s| s.is_finished);
         let what = format!("seed {seed}: {verdict:?} of {facts:?}");
         assert!(told.text.is_some_and(|text| !text.is_empty()), "{what}");
         match verdict {
@@ -256,11 +226,11 @@ fn nothing_is_said_that_is_not_known() {
                 assert!((call.first..=call.last).contains(&facts.id) && facts.wanted != Some(false), "{what}");
             }
             Verdict::Waiting(wait) => {
-                assert!(facts.letter.is_none() || checkpoint.is_some(), "{what}");
-                assert!(checkpoint.is_none() || !is_done, "{what}");
-                assert!(checkpoint.is_none() || (facts.wanted != Some(false) && facts.gone.is_none()), "{what}");
+                assert!(facts.letter.is_none() || standing.is_some(), "{what}");
+                assert!(standing.is_none() || !is_done, "{what}");
+                assert!(standing.is_none() || (facts.wanted != Some(false) && facts.gone.is_none()), "{what}");
                 assert!(wait.behind.is_none_or(|behind| behind < facts.id || wait.reason == Reason::Call), "{what}");
-                let is_held = facts.held == Some(Held::Paused) && checkpoint.is_some();
+                let is_held = facts.held == Some(Held::Paused) && standing.is_some();
                 assert_eq!(wait.reason == Reason::Paused, is_held, "{what}");
             }
             Verdict::BelowCheckpoint
@@ -286,26 +256,17 @@ fn nothing_is_said_that_is_not_known() {
 fn any(random: &mut fastrand::Rng) -> Facts {
     let gone = [None, None, Some(MissingReason::Expired), Some(MissingReason::Damaged)][random.usize(0..4)];
     let wanted = if gone.is_some() { None } else { Some(random.u8(0..4) > 0) };
-    let without_order = random.bool();
     let checkpoint = random.i64(0..20);
-    let waits = FlightPlace::Waiting { attempts: random.u32(0..3), wait: Duration::from_millis(random.u64(0..2)) };
-    let places = [FlightPlace::InFlight, waits, FlightPlace::Burying, FlightPlace::Blocked { attempts: 1 }, FlightPlace::Done];
+let state = [Ready, Blocked, DeadLettering][random.usize(0..3)];
     let calls = if random.u8(0..3) == 0 { vec![on_its_way(checkpoint + 1, checkpoint + random.i64(1..9))] } else { Vec::new() };
     let maybe = |random: &mut fastrand::Rng, one_in: u8| random.u8(0..one_in) == 0;
     let standing = Standing {
         began: maybe(random, 3).then(|| id(random.i64(1..20).min(checkpoint))),
-        attempts: random.u32(0..3),
-        attempts_to: maybe(random, 2).then(|| id(random.i64(1..20))),
-        is_without_order: without_order,
-        flight: (without_order && checkpoint < 10 && maybe(random, 2)).then(|| places[random.usize(0..places.len())]),
+obstacle: obstacle(random.i64(1..11), state, random.u32(0..3)).filter(|_| maybe(random, 2)),
         span_is_full: maybe(random, 5),
         calls_are_full: !calls.is_empty(),
-        is_blocked: maybe(random, 8),
-        burying: maybe(random, 8).then(|| id(random.i64(1..20))),
-        is_busy: maybe(random, 6),
-        wait: maybe(random, 4).then(|| Duration::from_millis(random.u64(1..5000))),
         pace: maybe(random, 8).then(|| Duration::from_millis(5)),
-        is_gathering: maybe(random, 8),
+        is_lingering: maybe(random, 8),
         calls,
         ..standing(checkpoint)
     };

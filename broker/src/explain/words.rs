@@ -261,6 +261,7 @@ fn waiting(facts: &Facts, wait: &Wait) -> String {
     let tries = attempts(wait.attempts.unwrap_or_default());
     let again = soon(wait.wait, "tried again");
     let endpoint = wait.endpoint.as_deref().unwrap_or_default();
+    let scope = if wait.key.is_some() { "key" } else { "partition" };
     let mut text = match (wait.reason, wait.behind) {
         (Reason::Disabled, _) => "waits: its queue is disabled".to_owned(),
         (Reason::Paused, _) => "waits: the subscription is paused".to_owned(),
@@ -268,9 +269,9 @@ fn waiting(facts: &Facts, wait: &Wait) -> String {
         (Reason::Changing, _) => "waits: other options are about to count, calls under way end first".to_owned(),
         (Reason::DeadLetterQueue, None) => "waits to be kept as a dead letter".to_owned(),
         (Reason::DeadLetterQueue, Some(id)) => format!("waits behind {id}, which is to be kept as a dead letter first"),
-        (Reason::Blocked, None) => format!("blocks its partition after {tries}, resume tries it again"),
+        (Reason::Blocked, None) => format!("blocks its {scope} after {tries}, resume tries it again"),
         (Reason::Blocked, Some(id)) => {
-            format!("waits behind {id}, which blocks the partition after {tries}; resume tries it again")
+            format!("waits behind {id}, which blocks the {scope} after {tries}; resume tries it again")
         }
         (Reason::NoEndpoint, _) => "waits: the subscription has no endpoint for this partition".to_owned(),
         (Reason::EndpointAway, _) => format!("waits: {endpoint} does not answer"),
@@ -294,6 +295,11 @@ fn waiting(facts: &Facts, wait: &Wait) -> String {
         (Reason::Messages, _) => "waits for its turn".to_owned(),
         (Reason::Next, _) => "comes next".to_owned(),
     };
+    match wait.key.as_deref() {
+        None => {}
+        Some([]) => text.push_str(" (messages without a key are blocked)"),
+        Some(key) => text.push_str(&format!(" (key {:?} is blocked)", String::from_utf8_lossy(key))),
+    }
     if let Some(error) = error_of(facts, wait) {
         text.push_str(": ");
         text.push_str(&error);

@@ -7,5 +7,5 @@ mod scanner_tests;
 mod waiters;
 
 pub use filter::{HiddenMessages, TopicFilter};
-pub use scanner::{Fill, MessageScanner, MissingCounts};
+pub use scanner::{Fill, Hole, MessageScanner, MissingCounts};
 pub use waiters::{CommitWaiters, Wake};

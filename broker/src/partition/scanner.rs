@@ -42,6 +42,7 @@ pub type Hole = (MessageId, MessageId);
 pub struct MissingCounts {
     pub expired: u64,
     pub damaged: u64,
+    pub truncated: u64,
     /// The running number of the first message behind those that have expired.
     pub expired_to: Option<u64>,
 }
@@ -88,6 +89,22 @@ impl MessageScanner {
         self.hand.is_empty()
     }
 
+    #[must_use]
+    pub const fn buffered_bytes(&self) -> usize {
+        self.hand_bytes
+    }
+
+    /// Whether `take` can reach one of these limits without another read.
+    #[must_use]
+    pub const fn holds(&self, messages: u32, bytes: usize) -> bool {
+        self.hand_messages >= messages || self.hand_bytes >= bytes
+    }
+
+    #[must_use]
+    pub fn is_filtered(&self) -> bool {
+        !self.filter.is_all()
+    }
+
     /// What was passed over since the counts were last taken.
     #[must_use]
     pub fn missing(&self) -> MissingCounts {
@@ -122,16 +139,10 @@ impl MessageScanner {
         self.told = 0;
     }
 
-    /// The same, for these topics.
-    pub fn restart(&mut self, filter: TopicFilter, from: MessageId, number: Option<u64>) {
-        self.filter = filter;
-        self.reset(from, number);
-    }
-
     /// Fills the hand from memory until it holds so many messages or bytes.
     pub fn fill(&mut self, messages: u32, bytes: usize) -> Result<Fill, StoreError> {
         loop {
-            if self.hand_messages >= messages || self.hand_bytes >= bytes {
+            if self.holds(messages, bytes) {
                 return Ok(Fill::Enough);
             }
             if self.cursor.from >= self.stop {
@@ -151,18 +162,21 @@ impl MessageScanner {
 
     /// Fills the hand, from disk where it must.
     pub async fn fill_cold(&mut self, messages: u32, bytes: usize) -> Result<Fill, StoreError> {
-        loop {
-            match self.fill(messages, bytes)? {
-                Fill::Cold => {
-                    let (store, cursor) = self.where_to_read();
-                    let read = store.read(self.partition, cursor, bytes).await?;
-                    if self.accept(read)? {
-                        return Ok(Fill::End);
-                    }
-                }
-                filled => return Ok(filled),
+        self.fill_within(messages, bytes, usize::MAX).await
+    }
+
+    /// Like `fill_cold`, but returns [`Fill::Cold`] after this many store reads.
+    pub async fn fill_within(&mut self, messages: u32, bytes: usize, reads: usize) -> Result<Fill, StoreError> {
+        for _ in 0..reads {
+            if self.fill(messages, bytes)? != Fill::Cold {
+                break;
+            }
+            let read = self.store.read_topics(self.partition, self.cursor, bytes, Arc::clone(self.filter.topics())).await?;
+            if self.accept(read)? {
+                return Ok(Fill::End);
             }
         }
+        self.fill(messages, bytes)
     }
 
     /// What a read outside of any lock needs.
@@ -177,6 +191,7 @@ impl MessageScanner {
         let (expired, damaged, truncated) =
             (of(MissingReason::Expired) + of(MissingReason::Dropped), of(MissingReason::Damaged), of(MissingReason::Truncated));
         self.missing.damaged += damaged;
+        self.missing.truncated += truncated;
         self.told += damaged + truncated;
         if self.expected.is_none() {
             self.missing.expired += expired;
@@ -221,8 +236,9 @@ impl MessageScanner {
         self.note_hole(from, to);
         let told = gap.min(self.told);
         self.told -= told;
-        if gap > told {
-            self.missing.expired += gap - told;
+        let expired = (gap - told).min(number.saturating_sub(self.store.truncated_below(self.partition)));
+        if expired > 0 {
+            self.missing.expired += expired;
             self.missing.expired_to = Some(number);
         }
     }
@@ -290,11 +306,6 @@ impl MessageScanner {
             }
         }
         Ok(taken)
-    }
-
-    /// Puts messages that were handed out last back to the front.
-    pub fn put_back(&mut self, slices: Vec<StoredSlice>) {
-        slices.into_iter().rev().for_each(|slice| self.put_back_slice(slice));
     }
 
     fn put_back_slice(&mut self, slice: StoredSlice) {

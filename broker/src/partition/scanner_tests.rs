@@ -48,14 +48,11 @@ async fn batches_are_cut_by_messages_and_by_bytes() {
 }
 
 #[tokio::test]
-async fn only_wanted_topics_come_and_what_is_put_back_comes_again() {
+async fn only_wanted_topics_come() {
     let queue = queue(1 << 20).await;
     put(&queue, &[("a", "1"), ("b", "2"), ("a", "3"), ("a", "4")]).await;
     let mut scanner = scanner(&queue, &["a"]);
     assert_eq!(scanner.fill(10, 1000).unwrap(), Fill::End);
-    let taken = scanner.take(10, 1000).unwrap();
-    assert_eq!(values(&taken), ["1", "3", "4"]);
-    scanner.put_back(taken);
     assert_eq!(values(&scanner.take(2, 1000).unwrap()), ["1", "3"]);
     assert_eq!(values(&scanner.take(2, 1000).unwrap()), ["4"]);
 }

@@ -4,16 +4,20 @@
 //! is a help for people: it begins empty with the broker.
 
 use std::collections::VecDeque;
+use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use hqueue_protocol::id::MessageId;
 
 use super::outcome::Outcome;
+use super::standing::InFlightCall;
 use crate::time::Moment;
 
 /// So many calls are kept, and as many other events at most.
 const KEPT: usize = 10_000;
+/// Bounds the memory of calls whose messages were not adjacent.
+const KEPT_GAPS: usize = 100_000;
 /// Of the events of one message the last so many are told.
 const TOLD: usize = 100;
 /// Bytes of the longest reason that is kept.
@@ -30,6 +34,7 @@ pub struct CallLog {
 struct Ring {
     events: VecDeque<Entry>,
     calls: usize,
+    gaps: usize,
 }
 
 #[derive(Debug)]
@@ -76,6 +81,8 @@ pub enum Mover {
 pub struct Call {
     pub first: MessageId,
     pub last: MessageId,
+    /// Ids between `first` and `last` that belonged to other calls.
+    pub gaps: Vec<RangeInclusive<MessageId>>,
     /// Everything that it carried up to there is consumed.
     pub consumed_to: Option<MessageId>,
     pub endpoint: Arc<str>,
@@ -84,6 +91,19 @@ pub struct Call {
     pub result: CallResult,
     /// A dead letter got another chance.
     pub is_redelivery: bool,
+}
+
+impl Call {
+    /// `ids` lists the call's messages, unless all were consumed.
+    pub(super) fn ended(call: InFlightCall, outcome: &Outcome, is_attempt: bool, ids: &[MessageId]) -> Self {
+        let InFlightCall { first, last, gaps, endpoint, attempts, is_redelivery, .. } = call;
+        let consumed_to = match outcome {
+            Outcome::Consumed(count) => Some(ids.get(*count as usize - 1).copied().unwrap_or(last)),
+            _ => None,
+        };
+        let attempt = attempts.saturating_add(is_attempt.into());
+        Self { first, last, gaps, consumed_to, endpoint, attempt, result: CallResult::of(outcome), is_redelivery }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,15 +138,19 @@ impl CallLog {
     fn push(&self, entry: Entry) {
         let mut ring = self.ring.lock().unwrap_or_else(PoisonError::into_inner);
         ring.calls += usize::from(entry.event.what.is_call());
+        ring.gaps += entry.event.what.gaps();
         ring.events.push_back(entry);
-        while ring.calls > KEPT || ring.events.len() - ring.calls > KEPT {
+        while ring.calls > KEPT || ring.events.len() - ring.calls > KEPT || ring.gaps > KEPT_GAPS {
             let Some(oldest) = ring.events.pop_front() else { break };
+ring.gaps -= oldest.event.what.gaps();
             ring.calls -= usize::from(oldest.event.what.is_call());
         }
     }
 }
 
 impl What {
+const fn gaps(&self) -> usize { if let Self::Call(call) = self { call.gaps.len() } else { 0 } }
+
     const fn is_call(&self) -> bool {
         matches!(self, Self::Call(_))
     }
@@ -134,7 +158,7 @@ impl What {
     /// It may have to do with the message of this id.
     fn touches(&self, id: MessageId) -> bool {
         match self {
-            Self::Call(call) => (call.first..=call.last).contains(&id),
+            Self::Call(call) => (call.first..=call.last).contains(&id) && !call.gaps.iter().any(|gap| gap.contains(&id)),
             Self::Moved { from, to, .. } => *from.min(to) < id && id <= *from.max(to),
             Self::Buried { id: buried } => *buried == id,
             Self::Missed { from, to } => (*from..*to).contains(&id),
@@ -188,7 +212,7 @@ mod tests {
     fn call(first: i64, last: i64) -> What {
         What::Call(Call {
             first: id(first),
-            last: id(last),
+            last: id(last), gaps: Vec::new(),
             consumed_to: Some(id(last)),
             endpoint: "a:1".into(),
             attempt: 1,

@@ -1,271 +1,196 @@
-//! Where a subscription's calls go: one Thrift server, the line of workers that have something for it, and its connections.
+//! One Thrift server of a subscription: the workers that are ready for it, and the tasks that serve them.
 
-use std::sync::atomic::AtomicUsize;
-use std::sync::atomic::Ordering::{AcqRel, Acquire};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_metadata::{Connections, Ordering, ProtocolChoice, SubscriptionConfig, TransportChoice};
 use hqueue_protocol::endpoint::{EndpointMemory, EndpointOptions};
-use tokio::sync::watch;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::batch_size::BatchSizer;
 use super::caller::Caller;
-use super::health::Health;
+use super::concurrency::ConcurrencyLimit;
+use super::pool::{Connection, Pool, Start};
 use super::sender::MessageSender;
 use super::shared::SubscriptionShared;
 use super::window::Window;
-use super::worker::SubscriptionWorker;
-use hqueue_metadata::{Ordering, ProtocolChoice, TransportChoice};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-const DETECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// What an endpoint gets that does not say.
-pub const DEFAULT_CONNECTIONS: u16 = 1;
+/// How long an empty call may take when detecting the dialect or testing an extra connection.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How often `auto` reviews its extra connections.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(2);
 
-/// How an endpoint wants to be called.
+/// How an endpoint wants to be called. `Auto` and `None` defer to the subscription's options.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EndpointSpec {
     /// `host:port`.
     pub address: String,
-    /// Names a registration; 0 for a fixed endpoint.
+    /// The registration id, or 0 for a fixed endpoint.
     pub registration: i64,
-    /// What it says of itself; auto: what the subscription's options say.
     pub transport: TransportChoice,
     pub protocol: ProtocolChoice,
-    /// Connections at the same time: many stock servers serve one at a time. 1 to 16.
-    pub connections: u16,
+    pub connections: Option<u16>,
 }
 
-/// The partitions that an endpoint takes, sorted; `None`: all.
+/// The partitions that an endpoint accepts, sorted. `None` means all.
 pub type Takes = Option<Vec<i16>>;
 
 impl EndpointSpec {
-    /// An endpoint that the subscription names itself.
+    /// An endpoint listed in the subscription itself.
     #[must_use]
     pub fn fixed(address: String) -> Self {
-        Self {
-            address,
-            registration: 0,
-            transport: TransportChoice::Auto,
-            protocol: ProtocolChoice::Auto,
-            connections: DEFAULT_CONNECTIONS,
-        }
+        Self { address, registration: 0, transport: TransportChoice::Auto, protocol: ProtocolChoice::Auto, connections: None }
+    }
+
+    fn concurrency(&self, options: &SubscriptionConfig) -> ConcurrencyLimit {
+        let calls = if options.ordering == Ordering::None { options.calls } else { 1 };
+        let (limit, is_auto) = match (self.connections, options.connections) {
+            (Some(n), Some(_)) | (None, Some(Connections::Fixed(n))) => (n.into(), false),
+            (None, Some(Connections::Auto)) => (calls, true),
+            // Stored without the option. Key ordering is pointless on one connection, and is newer than such subscriptions.
+            (None, None) => (calls, options.ordering == Ordering::Key),
+            (Some(n), None) => (calls.max(n.into()), false),
+        };
+        ConcurrencyLimit::new(limit, is_auto, Instant::now())
     }
 }
 
-/// One endpoint of one subscription. While it has nothing to do it holds its connection and nothing runs.
+/// An idle endpoint keeps a connection, but runs no task.
 #[derive(Debug)]
 pub struct Endpoint {
     pub(super) spec: EndpointSpec,
-    /// That of the spec, for those who keep it.
     pub(super) address: Arc<str>,
-    takes: Mutex<Takes>,
     pub(super) shared: Arc<SubscriptionShared>,
-    /// Workers with something to send. It has room for every partition of the queue, and a worker stands in it at most once: it
-    /// is never full.
-    ready: (async_channel::Sender<Arc<SubscriptionWorker>>, async_channel::Receiver<Arc<SubscriptionWorker>>),
-    /// The head of the line, once a sender has looked at it.
-    head: Mutex<Option<Arc<SubscriptionWorker>>>,
-    connections: usize,
-    /// Senders that run, at most one for each connection.
-    senders: AtomicUsize,
-    /// True while a sender runs.
-    busy: watch::Sender<bool>,
-    /// Connections without a sender.
-    callers: Mutex<Vec<Caller>>,
-    options: EndpointOptions,
-    memory: Arc<EndpointMemory>,
-    health: Mutex<Health>,
-    /// What may be on its way to it.
+    /// Slow start: limits what is in flight to this endpoint.
     pub(super) window: Arc<Window>,
     pub(super) closed: CancellationToken,
+    pool: Mutex<Pool>,
+    sender_exited: Notify,
+    options: EndpointOptions,
+    memory: Arc<EndpointMemory>,
 }
 
 impl Endpoint {
-    #[must_use]
-    pub fn new(spec: EndpointSpec, takes: Takes, shared: Arc<SubscriptionShared>) -> Self {
-        let options = EndpointOptions {
-            address: spec.address.clone(),
-            transport: spec.transport.known().or(shared.options.transport.known()),
-            protocol: spec.protocol.known().or(shared.options.protocol.known()),
-            connect_timeout: CONNECT_TIMEOUT,
-            call_timeout: shared.options.call_timeout,
-            detect_timeout: DETECT_TIMEOUT.min(shared.options.call_timeout),
-        };
-        let calls = match shared.options.ordering {
-            Ordering::Partition => 1,
-            Ordering::None => shared.options.calls as usize,
-        };
-        let batch = (shared.options.batch_messages, shared.options.batch_bytes as usize);
-        let most = (shared.options.window_messages, shared.options.window_bytes as usize);
+    pub(super) fn new(spec: EndpointSpec, shared: Arc<SubscriptionShared>) -> Self {
+        let options = &shared.options;
+        let batch = (options.batch_messages, options.batch_bytes as usize);
         Self {
-            window: Window::slowly(batch, most),
-            connections: usize::from(spec.connections).max(calls),
+            options: EndpointOptions {
+                address: spec.address.clone(),
+                transport: spec.transport.known().or(options.transport.known()),
+                protocol: spec.protocol.known().or(options.protocol.known()),
+                connect_timeout: CONNECT_TIMEOUT,
+                call_timeout: options.call_timeout,
+                detect_timeout: PROBE_TIMEOUT.min(options.call_timeout),
+            },
+            window: Window::slowly(batch, (options.window_messages, options.window_bytes as usize)),
+            pool: Mutex::new(Pool::new(spec.concurrency(options), BatchSizer::new(options.call_timeout))),
             address: spec.address.as_str().into(),
-            spec,
-            takes: Mutex::new(takes),
             closed: shared.scope.stop.child_token(),
-            ready: async_channel::bounded(shared.partitions.max(1).unsigned_abs().into()),
-            head: Mutex::default(),
-            shared,
-            senders: AtomicUsize::new(0),
-            busy: watch::Sender::new(false),
-            callers: Mutex::default(),
-            options,
+            sender_exited: Notify::new(),
             memory: Arc::default(),
-            health: Mutex::default(),
+            spec,
+            shared,
         }
     }
 
-    pub(super) fn takes(&self, partition: i16) -> bool {
-        let takes = self.takes.lock().unwrap_or_else(PoisonError::into_inner);
-        takes.as_ref().is_none_or(|partitions| partitions.binary_search(&partition).is_ok())
+    pub(super) fn pool(&self) -> MutexGuard<'_, Pool> {
+        self.pool.lock()
     }
 
-    /// Takes these from now on. True: they are others than before.
-    pub(super) fn set_takes(&self, takes: Takes) -> bool {
-        let mut known = self.takes.lock().unwrap_or_else(PoisonError::into_inner);
-        let changed = *known != takes;
-        *known = takes;
-        changed
+    /// The number of addresses behind the host name.
+    pub(super) fn hosts(&self) -> u32 {
+        u32::try_from(self.memory.hosts()).unwrap_or(u32::MAX)
     }
 
-    pub(super) fn health(&self) -> MutexGuard<'_, Health> {
-        self.health.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// What is known of its life already.
-    pub(super) fn set_health(&self, health: Health) {
-        *self.health() = health;
-    }
-
-    /// Does not answer at present.
-    #[must_use]
-    pub fn is_away(&self) -> bool {
-        self.health().to_be_asked
-    }
-
-    /// It has not answered several times: others are preferred, if they answer.
-    #[must_use]
-    pub fn is_passed_over(&self) -> bool {
-        self.health().is_passed_over()
-    }
-
-    /// Puts a worker in the line and sees that somebody serves it.
-    pub(super) fn push(endpoint: &Arc<Self>, worker: Arc<SubscriptionWorker>) {
-        if let Err(refused) = endpoint.ready.0.try_send(worker) {
-            refused.into_inner().rest();
-            return;
-        }
-        if endpoint.start_sender() {
-            let sender = MessageSender::new(Arc::clone(endpoint), endpoint.caller());
-            endpoint.shared.scope.spawn(sender.run());
+    /// Starts a sender or opens a connection, if ready workers need one.
+    pub(super) fn dispatch(self: &Arc<Self>) {
+        let Some(start) = self.pool().dispatch() else { return };
+        match start {
+            Start::Sender(connection) => {
+                let connection = connection.unwrap_or_else(|| self.connection());
+                self.shared.scope.spawn(MessageSender::new(Arc::clone(self), connection).run());
+            }
+            Start::Probe => {
+                let endpoint = Arc::clone(self);
+                self.shared.scope.spawn(async move {
+                    endpoint.closed.run_until_cancelled(endpoint.add_connection()).await;
+                });
+            }
         }
     }
 
-    pub(super) fn pop(&self) -> Option<Arc<SubscriptionWorker>> {
-        let mut head = self.lock_head();
-        head.take().or_else(|| self.ready.1.try_recv().ok())
+    pub(super) fn on_sender_exit(self: &Arc<Self>) {
+        self.sender_exited.notify_waiters();
+        self.dispatch();
     }
 
-    /// Who is next. It stays in the line.
-    pub(super) fn peek(&self) -> Option<Arc<SubscriptionWorker>> {
-        let mut head = self.lock_head();
-        if head.is_none() {
-            *head = self.ready.1.try_recv().ok();
-        }
-        head.clone()
-    }
-
-    fn lock_head(&self) -> MutexGuard<'_, Option<Arc<SubscriptionWorker>>> {
-        self.head.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn is_line_empty(&self) -> bool {
-        self.line() == 0
-    }
-
-    /// How many partitions stand in line.
-    pub(super) fn line(&self) -> usize {
-        let head = self.lock_head();
-        usize::from(head.is_some()) + self.ready.1.len()
-    }
-
-    /// There is work for one only, and this sender is not the only one.
-    pub(super) fn has_too_many_senders(&self) -> bool {
-        self.senders.load(Acquire) > 1 && self.health().is_for_one()
-    }
-
-    /// True: the caller is to run a sender.
-    fn start_sender(&self) -> bool {
-        let most = if self.health().is_for_one() { 1 } else { self.connections };
-        let step = |n| (n < most).then_some(n + 1);
-        let started = self.senders.fetch_update(AcqRel, Acquire, step).is_ok();
-        if started {
-            self.busy.send_replace(true);
-        }
-        started
-    }
-
-    /// A sender found the line empty. True: something came meanwhile, it is to go on.
-    pub(super) fn end_sender(&self) -> bool {
-        if self.senders.fetch_sub(1, AcqRel) == 1 {
-            self.busy.send_replace(false);
-        }
-        !self.is_line_empty() && self.start_sender()
-    }
-
-    fn caller(&self) -> Caller {
-        let kept = self.callers.lock().unwrap_or_else(PoisonError::into_inner).pop();
-        kept.unwrap_or_else(|| Caller::new(self.options.clone(), Arc::clone(&self.memory)))
-    }
-
-    pub(super) fn keep_caller(&self, caller: Caller) {
-        self.callers.lock().unwrap_or_else(PoisonError::into_inner).push(caller);
-    }
-
-    /// No more calls. The workers in its line are queued where they belong now.
+    /// Makes no more calls, and sends the ready workers elsewhere.
     pub(super) fn close(&self) {
         self.closed.cancel();
-        if self.senders.load(Acquire) == 0 {
-            self.hand_over_line();
-        }
-        self.callers.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.pool().close();
+        self.reroute();
     }
 
-    pub(super) fn hand_over_line(&self) {
-        // First all of it: some may come back here.
-        let line: Vec<_> = std::iter::from_fn(|| self.pop()).collect();
-        for worker in line {
-            worker.begin_turn();
-            SubscriptionWorker::end_turn(&worker, true);
-        }
+    /// Queues every ready worker again, at the endpoint that now serves its partition.
+    pub(super) fn reroute(&self) {
+        let ready = self.pool().take_ready();
+        ready.iter().for_each(|worker| worker.end_turn());
     }
 
-    /// Has everybody in the line go where it belongs now, here or elsewhere.
-    pub(super) fn route_line_again(&self) {
-        let line: Vec<_> = std::iter::from_fn(|| self.pop()).collect();
-        for worker in line {
-            worker.begin_turn();
-            SubscriptionWorker::end_turn(&worker, true);
-        }
-    }
-
-    /// A call may be under way.
+    /// Whether a call may be in flight.
     pub(super) fn is_busy(&self) -> bool {
-        *self.busy.borrow()
+        self.pool().has_senders()
     }
 
-    /// Waits until no call is under way: each has its own limit.
+    /// Waits until no call is in flight.
     pub(super) async fn idle(&self) {
-        let mut busy = self.busy.subscribe();
-        // An error: nobody can call any more.
-        let _ = busy.wait_for(|busy| !busy).await;
+        loop {
+            let exited = self.sender_exited.notified();
+            if !self.is_busy() {
+                return;
+            }
+            exited.await;
+        }
     }
 
-    /// Waits until no call is under way, at most so long. False: one still is.
+    /// Waits until no call is in flight. Returns false on timeout.
     pub async fn drained(&self, at_most: Duration) -> bool {
-        let mut busy = self.busy.subscribe();
-        tokio::time::timeout(at_most, busy.wait_for(|busy| !busy)).await.is_ok()
+        timeout(at_most, self.idle()).await.is_ok()
+    }
+
+    fn connection(&self) -> Connection {
+        Connection::new(Caller::new(self.options.clone(), Arc::clone(&self.memory)))
+    }
+
+    /// Opens an extra connection. For `auto`, the first such task stays to review the extra connections until none is left.
+    async fn add_connection(self: &Arc<Self>) {
+        self.probe(true).await;
+        if !self.pool().begin_reviews() {
+            return;
+        }
+        loop {
+            sleep(REVIEW_INTERVAL).await;
+            if !self.pool().close_idle() {
+                return;
+            }
+            // Check that the server could still serve another broker or subscription.
+            if self.pool().begin_probe() {
+                self.probe(false).await;
+            }
+        }
+    }
+
+    /// Makes an empty call on a new connection: servers with a fixed number of threads accept sockets that they never serve. A failure
+    /// is not an attempt, and does not affect the endpoint's health.
+    async fn probe(self: &Arc<Self>, keep: bool) {
+        let mut connection = self.connection();
+        let is_served = matches!(timeout(PROBE_TIMEOUT, connection.caller.ping()).await, Ok(Ok(())));
+        self.pool().end_probe(is_served, (is_served && keep).then_some(connection));
+        self.dispatch();
     }
 }

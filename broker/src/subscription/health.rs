@@ -1,140 +1,120 @@
-//! What is known of an endpoint's life, and which end of a call without an answer counts as an attempt.
+//! Tracks whether an endpoint is up, and decides whether a missing reply counts as an attempt.
 //!
-//! When several calls are under way and one ends without an answer, it may not have been that one's fault: a message that ends its
-//! consumer takes the calls beside it along. None is charged then, and calls are made one at a time until one ends alone, or all that may
-//! have been to blame have had their turn.
+//! A message that crashes its consumer also ends every other call in flight. None of them is charged. Calls are then made serially,
+//! until one fails alone or every candidate has had its turn.
 
 use super::outcome::Silence;
 
-/// What is known of an endpoint's life.
+/// After this many consecutive calls without a reply, other endpoints are preferred.
+const UNHEALTHY_AFTER: u32 = 2;
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Health {
-    /// It answered a call since its last end without an answer: the next such end counts as an attempt.
-    known_to_live: bool,
-    /// It has to answer an empty call before messages are sent.
-    pub(super) to_be_asked: bool,
-    /// Empty calls without an answer in a row.
-    unanswered: u32,
-    /// Calls of any kind without an answer in a row.
-    failed_in_a_row: u32,
-    /// It has answered, once.
+    /// It has replied since the last missing reply, so the next one counts as an attempt.
+    was_alive: bool,
+    is_down: bool,
+    failed_pings: u32,
+    /// Consecutive calls and pings without a reply.
+    failures: u32,
     has_answered: bool,
-    /// It was said that it is passed over.
-    said: bool,
-    /// Calls with messages under way.
+    is_reported: bool,
     calls: u32,
-    /// There were several at a time since there was none.
+    /// Calls have overlapped since the last time that none was in flight.
     overlapped: bool,
-    /// Calls with messages that were answered, ever.
-    answers: u64,
-    /// So many calls are still to be made one at a time.
-    one_at_a_time: u32,
+    replies: u64,
+    serial_calls_left: u32,
 }
 
-/// A call with messages that is under way.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct UnderWay {
-    /// Answers before it began.
-    answers: u64,
+pub(super) struct CallStart {
+    replies: u64,
 }
 
-/// How a call with messages ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum End {
     Answered,
     Silent(Silence),
 }
 
-/// After so many calls in a row without an answer others are preferred.
-const PASSED_OVER_AFTER: u32 = 2;
-
 impl Health {
-    pub(super) const fn is_passed_over(&self) -> bool {
-        self.failed_in_a_row >= PASSED_OVER_AFTER
+    /// It has to answer a ping before it gets more messages.
+    pub(super) const fn is_down(&self) -> bool {
+        self.is_down
     }
 
-    /// Calls are made one at a time now; or it is to be asked whether it is there, and one question is enough.
-    pub(super) const fn is_for_one(&self) -> bool {
-        self.one_at_a_time > 0 || self.to_be_asked
+    pub(super) const fn is_unhealthy(&self) -> bool {
+        self.failures >= UNHEALTHY_AFTER
     }
 
-    /// The same while no call is under way.
-    pub(super) const fn at_rest(self) -> Self {
-        Self { calls: 0, overlapped: false, ..self }
+    /// Only one connection may be used.
+    pub(super) const fn is_serial(&self) -> bool {
+        self.serial_calls_left > 0 || self.is_down
     }
 
-    /// It has answered a call, be it long ago.
     pub(super) const fn has_answered(&self) -> bool {
         self.has_answered
     }
 
-    /// It is passed over now. True: that is to be said, since it was not yet.
-    pub(super) const fn say_passed_over(&mut self) -> bool {
-        !std::mem::replace(&mut self.said, true)
+    /// Calls in flight.
+    pub(super) const fn calls(&self) -> u32 {
+        self.calls
     }
 
-    /// Messages were answered. True: that is to be said, since it was said to be passed over.
-    pub(super) const fn say_back(&mut self) -> bool {
-        std::mem::replace(&mut self.said, false)
+    /// The state for a replacement endpoint. That starts out healthy, because it is only pinged once work is routed to it.
+    pub(super) fn carried_over(self) -> Self {
+        Self { calls: 0, overlapped: false, failures: self.failures.min(UNHEALTHY_AFTER - 1), ..self }
     }
 
-    /// An empty call was answered.
-    pub(super) const fn answered_empty(&mut self) {
-        self.has_answered = true;
-        self.known_to_live = true;
-        self.to_be_asked = false;
-        self.unanswered = 0;
-        // It is there; whether it takes messages the next call tells, and if not, that is enough.
-        if self.failed_in_a_row >= PASSED_OVER_AFTER {
-            self.failed_in_a_row = PASSED_OVER_AFTER - 1;
-        }
+    /// Records whether the log says that the endpoint is unhealthy. Returns true if that changes.
+    pub(super) const fn report(&mut self, is_unhealthy: bool) -> bool {
+        std::mem::replace(&mut self.is_reported, is_unhealthy) != is_unhealthy
     }
 
-    /// An empty call was not answered; returns how many in a row.
-    pub(super) const fn silent(&mut self) -> u32 {
-        self.unanswered = self.unanswered.saturating_add(1);
-        self.failed_in_a_row = self.failed_in_a_row.saturating_add(1);
-        self.unanswered
+    pub(super) fn on_ping_answered(&mut self) {
+        (self.has_answered, self.was_alive, self.is_down, self.failed_pings) = (true, true, false, 0);
+        // It may still be unable to handle messages, and one more failure is enough to tell.
+        self.failures = self.failures.min(UNHEALTHY_AFTER - 1);
     }
 
-    /// A call with messages begins.
-    pub(super) const fn begin(&mut self) -> UnderWay {
+    /// Returns the number of consecutive failed pings.
+    pub(super) const fn on_ping_failed(&mut self) -> u32 {
+        self.failed_pings = self.failed_pings.saturating_add(1);
+        self.failures = self.failures.saturating_add(1);
+        self.failed_pings
+    }
+
+    pub(super) const fn begin(&mut self) -> CallStart {
         self.calls += 1;
         self.overlapped |= self.calls > 1;
-        UnderWay { answers: self.answers }
+        CallStart { replies: self.replies }
     }
 
-    /// It ended, while so many partitions stood in line. True: an end without an answer counts as an attempt.
-    pub(super) fn end(&mut self, call: UnderWay, end: End, line: usize) -> bool {
-        let others = self.overlapped;
-        self.calls = self.calls.saturating_sub(1);
-        if self.calls == 0 {
-            self.overlapped = false;
-        }
+    /// Returns whether the call counts as an attempt. `waiting` is the length of the ready queue.
+    pub(super) fn end(&mut self, call: CallStart, end: End, waiting: usize) -> bool {
+        let overlapped = self.overlapped;
+        self.calls -= 1;
+        self.overlapped &= self.calls > 0;
         let End::Silent(silence) = end else {
-            self.answers += 1;
-            self.has_answered = true;
-            self.known_to_live = true;
-            self.failed_in_a_row = 0;
-            self.one_at_a_time = self.one_at_a_time.saturating_sub(1);
+            self.replies += 1;
+            (self.has_answered, self.was_alive, self.failures) = (true, true, 0);
+            self.serial_calls_left = self.serial_calls_left.saturating_sub(1);
             return true;
         };
-        self.failed_in_a_row = self.failed_in_a_row.saturating_add(1);
-        if !silence.may_have_arrived() {
+        let was_alive = silence != Silence::Unsent && std::mem::take(&mut self.was_alive);
+        // Other calls were answered in the meantime, so the endpoint is up and only this one hung.
+        if silence == Silence::TimedOut && self.replies > call.replies {
+            return true;
+        }
+        (self.is_down, self.failures) = (true, self.failures.saturating_add(1));
+        if overlapped && silence != Silence::Unsent {
+            let candidates = u32::try_from(waiting).unwrap_or(u32::MAX).saturating_add(self.calls + 1);
+            self.serial_calls_left = self.serial_calls_left.max(candidates);
             return false;
         }
-        // Another was answered meanwhile: it lives, and it is this call that hangs.
-        let hangs_alone = silence == Silence::TimedOut && self.answers > call.answers;
-        let lived = std::mem::take(&mut self.known_to_live) || hangs_alone;
-        if others && !hangs_alone {
-            let line = u32::try_from(line).unwrap_or(u32::MAX);
-            self.one_at_a_time = self.one_at_a_time.max(line.saturating_add(self.calls).saturating_add(1));
-            return false;
+        if was_alive {
+            self.serial_calls_left = 0;
         }
-        if lived {
-            self.one_at_a_time = 0;
-        }
-        lived
+        was_alive
     }
 }
 
@@ -147,61 +127,62 @@ mod tests {
         let mut health = Health::default();
         let call = health.begin();
         assert!(!health.end(call, End::Silent(Silence::Broken), 0), "it was never known to live");
-        health.answered_empty();
+        health.on_ping_answered();
         let call = health.begin();
         assert!(health.end(call, End::Silent(Silence::TimedOut), 0));
         let call = health.begin();
         assert!(!health.end(call, End::Silent(Silence::TimedOut), 0), "not twice");
-        health.silent();
-        assert!(health.is_passed_over());
+        health.on_ping_failed();
+        assert!(health.is_unhealthy());
         let call = health.begin();
-        assert!(health.end(call, End::Answered, 0) && !health.is_passed_over());
+        assert!(health.end(call, End::Answered, 0) && !health.is_unhealthy());
     }
 
     #[test]
-    fn one_that_answers_only_empty_calls_is_passed_over_at_once() {
+    fn one_that_answers_only_empty_calls_is_unhealthy_at_once() {
         let mut health = Health::default();
         for _ in 0..2 {
             let call = health.begin();
             health.end(call, End::Silent(Silence::TimedOut), 0);
-            health.answered_empty();
+            health.on_ping_answered();
         }
-        assert!(!health.is_passed_over(), "it may be back");
+        assert!(!health.is_unhealthy(), "it may be back");
         let call = health.begin();
         health.end(call, End::Silent(Silence::TimedOut), 0);
-        assert!(health.is_passed_over());
+        assert!(health.is_unhealthy());
     }
 
     #[test]
     fn calls_that_end_together_are_repeated_one_at_a_time() {
         let mut health = Health::default();
-        health.answered_empty();
+        health.on_ping_answered();
         let calls = [health.begin(), health.begin(), health.begin()];
         for call in calls {
             assert!(!health.end(call, End::Silent(Silence::Broken), 0), "nobody knows whose fault it is");
         }
-        health.answered_empty();
+        health.on_ping_answered();
         for _ in 0..2 {
-            assert!(health.is_for_one());
+            assert!(health.is_serial());
             let call = health.begin();
             health.end(call, End::Answered, 0);
         }
         let call = health.begin();
         assert!(health.end(call, End::Silent(Silence::Broken), 0), "it ended alone");
-        assert!(!health.is_for_one());
+health.on_ping_answered();
+        assert!(!health.is_serial());
     }
 
     #[test]
     fn after_an_outage_they_go_on_together() {
         let mut health = Health::default();
-        health.answered_empty();
+        health.on_ping_answered();
         let calls = [health.begin(), health.begin()];
         for call in calls {
             health.end(call, End::Silent(Silence::Broken), 1);
         }
-        health.answered_empty();
+        health.on_ping_answered();
         let mut answered = 0;
-        while health.is_for_one() {
+        while health.is_serial() {
             let call = health.begin();
             health.end(call, End::Answered, 0);
             answered += 1;
@@ -215,7 +196,7 @@ mod tests {
         let (hangs, other) = (health.begin(), health.begin());
         health.end(other, End::Answered, 0);
         let other = health.begin();
-        assert!(health.end(hangs, End::Silent(Silence::TimedOut), 0) && !health.is_for_one());
+        assert!(health.end(hangs, End::Silent(Silence::TimedOut), 0) && !health.is_serial());
         health.end(other, End::Answered, 0);
     }
 
@@ -229,11 +210,11 @@ mod tests {
             let poison = random.usize(0..partitions);
             let mut line: std::collections::VecDeque<usize> = (0..partitions).collect();
             let (mut health, mut charges) = (Health::default(), 0);
-            health.answered_empty();
+            health.on_ping_answered();
             for step in 0.. {
                 assert!(step < 10_000, "seed {seed}: it is not found");
-                let most = if health.is_for_one() { 1 } else { connections };
-                let mut calls: Vec<(usize, UnderWay)> =
+                let most = if health.is_serial() { 1 } else { connections };
+                let mut calls: Vec<(usize, CallStart)> =
                     line.drain(..random.usize(1..=most).min(line.len())).map(|p| (p, health.begin())).collect();
                 random.shuffle(&mut calls);
                 let dies = calls.iter().any(|(p, _)| *p == poison);
@@ -246,7 +227,7 @@ mod tests {
                     }
                     line.push_back(partition);
                 }
-                health.answered_empty();
+                health.on_ping_answered();
                 if charges == 3 {
                     break;
                 }

@@ -1,44 +1,57 @@
-//! Pushing: subscriptions, and what carries a message from a partition to an endpoint.
+//! Push delivery.
 //!
-//! A commit wakes the [`SubscriptionWorker`]s of its partition. A worker with something to send stands in the line of its
-//! endpoint; a `MessageSender` serves the line over one connection: it takes the next worker, has its scanner fill a batch,
-//! calls, and settles what the endpoint answered. The [`CheckpointUpdater`] writes the checkpoints that have moved.
+//! ```text
+//!            +------------------------- SubscriptionWorker -------------------------+
+//! store ---> | MessageScanner --> bounded buffer --> Delivery --> MessageSender     | ---> consumeMessages
+//!            +------------------------------------------|---------------------------+
+//!                                                       +--> CheckpointUpdater
+//! ```
+//!
+//! A [`Subscription`] has one [`SubscriptionWorker`] per partition. A worker with something to send joins the ready queue of its
+//! endpoint. The endpoint runs one `MessageSender` per busy connection, and lends it to a worker for one call at a time.
+//!
+//! The decisions are made by types that do no I/O: `delivery` (ordering, retries, checkpoint), `batch_size`, `concurrency` and `health`.
+//!
+//! Locks are taken in this order: worker, routes, pool.
 
+mod batch;
+mod batch_size;
+mod budget;
+mod buffer;
 mod call_log;
 mod caller;
 mod checkpoint;
+mod concurrency;
+mod delivery;
 mod endpoint;
 mod error_log;
-mod flights;
 mod health;
 mod letter;
 mod outcome;
-mod policy;
+mod pool;
 mod rate;
-mod replace;
+mod routes;
 mod sender;
 mod shared;
 #[cfg(test)]
 mod simulation;
 mod spread;
+mod standing;
 #[expect(clippy::module_inception, reason = "the file is named after its type")]
 mod subscription;
-mod turn;
-mod under_way;
 mod unread;
 mod window;
 mod worker;
 
-pub(crate) use crate::backoff;
-pub use crate::tasks::TaskScope;
+pub use budget::DeliveryBudget;
 pub use call_log::{Call, CallLog, CallResult, Calls, Event, Mover, What};
-pub use checkpoint::{Checkpoint, CheckpointUpdater};
+pub use checkpoint::CheckpointUpdater;
+pub use delivery::{MessageState, Obstacle};
 pub use endpoint::{EndpointSpec, Takes};
-pub use flights::FlightPlace;
-pub use hqueue_metadata::{OPTION_NAMES, OptionError, SubscriptionOptions};
 pub use letter::{DeadLetter, DeadLetterBox, SharedDeadLetterBox};
+pub use outcome::Unaccepted;
 pub use shared::SubscriptionShared;
-pub use subscription::{Subscription, SubscriptionRecord, SubscriptionState};
-pub use under_way::OnItsWay;
+pub use standing::{InFlightCall, Standing};
+pub use subscription::{Subscription, SubscriptionState};
 pub use unread::{Readers, Unread};
-pub use worker::{Standing, SubscriptionWorker, Unaccepted, before};
+pub use worker::SubscriptionWorker;

@@ -1,18 +1,25 @@
-//! What all parts of one subscription know of it.
+//! The state that a subscription's workers, endpoints and senders share.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use hqueue_metadata::SubscriptionConfig;
 use hqueue_protocol::id::MessageId;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
+use super::budget::{CacheAccount, DeliveryBudget};
 use super::call_log::{Calls, What};
 use super::checkpoint::CheckpointUpdater;
+use super::delivery::Capacity;
 use super::endpoint::Endpoint;
 use super::error_log::ErrorLog;
 use super::letter::SharedDeadLetterBox;
+use super::outcome::Outcome;
 use super::rate::Bucket;
-use super::spread;
+use super::routes::Routes;
 use super::unread::Unread;
 use super::window::Window;
 use super::worker::SubscriptionWorker;
@@ -22,53 +29,46 @@ use crate::tasks::TaskScope;
 use crate::time::Moment;
 use hqueue_metadata::SubscriptionOptions;
 
-/// The part of a subscription that its workers, endpoints and senders share.
+/// A dead-letter queue writes one letter at a time, so more would only hold memory.
+const CONCURRENT_DEAD_LETTERS: usize = 2;
+
 #[derive(Debug)]
 pub struct SubscriptionShared {
     pub queue: String,
     pub name: String,
-    /// Of the queue.
-    pub partitions: i16,
-    pub options: SubscriptionOptions,
-    pub filter: Mutex<TopicFilter>,
-    /// Shared with those of the name that had other options.
+    pub options: SubscriptionConfig,
     pub counters: Arc<SubscriptionCounters>,
-    pub checkpoints: Arc<CheckpointUpdater>,
-    /// As `counters`: what is noted of its calls.
     pub calls: Calls,
-    pub scope: TaskScope,
-    pub endpoints: Mutex<Routes>,
-    /// The queue is disabled: no new calls.
-    pub held: Arc<AtomicBool>,
-    /// Which partitions are ours: no calls and no checkpoints of others.
-    pub ownership: Arc<Ownership>,
-    /// The subscription is paused: no new calls.
-    pub paused: AtomicBool,
-    /// Of a queue that keeps what is unread.
-    unread: Option<Arc<Unread>>,
-    /// Where poison goes.
-    pub letters: SharedDeadLetterBox,
-    /// Dead letters since the last success.
-    dead_in_a_row: AtomicU32,
+    /// The number of partitions in the queue.
+    pub(super) partitions: i16,
+    pub(super) checkpoints: Arc<CheckpointUpdater>,
+    pub(super) scope: TaskScope,
+    pub(super) routes: Mutex<Routes>,
+    pub(super) ownership: Arc<Ownership>,
+    pub(super) paused: AtomicBool,
+    pub(super) letters: SharedDeadLetterBox,
+    pub(super) dead_letter_writes: Semaphore,
     pub(super) window: Arc<Window>,
+    pub(super) budget: Arc<DeliveryBudget>,
+    pub(super) cache: CacheAccount,
+    filter: Mutex<TopicFilter>,
+    queue_disabled: Arc<AtomicBool>,
+    /// Set if the queue retains unread messages.
+    unread: Option<Arc<Unread>>,
+    /// Dead letters since the last successful call.
+    dead_in_a_row: AtomicU32,
+    /// Messages and bytes.
     rates: Mutex<(Bucket, Bucket)>,
-    errors: Mutex<Errors>,
+    errors: Mutex<(Option<LastError>, ErrorLog)>,
 }
 
-#[derive(Debug, Default)]
-struct Errors {
-    last: Option<LastError>,
-    log: ErrorLog,
-}
-
-/// What went wrong last, and when.
 #[derive(Clone, Debug)]
 pub struct LastError {
     pub text: String,
     pub at: Moment,
 }
 
-/// Since the broker started.
+/// Totals since the broker started.
 #[derive(Debug, Default)]
 pub struct SubscriptionCounters {
     pub delivered: AtomicU64,
@@ -78,7 +78,7 @@ pub struct SubscriptionCounters {
     pub consumed: AtomicU64,
     /// Calls answered with -2.
     pub busy: AtomicU64,
-    /// Of all calls that were answered.
+    /// The duration of all calls that got a reply.
     pub call_micros: AtomicU64,
     pub in_flight: AtomicU64,
     pub expired: AtomicU64,
@@ -86,62 +86,83 @@ pub struct SubscriptionCounters {
     pub dead_lettered: AtomicU64,
 }
 
+impl SubscriptionCounters {
+    pub(super) fn record_call(&self, outcome: &Outcome, messages: u32, took: Duration) {
+        let calls = match outcome {
+            Outcome::Consumed(_) => &self.consumed,
+            Outcome::Busy => &self.busy,
+            Outcome::Failed(_) | Outcome::Refused | Outcome::NoAnswer { .. } => &self.failed,
+        };
+        calls.fetch_add(1, Ordering::Relaxed);
+        self.in_flight.fetch_sub(messages.into(), Ordering::Relaxed);
+        if !matches!(outcome, Outcome::NoAnswer { .. }) {
+            self.call_micros.fetch_add(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
+        }
+    }
+}
+
 impl SubscriptionShared {
-    #[expect(clippy::too_many_arguments, reason = "made in one place, from what that place has at hand")]
+    #[expect(clippy::too_many_arguments, reason = "called in one place, which has all of these")]
     pub fn new(
         queue: String,
         name: String,
         partitions: i16,
-        options: SubscriptionOptions,
+        options: SubscriptionConfig,
         filter: TopicFilter,
         checkpoints: Arc<CheckpointUpdater>,
         scope: TaskScope,
-        held: Arc<AtomicBool>,
+        queue_disabled: Arc<AtomicBool>,
         ownership: Arc<Ownership>,
         letters: SharedDeadLetterBox,
         unread: Option<Arc<Unread>>,
         calls: Calls,
+        budget: Arc<DeliveryBudget>,
     ) -> Self {
-        let now = tokio::time::Instant::now();
+        let now = Instant::now();
         Self {
-            paused: AtomicBool::new(false),
-            letters,
-            unread,
-            dead_in_a_row: AtomicU32::new(0),
             window: Window::new(options.window_messages, options.window_bytes as usize),
             rates: Mutex::new((Bucket::new(options.rate_messages, now), Bucket::new(options.rate_bytes, now))),
+            cache: CacheAccount::new(Arc::clone(&budget)),
+            dead_letter_writes: Semaphore::new(CONCURRENT_DEAD_LETTERS),
+            filter: Mutex::new(filter),
+            paused: false.into(),
+            dead_in_a_row: 0.into(),
+            counters: Arc::default(),
+            routes: Mutex::default(),
+            errors: Mutex::default(),
             queue,
             name,
             partitions,
             options,
-            filter: Mutex::new(filter),
-            counters: Arc::default(),
             checkpoints,
-            calls,
             scope,
-            endpoints: Mutex::default(),
-            held,
+            queue_disabled,
             ownership,
-            errors: Mutex::default(),
+            letters,
+            unread,
+            calls,
+            budget,
         }
     }
 
-    /// Takes the place of one that had other options: what was counted, and what went wrong, stays.
-    #[must_use]
-    pub fn following(mut self, former: &Self) -> Self {
+    /// Keeps the counters, history and errors of the subscription that this one replaces.
+    pub(super) fn following(mut self, former: &Self) -> Self {
         self.counters = Arc::clone(&former.counters);
         self.calls = former.calls.clone();
-        self.dead_in_a_row = AtomicU32::new(former.dead_in_a_row.load(Ordering::Acquire));
-        let errors = std::mem::take(&mut *former.errors.lock().unwrap_or_else(PoisonError::into_inner));
-        self.errors = Mutex::new(errors);
+        self.dead_in_a_row = former.dead_in_a_row.load(Ordering::Acquire).into();
+        self.errors = Mutex::new(std::mem::take(&mut former.errors.lock()));
         self
     }
 
-    /// Wants these topics from now on. False: it does already.
+    pub fn filter(&self) -> TopicFilter {
+        self.filter.lock().clone()
+    }
+
+    /// Returns false if the topics are unchanged.
     pub(super) fn set_topics(&self, topics: &[Vec<u8>]) -> bool {
-        let mut filter = self.filter.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut filter = self.filter.lock();
         let next = filter.with_topics(topics.to_vec());
-        if *filter.topics() == *next.topics() {
+        if *filter == next {
             return false;
         }
         self.calls.note(None, What::Topics { before: Arc::clone(filter.topics()) });
@@ -149,23 +170,9 @@ impl SubscriptionShared {
         true
     }
 
-    /// The topics wanted now.
-    pub fn filter(&self) -> TopicFilter {
-        self.filter.lock().unwrap_or_else(PoisonError::into_inner).clone()
-    }
-
-    /// No calls may begin for this partition.
-    pub fn is_held(&self, partition: i16) -> bool {
-        self.held.load(Ordering::Acquire)
-            || self.paused.load(Ordering::Acquire)
-            || self.scope.stop.is_cancelled()
-            || self.ownership.held(partition).is_none()
-    }
-
-    /// Its queue makes no calls.
     #[must_use]
     pub fn is_disabled(&self) -> bool {
-        self.held.load(Ordering::Acquire)
+        self.queue_disabled.load(Ordering::Acquire)
     }
 
     #[must_use]
@@ -173,39 +180,74 @@ impl SubscriptionShared {
         self.paused.load(Ordering::Acquire)
     }
 
-    /// As much is in flight as may be, of all or at the endpoint where messages of this partition go.
-    #[must_use]
-    pub fn is_window_full(&self, partition: i16) -> bool {
-        let routes = self.endpoints.lock().unwrap_or_else(PoisonError::into_inner);
-        self.window.is_full() || routes.of(partition).is_some_and(|endpoint| endpoint.window.is_full())
+    /// No call may start for this partition.
+    pub(super) fn is_suspended(&self, partition: i16) -> bool {
+        self.is_disabled() || self.is_paused() || self.scope.stop.is_cancelled() || self.ownership.held(partition).is_none()
     }
 
-    /// Where messages of a partition go, and whether that does not answer at present.
+    pub(super) fn why_no_calls(&self, partition: i16) -> Option<String> {
+        let Self { queue, name, .. } = self;
+        if self.is_disabled() {
+            Some(format!("queue {queue} is disabled"))
+        } else if self.is_paused() {
+            Some(format!("subscriber {name} of queue {queue} is paused"))
+        } else if self.is_suspended(partition) {
+            Some(format!("partition {partition} of queue {queue} is not owned by this broker"))
+        } else {
+            self.routes.lock().of(partition).is_none().then(|| "the subscription has no endpoint".to_owned())
+        }
+    }
+
+    /// Adds a worker to the ready queue of its endpoint, which the caller then has to dispatch.
+    pub(super) fn enqueue(&self, worker: &Arc<SubscriptionWorker>) -> Option<Arc<Endpoint>> {
+        // Under the lock, so that the endpoint cannot be removed in between.
+        let routes = self.routes.lock();
+        let endpoint = routes.of(worker.partition()).filter(|_| !self.is_suspended(worker.partition()))?;
+        endpoint.pool().push(Arc::clone(worker));
+        Some(Arc::clone(endpoint))
+    }
+
+    /// The address that serves a partition, and whether it is down.
     #[must_use]
     pub fn endpoint_of(&self, partition: i16) -> Option<(Arc<str>, bool)> {
-        let routes = self.endpoints.lock().unwrap_or_else(PoisonError::into_inner);
-        routes.of(partition).map(|endpoint| (Arc::clone(&endpoint.address), endpoint.is_away()))
+        self.routes.lock().of(partition).map(|endpoint| (Arc::clone(&endpoint.address), endpoint.pool().health.is_down()))
     }
 
-    /// It is stored that everything wanted at or below `id` is done.
+    #[must_use]
+    pub fn is_window_full(&self, partition: i16) -> bool {
+        self.window.is_full() || self.routes.lock().of(partition).is_some_and(|endpoint| endpoint.window.is_full())
+    }
+
+    /// Limits an endpoint's preferred batch size by the options. A batch holds at most one second of a rate limit.
+    pub(super) fn capacity(&self, messages: u32, connections: u32) -> Capacity {
+        let within = |limit: u32, rate: u32| if rate == 0 { limit } else { limit.min(rate) };
+        let messages = within(messages.min(self.options.batch_messages), self.options.rate_messages);
+        Capacity { messages, bytes: within(self.options.batch_bytes, self.options.rate_bytes) as usize, connections }
+    }
+
+    /// Charges a batch to the rate limits, and returns how long to wait before sending it.
+    pub(super) fn pace(&self, messages: u32, bytes: usize) -> Duration {
+        if self.options.rate_messages == 0 && self.options.rate_bytes == 0 {
+            return Duration::ZERO;
+        }
+        let (mut rates, now) = (self.rates.lock(), Instant::now());
+        rates.0.take(messages.into(), now).max(rates.1.take(bytes as u64, now))
+    }
+
+    /// Tells retention that a checkpoint at `id` is stored.
     pub(super) fn stored(&self, partition: i16, id: MessageId) {
-        if let Some(unread) = &self.unread {
-            unread.stored(partition, &self.name, id.successor());
-        }
+        self.unread.iter().for_each(|unread| unread.stored(partition, &self.name, id.successor()));
     }
 
-    /// What lies above `id` is about to be wanted again.
+    /// Tells retention that the messages after `id` are about to be needed again.
     pub(super) fn lowers(&self, partition: i16, id: MessageId) {
-        if let Some(unread) = &self.unread {
-            unread.lowers(partition, &self.name, id.successor());
-        }
+        self.unread.iter().for_each(|unread| unread.lowers(partition, &self.name, id.successor()));
     }
 
-    /// One more dead letter, if there were not too many without a success between them.
-    pub(super) fn may_bury(&self) -> bool {
+    /// The guard against dead-lettering an outage: allows `--max-dead-in-a-row` letters between two successful calls.
+    pub(super) fn admit_dead_letter(&self) -> bool {
         let most = self.options.max_dead_in_a_row;
-        let step = |n| (n < most).then_some(n + 1);
-        let before = self.dead_in_a_row.fetch_update(Ordering::AcqRel, Ordering::Acquire, step);
+        let before = self.dead_in_a_row.fetch_update(Ordering::AcqRel, Ordering::Acquire, |n| (n < most).then_some(n + 1));
         if before.is_ok_and(|before| before + 1 == most) {
             let reason = self.last_error().map(|error| error.text).unwrap_or_default();
             tracing::warn!(
@@ -218,110 +260,46 @@ impl SubscriptionShared {
         before.is_ok()
     }
 
-    /// Something was consumed.
-    pub(super) fn succeeded(&self) {
-        if self.dead_in_a_row.load(Ordering::Relaxed) > 0
-            && self.dead_in_a_row.swap(0, Ordering::AcqRel) >= self.options.max_dead_in_a_row
-        {
-            tracing::info!(queue = self.queue, subscriber = self.name, "well again: it has consumed something");
-        }
-    }
-
-    /// It gets another chance, by command.
-    pub(super) fn forgive(&self) {
-        self.dead_in_a_row.store(0, Ordering::Release);
-    }
-
-    /// It fails at everything: nothing is dead-lettered until something succeeds.
+    /// The guard has tripped.
     #[must_use]
     pub fn is_failing(&self) -> bool {
         self.dead_in_a_row.load(Ordering::Acquire) >= self.options.max_dead_in_a_row
     }
 
-    /// How long to wait before so much is sent.
-    pub(super) fn pace(&self, messages: u32, bytes: usize) -> Duration {
-        if self.options.rate_messages == 0 && self.options.rate_bytes == 0 {
-            return Duration::ZERO;
+    /// Returns whether the guard had tripped.
+    pub(super) fn reset_guard(&self) -> bool {
+        self.dead_in_a_row.swap(0, Ordering::AcqRel) >= self.options.max_dead_in_a_row
+    }
+
+    pub(super) fn succeeded(&self, messages: u32) {
+        self.counters.delivered.fetch_add(messages.into(), Ordering::Relaxed);
+        if self.reset_guard() {
+            tracing::info!(queue = self.queue, subscriber = self.name, "well again: it has consumed something");
         }
-        let now = tokio::time::Instant::now();
-        let mut rates = self.rates.lock().unwrap_or_else(PoisonError::into_inner);
-        let (by_messages, by_bytes) = &mut *rates;
-        by_messages.take(messages.into(), now).max(by_bytes.take(bytes as u64, now))
     }
 
-    /// Another endpoint than this one answers.
-    #[must_use]
-    pub(super) fn has_another(&self, endpoint: &Endpoint) -> bool {
-        let routes = self.endpoints.lock().unwrap_or_else(PoisonError::into_inner);
-        routes.endpoints.iter().any(|other| !std::ptr::eq(&**other, endpoint) && !other.is_passed_over())
-    }
-
-    /// There is an endpoint that takes this partition.
-    #[must_use]
-    pub(super) fn has_endpoint(&self, partition: i16) -> bool {
-        self.endpoints.lock().unwrap_or_else(PoisonError::into_inner).endpoints.iter().any(|e| e.takes(partition))
+    pub(super) fn count_missing(&self, partition: i16, after: MessageId, expired: u64, damaged: u64) {
+        let (queue, subscriber) = (&self.queue, &self.name);
+        if expired > 0 {
+            self.counters.expired.fetch_add(expired, Ordering::Relaxed);
+            tracing::warn!(queue, subscriber, partition, "{expired} messages expired unread, starting after {after}");
+        }
+        if damaged > 0 {
+            self.counters.damaged.fetch_add(damaged, Ordering::Relaxed);
+            tracing::error!(queue, subscriber, partition, "{damaged} messages are damaged and are not delivered");
+        }
     }
 
     pub fn last_error(&self) -> Option<LastError> {
-        self.errors.lock().unwrap_or_else(PoisonError::into_inner).last.clone()
+        self.errors.lock().0.clone()
     }
 
-    /// Keeps the error for the status; an outage is a few lines in the log, not a flood.
+    /// Keeps the error for `status`, and logs it at a limited rate.
     pub fn note_error(&self, text: &str) {
-        let mut errors = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_new = errors.last.as_ref().is_none_or(|l| l.text != text);
-        if let Some(held_back) = errors.log.pass(Instant::now(), is_new) {
+        let (last, log) = &mut *self.errors.lock();
+        if let Some(held_back) = log.pass(Instant::now().into_std(), last.as_ref().is_none_or(|last| last.text != text)) {
             tracing::warn!(queue = self.queue, subscriber = self.name, held_back, "call failed: {text}");
         }
-        errors.last = Some(LastError { text: text.to_owned(), at: Moment::now() });
-    }
-
-    /// Queues a worker that has work at the endpoint of its partition. Without an endpoint it is idle until one comes.
-    pub(super) fn enqueue(&self, worker: &Arc<SubscriptionWorker>) {
-        if self.scope.stop.is_cancelled() {
-            return worker.rest();
-        }
-        // Under the lock, so that an endpoint that comes now either is seen here or wakes this worker afterwards.
-        let endpoints = self.endpoints.lock().unwrap_or_else(PoisonError::into_inner);
-        match endpoints.of(worker.partition()) {
-            Some(endpoint) => Endpoint::push(endpoint, Arc::clone(worker)),
-            None => worker.rest(),
-        }
-    }
-}
-
-/// The endpoints of a subscription, and which partition goes where.
-#[derive(Debug, Default)]
-pub struct Routes {
-    /// Sorted.
-    pub endpoints: Vec<Arc<Endpoint>>,
-    /// By partition; empty while there is at most one endpoint.
-    table: Vec<Option<usize>>,
-}
-
-impl Routes {
-    /// Makes the table anew: endpoints have come or gone, or take other partitions.
-    pub fn spread(&mut self, partitions: i16) {
-        self.table = if self.endpoints.len() > 1 {
-            let names: Vec<&str> = self.endpoints.iter().map(|endpoint| endpoint.spec.address.as_str()).collect();
-            let takes = |index: usize, partition| self.endpoints.get(index).is_some_and(|e| e.takes(partition));
-            spread::spread(partitions, &names, takes)
-        } else {
-            Vec::new()
-        };
-    }
-
-    /// The endpoint that serves a partition: its own, unless that is passed over and another is not.
-    fn of(&self, partition: i16) -> Option<&Arc<Endpoint>> {
-        if self.table.is_empty() {
-            return self.endpoints.first().filter(|endpoint| endpoint.takes(partition));
-        }
-        let own = usize::try_from(partition).ok().and_then(|p| self.table.get(p)).copied().flatten();
-        let own = own.and_then(|index| self.endpoints.get(index))?;
-        if !own.is_passed_over() {
-            return Some(own);
-        }
-        let others = self.endpoints.iter().filter(|e| e.takes(partition) && !e.is_passed_over());
-        others.max_by_key(|e| spread::rank(partition, &e.spec.address)).or(Some(own))
+        *last = Some(LastError { text: text.to_owned(), at: Moment::now() });
     }
 }

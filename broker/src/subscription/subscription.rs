@@ -1,34 +1,39 @@
-//! One subscriber of a queue: its workers, its endpoints, its state.
+//! A running subscription: its workers, endpoints and state.
+//!
+//! Options are fixed for the life of a [`Subscription`]. To change them, it is retired, and replaced once no call is in flight.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
-pub use hqueue_metadata::SubscriptionRecord;
+use hqueue_metadata::{Checkpoint, SubscriptionRecord};
 use hqueue_storage::store::QueueStore;
+use parking_lot::{Mutex, RwLock};
 
-use super::checkpoint::Checkpoint;
+use super::delivery::{Event, MessageState};
 use super::endpoint::{Endpoint, EndpointSpec, Takes};
 use super::shared::SubscriptionShared;
 use super::worker::SubscriptionWorker;
 use crate::partition::CommitWaiters;
 
-/// How a subscription fares.
+/// The most blocked keys that `status` lists.
+const MAX_BLOCKED_KEYS: usize = 100;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SubscriptionState {
     Active,
     /// It has no endpoint.
     Waiting,
-    /// A call failed, or an endpoint does not answer.
+    /// A call failed, or an endpoint is down.
     Retrying,
-    /// It fails at everything: nothing is dead-lettered until something succeeds.
+    /// Every message fails, so nothing is dead-lettered until one succeeds.
     Failing,
-    /// A message is in the way.
+    /// A poison message waits for `resume`.
     Blocked,
     /// It is paused, or its queue is disabled.
     Paused,
-    /// Something of it in coordination cannot be read.
+    /// One of its znodes is invalid.
     Broken,
 }
 
@@ -47,36 +52,27 @@ impl SubscriptionState {
     }
 }
 
-/// A subscription at work.
 #[derive(Debug)]
 pub struct Subscription {
     shared: Arc<SubscriptionShared>,
-    pub(super) store: Arc<dyn QueueStore>,
-    pub(super) waiters: Arc<CommitWaiters>,
+    store: Arc<dyn QueueStore>,
+    waiters: Arc<CommitWaiters>,
     workers: RwLock<BTreeMap<i16, Arc<SubscriptionWorker>>>,
     record: Mutex<SubscriptionRecord>,
-    /// What of it cannot be read, by path.
+    /// Invalid znodes, by path.
     faults: Mutex<BTreeMap<String, String>>,
-    /// Endpoints that were given up while they had a call under way.
-    pub(super) leaving: Mutex<Vec<Arc<Endpoint>>>,
-    /// Endpoints as they were when other options came: what is known of their lives still counts.
-    pub(super) known: Mutex<Vec<Arc<Endpoint>>>,
-    /// Messages are about to expire unread.
-    late: AtomicBool,
-    /// It has other options by now: it makes no more calls, and another one takes its place when those under way have ended.
-    pub(super) retiring: AtomicBool,
-    /// Somebody waits for the end of those calls.
-    pub(super) awaited: AtomicBool,
+    /// Removed endpoints that still had a call in flight.
+    draining: Mutex<Vec<Arc<Endpoint>>>,
+    /// The endpoints from before the options changed, whose health carries over.
+    retired: Mutex<Vec<Arc<Endpoint>>>,
+    is_near_expiry: AtomicBool,
+    is_retiring: AtomicBool,
+    is_awaited: AtomicBool,
 }
 
 impl Subscription {
     #[must_use]
-    pub fn new(
-        shared: SubscriptionShared,
-        record: SubscriptionRecord,
-        store: Arc<dyn QueueStore>,
-        waiters: Arc<CommitWaiters>,
-    ) -> Self {
+    pub fn new(shared: SubscriptionShared, record: SubscriptionRecord, store: Arc<dyn QueueStore>, waiters: Arc<CommitWaiters>) -> Self {
         Self {
             shared: Arc::new(shared),
             store,
@@ -84,11 +80,11 @@ impl Subscription {
             workers: RwLock::default(),
             record: Mutex::new(record),
             faults: Mutex::default(),
-            leaving: Mutex::default(),
-            known: Mutex::default(),
-            late: AtomicBool::new(false),
-            retiring: AtomicBool::new(false),
-            awaited: AtomicBool::new(false),
+            draining: Mutex::default(),
+            retired: Mutex::default(),
+            is_near_expiry: false.into(),
+            is_retiring: false.into(),
+            is_awaited: false.into(),
         }
     }
 
@@ -99,204 +95,246 @@ impl Subscription {
 
     #[must_use]
     pub fn record(&self) -> SubscriptionRecord {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.record.lock().clone()
     }
+
+    /// The record must have the same options.
+    pub fn set_record(&self, record: SubscriptionRecord) {
+        *self.record.lock() = record;
+    }
+
+    // Workers.
 
     #[must_use]
     pub fn workers(&self) -> Vec<Arc<SubscriptionWorker>> {
-        self.workers.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+        self.workers.read().values().cloned().collect()
     }
 
-    /// Notes whether messages are about to expire unread. True: that is new.
-    pub fn warned_of_expiry(&self, is_late: bool) -> bool {
-        !self.late.swap(is_late, Ordering::Relaxed) && is_late
-    }
-
-    /// The worker of a partition.
     #[must_use]
     pub fn worker(&self, partition: i16) -> Option<Arc<SubscriptionWorker>> {
-        self.workers.read().unwrap_or_else(PoisonError::into_inner).get(&partition).cloned()
+        self.workers.read().get(&partition).cloned()
     }
 
-    /// Begins to push a partition from its checkpoint on, once it has an endpoint.
+    /// Starts delivering a partition from its stored checkpoint.
     pub fn start(&self, partition: i16, checkpoint: Checkpoint) {
         self.shared.stored(partition, checkpoint.id);
-        self.begin(&self.new_worker(partition, checkpoint));
+        self.add_worker(partition, checkpoint, None);
     }
 
-    pub(super) fn new_worker(&self, partition: i16, checkpoint: Checkpoint) -> Arc<SubscriptionWorker> {
-        Arc::new(SubscriptionWorker::new(Arc::clone(&self.shared), Arc::clone(&self.store), partition, checkpoint))
+    fn add_worker(&self, partition: i16, checkpoint: Checkpoint, former: Option<&SubscriptionWorker>) {
+        let worker = Arc::new(SubscriptionWorker::new(Arc::clone(&self.shared), Arc::clone(&self.store), partition, checkpoint));
+        former.into_iter().for_each(|former| worker.inherit(former));
+        self.workers.write().insert(partition, Arc::clone(&worker));
+        self.waiters.add(partition, Arc::clone(&worker));
+        worker.wake();
     }
 
-    pub(super) fn begin(&self, worker: &Arc<SubscriptionWorker>) {
-        self.workers.write().unwrap_or_else(PoisonError::into_inner).insert(worker.partition(), Arc::clone(worker));
-        self.waiters.add(worker.partition(), Arc::clone(worker));
-        SubscriptionWorker::wake(worker);
-    }
-
-    /// Pushes a partition no more. A call under way ends by itself and moves nothing.
+    /// Stops delivering a partition. A call in flight completes, but its progress is not stored.
     pub fn end(&self, partition: i16) {
-        let ended = self.workers.write().unwrap_or_else(PoisonError::into_inner).remove(&partition);
-        if let Some(worker) = ended {
-            self.waiters.remove(worker.partition(), &worker);
-            worker.close();
-            worker.forget();
-        }
+        let Some(worker) = self.workers.write().remove(&partition) else { return };
+        self.waiters.remove(partition, &worker);
+        worker.checkpoint_state().detach();
+        worker.close();
     }
 
-    /// Calls these endpoints from now on, and no others.
-    pub fn set_endpoints(&self, mut specs: Vec<(EndpointSpec, Takes)>) {
-        specs.sort();
-        let known = self.known_unless(specs.is_empty());
-        let mut routes = self.shared.endpoints.lock().unwrap_or_else(PoisonError::into_inner);
-        let endpoints = &mut routes.endpoints;
-        let (kept, gone): (Vec<_>, Vec<_>) = endpoints.drain(..).partition(|e| specs.iter().any(|(spec, _)| *spec == e.spec));
-        *endpoints = kept;
-        let stayed = endpoints.clone();
-        let mut routes_change = !gone.is_empty();
-        for (spec, takes) in specs {
-            match endpoints.iter().find(|e| e.spec == spec) {
-                Some(known) => routes_change |= known.set_takes(takes),
-                None => {
-                    let endpoint = Endpoint::new(spec, takes, Arc::clone(&self.shared));
-                    if let Some(before) = known.iter().find(|before| before.spec == endpoint.spec) {
-                        endpoint.set_health(before.health().at_rest());
-                    }
-                    endpoints.push(Arc::new(endpoint));
-                    routes_change = true;
-                }
-            }
-        }
-        if !routes_change {
-            // Asked at every look at the queue: then nobody is woken.
-            return;
-        }
-        endpoints.sort_by(|a, b| a.spec.cmp(&b.spec));
-        routes.spread(self.shared.partitions);
-        drop(routes);
-        gone.iter().for_each(|endpoint| endpoint.close());
-        let mut leaving = self.leaving.lock().unwrap_or_else(PoisonError::into_inner);
-        leaving.retain(|endpoint| endpoint.is_busy());
-        leaving.extend(gone.into_iter().filter(|endpoint| endpoint.is_busy()));
-        drop(leaving);
-        // Partitions that now belong to another must not wait in the line of one that does not answer.
-        stayed.iter().for_each(|endpoint| endpoint.route_line_again());
-        self.workers().iter().for_each(SubscriptionWorker::endpoints_changed);
-        self.wake_all();
+    pub fn wake_all(&self) {
+        self.workers().iter().for_each(SubscriptionWorker::wake);
     }
 
-    /// Makes no new calls, or makes them again.
+    pub fn wake(&self, partition: i16) {
+        self.worker(partition).iter().for_each(SubscriptionWorker::wake);
+    }
+
     pub fn set_paused(&self, paused: bool) {
         if self.shared.paused.swap(paused, Ordering::AcqRel) && !paused {
             self.wake_all();
         }
     }
 
-    /// What is in the way is tried again, and what fails at everything gets another chance.
+    /// Retries blocked and failing messages from their first attempt.
     pub fn resume(&self) {
-        self.shared.forgive();
-        self.workers().iter().for_each(SubscriptionWorker::resume);
+        self.shared.reset_guard();
+        self.workers().iter().for_each(|worker| worker.notify(Event::Resume));
     }
 
-    /// What of it cannot be read in coordination, by path; each new fault is its last error, too.
-    pub fn set_faults(&self, faults: BTreeMap<String, String>) {
-        let mut known = self.faults.lock().unwrap_or_else(PoisonError::into_inner);
-        for (path, reason) in &faults {
-            if known.get(path) != Some(reason) {
-                self.shared.note_error(&format!("{path}: {reason}"));
-            }
-        }
-        *known = faults;
-    }
-
-    /// The endpoint of a registration, if it is called.
-    #[must_use]
-    pub fn endpoint_of(&self, registration: i64) -> Option<Arc<Endpoint>> {
-        let routes = self.shared.endpoints.lock().unwrap_or_else(PoisonError::into_inner);
-        routes.endpoints.iter().find(|e| e.spec.registration == registration).cloned()
-    }
-
-    /// Has every worker look for work.
-    pub fn wake_all(&self) {
-        self.workers().iter().for_each(SubscriptionWorker::wake);
-    }
-
-    /// Has the worker of a partition look for work.
-    pub fn wake(&self, partition: i16) {
-        if let Some(worker) = self.worker(partition) {
-            SubscriptionWorker::wake(&worker);
-        }
-    }
-
-    /// Wants these topics from now on.
     pub fn set_topics(&self, topics: &[Vec<u8>]) {
-        if !self.shared.set_topics(topics) {
-            return;
+        if self.shared.set_topics(topics) {
+            self.workers().iter().for_each(SubscriptionWorker::rescan);
         }
-        self.workers().iter().for_each(|worker| worker.restart(false));
     }
 
-    /// All messages were removed: lets go of what was read ahead.
+    /// Drops what was read before the queue was truncated.
     pub fn truncated(&self) {
-        self.workers().iter().for_each(|worker| worker.restart(true));
+        for worker in self.workers() {
+            worker.notify(Event::Renumbered(None));
+            worker.rescan();
+        }
     }
 
-    /// What is kept of it has changed in what a subscription can take on while it runs.
-    pub fn set_record(&self, record: SubscriptionRecord) {
-        *self.record.lock().unwrap_or_else(PoisonError::into_inner) = record;
-    }
-
-    /// No more calls; waits for those under way, at most so long.
+    /// Starts no more calls, and waits for those in flight.
     pub async fn stop(&self, at_most: Duration) {
         let workers = self.workers();
         workers.iter().for_each(|worker| self.waiters.remove(worker.partition(), worker));
         self.set_endpoints(Vec::new());
-        // Those too that a change in coordination has taken away a moment before.
-        let leaving = self.leaving.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        for endpoint in leaving {
-            endpoint.drained(at_most).await;
-        }
-        workers.iter().for_each(|worker| worker.close());
+        let _ = tokio::time::timeout(at_most, self.idle()).await;
+        workers.iter().for_each(SubscriptionWorker::close);
     }
 
-    /// Writes no more checkpoints: its nodes are deleted, and others of the name may come.
+    /// Stores no more checkpoints, because the subscription is deleted and its name may be reused.
     pub fn forget(&self) {
-        self.workers().iter().for_each(|worker| worker.forget());
+        self.workers().iter().for_each(|worker| worker.checkpoint_state().detach());
+    }
+
+    // Endpoints.
+
+    pub fn set_endpoints(&self, specs: Vec<(EndpointSpec, Takes)>) {
+        let retired = if specs.is_empty() { Vec::new() } else { std::mem::take(&mut *self.retired.lock()) };
+        let create = |spec| {
+            let endpoint = Endpoint::new(spec, Arc::clone(&self.shared));
+            if let Some(former) = retired.iter().find(|former| former.spec == endpoint.spec) {
+                endpoint.pool().health = former.pool().health.carried_over();
+            }
+            endpoint
+        };
+        let mut draining = self.draining.lock();
+        let Some(removed) = self.shared.routes.lock().update(specs, self.shared.partitions, create) else { return };
+        removed.iter().for_each(|endpoint| endpoint.close());
+        draining.extend(removed);
+        draining.retain(|endpoint| endpoint.is_busy());
+        drop(draining);
+        self.endpoints().iter().for_each(|endpoint| endpoint.reroute());
+        self.workers().iter().for_each(|worker| worker.notify(Event::EndpointsChanged));
+    }
+
+    fn endpoints(&self) -> Vec<Arc<Endpoint>> {
+        self.shared.routes.lock().endpoints().cloned().collect()
+    }
+
+    fn draining(&self) -> Vec<Arc<Endpoint>> {
+        self.draining.lock().iter().filter(|endpoint| endpoint.is_busy()).cloned().collect()
+    }
+
+    #[must_use]
+    pub fn endpoint_of(&self, registration: i64) -> Option<Arc<Endpoint>> {
+        self.endpoints().into_iter().find(|endpoint| endpoint.spec.registration == registration)
+    }
+
+    /// The endpoint of a removed registration, if it still has a call in flight.
+    #[must_use]
+    pub fn leaving_of(&self, registration: i64) -> Option<Arc<Endpoint>> {
+        self.draining().into_iter().find(|endpoint| endpoint.spec.registration == registration)
+    }
+
+    /// Waits until no removed endpoint has a call in flight.
+    pub async fn idle(&self) {
+        for endpoint in self.draining() {
+            endpoint.idle().await;
+        }
+    }
+
+    // Changing options.
+
+    #[must_use]
+    pub fn is_retiring(&self) -> bool {
+        self.is_retiring.load(Ordering::Acquire)
+    }
+
+    /// Starts no more calls. Returns true if none is in flight, so that the subscription can be replaced.
+    pub fn retire(&self) -> bool {
+        let was_retiring = self.is_retiring.swap(true, Ordering::AcqRel);
+        self.retired.lock().extend(self.endpoints());
+        self.set_endpoints(Vec::new());
+        let is_idle = self.draining().is_empty();
+        if !is_idle && !was_retiring {
+            tracing::info!(queue = self.shared.queue, subscriber = self.shared.name, "new options apply after the calls in flight");
+        }
+        is_idle
+    }
+
+    /// Cancels [`retire`](Self::retire), because the options were changed back.
+    pub fn stay(&self) {
+        self.is_retiring.store(false, Ordering::Release);
+    }
+
+    /// Returns false to the one caller that should wait for [`idle`](Self::idle) and then call [`awaited`](Self::awaited).
+    #[must_use]
+    pub fn is_awaited(&self) -> bool {
+        self.is_awaited.swap(true, Ordering::AcqRel)
+    }
+
+    pub fn awaited(&self) {
+        self.is_awaited.store(false, Ordering::Release);
+    }
+
+    /// Moves the progress of this retired subscription to a new one, which has no endpoints yet.
+    pub async fn replaced(&self, shared: SubscriptionShared, record: SubscriptionRecord) -> Arc<Self> {
+        let workers = self.workers();
+        // Only the old worker would learn the version that results from a write in progress.
+        let mut no_writes = Vec::with_capacity(workers.len());
+        for worker in &workers {
+            no_writes.push(worker.writing.lock().await);
+        }
+        let next = Self::new(shared.following(&self.shared), record, Arc::clone(&self.store), Arc::clone(&self.waiters));
+        next.retired.lock().append(&mut self.retired.lock());
+        for worker in &workers {
+            self.waiters.remove(worker.partition(), worker);
+            worker.close();
+            next.add_worker(worker.partition(), worker.checkpoint(), Some(worker));
+        }
+        Arc::new(next)
+    }
+
+    // Status.
+
+    /// Sets the invalid znodes. Each new one also becomes the last error.
+    pub fn set_faults(&self, faults: BTreeMap<String, String>) {
+        let mut known = self.faults.lock();
+        for (path, reason) in faults.iter().filter(|(path, reason)| known.get(*path) != Some(reason)) {
+            self.shared.note_error(&format!("{path}: {reason}"));
+        }
+        *known = faults;
+    }
+
+    /// Records whether messages are about to expire unread. Returns true when that starts.
+    pub fn warned_of_expiry(&self, is_late: bool) -> bool {
+        !self.is_near_expiry.swap(is_late, Ordering::Relaxed) && is_late
     }
 
     #[must_use]
     pub fn endpoint_addresses(&self) -> Vec<String> {
-        let routes = self.shared.endpoints.lock().unwrap_or_else(PoisonError::into_inner);
-        let leaving = self.leaving.lock().unwrap_or_else(PoisonError::into_inner);
-        // They are called again in a moment, by the new options.
-        let leaving = leaving.iter().filter(|e| self.is_retiring() && e.is_busy());
-        let mut all: Vec<String> = routes.endpoints.iter().chain(leaving).map(|e| e.spec.address.clone()).collect();
-        all.sort_unstable();
-        all.dedup();
-        all
+        let endpoints = if self.is_retiring() { self.retired.lock().clone() } else { self.endpoints() };
+        let mut addresses: Vec<String> = endpoints.iter().map(|endpoint| endpoint.spec.address.clone()).collect();
+        addresses.dedup();
+        addresses
+    }
+
+    /// Open connections to the endpoints that are up.
+    #[must_use]
+    pub fn connections(&self) -> u32 {
+        self.endpoints().iter().map(|endpoint| endpoint.pool()).filter(|pool| !pool.health.is_down()).map(|pool| pool.open()).sum()
+    }
+
+    /// Under key ordering, keys whose oldest message has failed.
+    #[must_use]
+    pub fn blocked_keys(&self) -> Vec<Vec<u8>> {
+        let failed = self.workers().into_iter().flat_map(|worker| worker.obstacles()).filter(|obstacle| obstacle.attempts > 0);
+        failed.filter_map(|obstacle| obstacle.key.map(Vec::from)).take(MAX_BLOCKED_KEYS).collect()
     }
 
     #[must_use]
     pub fn state(&self) -> SubscriptionState {
-        if self.shared.held.load(Ordering::Acquire) || self.shared.paused.load(Ordering::Acquire) {
-            return SubscriptionState::Paused;
-        }
-        if !self.faults.lock().unwrap_or_else(PoisonError::into_inner).is_empty() {
-            return SubscriptionState::Broken;
-        }
-        if self.workers().iter().any(|worker| worker.is_blocked()) {
-            return SubscriptionState::Blocked;
-        }
-        if self.shared.is_failing() {
-            return SubscriptionState::Failing;
-        }
-        let routes = self.shared.endpoints.lock().unwrap_or_else(PoisonError::into_inner);
-        if routes.endpoints.is_empty() && !self.is_retiring() {
-            return SubscriptionState::Waiting;
-        }
-        let away = routes.endpoints.iter().any(|e| e.is_away());
-        drop(routes);
-        if away || self.workers().iter().any(|w| w.is_retrying()) {
+        let (workers, endpoints) = (self.workers(), self.endpoints());
+        if self.shared.is_disabled() || self.shared.is_paused() {
+            SubscriptionState::Paused
+        } else if !self.faults.lock().is_empty() {
+            SubscriptionState::Broken
+        } else if workers.iter().flat_map(|worker| worker.obstacles()).any(|obstacle| obstacle.state == MessageState::Blocked) {
+            SubscriptionState::Blocked
+        } else if self.shared.is_failing() {
+            SubscriptionState::Failing
+        } else if endpoints.is_empty() && !self.is_retiring() {
+            SubscriptionState::Waiting
+        } else if endpoints.iter().any(|endpoint| endpoint.pool().health.is_down()) || workers.iter().any(|worker| worker.is_retrying()) {
             SubscriptionState::Retrying
         } else {
             SubscriptionState::Active

@@ -25,6 +25,28 @@ pub struct StoredMessage<'a> {
     pub raw: &'a [u8],
 }
 
+impl<'a> StoredMessage<'a> {
+    /// The value of a header, found without copying or decoding the rest. If the name is repeated, the last value counts.
+    #[must_use]
+    pub fn header(&self, name: &str) -> Option<&'a [u8]> {
+        let (bytes, mut at, mut found) = (self.raw, 0, None);
+        while let Some(field) = Binary::field(bytes, &mut at, 0).ok()? {
+            if (field.id, field.kind) != (5, Kind::Map) {
+                skip::<Binary>(bytes, &mut at, field.kind, FIELD_DEPTH).ok()?;
+                continue;
+            }
+            let (Kind::String, Kind::String, count) = Binary::map(bytes, &mut at).ok()? else { return None };
+            for _ in 0..count {
+                let (key, value) = (binary::read_bytes(bytes, &mut at).ok()?, binary::read_bytes(bytes, &mut at).ok()?);
+                if key == name.as_bytes() {
+                    found = Some(value);
+                }
+            }
+        }
+        found
+    }
+}
+
 /// Writes id and partition into a blank prefix.
 #[inline]
 pub(super) fn fill_prefix(prefix: &mut [u8; PREFIX_LEN], id: MessageId, partition: i16) {

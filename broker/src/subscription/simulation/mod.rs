@@ -8,6 +8,7 @@
 //! `HQUEUE_SEED` runs one seed, `HQUEUE_LONG_DELIVERIES` so many.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "these are tests")]
 
+mod scaling;
 mod tests;
 mod world;
 
@@ -17,6 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use hqueue_metadata::{Checkpoint, Connections, OnPoison, Ordering as MessageOrder, SubscriptionConfig, SubscriptionOptions, SubscriptionRecord, paths};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::PutBatch;
 use hqueue_storage::memory::MemoryStore;
@@ -29,12 +31,12 @@ use tokio_util::task::TaskTracker;
 pub(in crate::subscription) use self::world::SimulatedCaller;
 use self::world::{Failure, Fate, Incarnation, Place, Ticks, Trouble, World};
 use super::call_log::Calls;
-use super::checkpoint::{Checkpoint, CheckpointUpdater};
+use super::checkpoint::CheckpointUpdater;
+use super::budget::DeliveryBudget;
 use super::endpoint::EndpointSpec;
 use super::shared::SubscriptionShared;
-use super::subscription::{Subscription, SubscriptionRecord, SubscriptionState};
+use super::subscription::{Subscription, SubscriptionState};
 use super::unread::{Readers, Unread};
-use super::worker::before;
 use crate::cluster::{Lease, Ownership};
 use crate::explain::state_of;
 use crate::partition::{CommitWaiters, TopicFilter};
@@ -45,6 +47,7 @@ use hqueue_metadata::{OnPoison, Ordering as MessageOrder, SubscriptionOptions};
 const QUEUE: &str = "q";
 const NAME: &str = "s";
 const PARTITIONS: i16 = 2;
+const ORDERINGS: [MessageOrder; 3] = [MessageOrder::Partition, MessageOrder::Key, MessageOrder::None];
 /// Longer than anything takes once the trouble is over.
 const PATIENCE: Duration = Duration::from_secs(4 * 3600);
 
@@ -55,7 +58,7 @@ thread_local! {
 
 /// The consumer at this address, if it is made up.
 pub(super) fn caller_at(address: &str) -> Option<SimulatedCaller> {
-    CONSUMERS.with_borrow(|consumers| consumers.get(address).cloned().map(SimulatedCaller))
+    CONSUMERS.with_borrow(|consumers| consumers.get(address).cloned().map(SimulatedCaller::new))
 }
 
 /// One life of a broker.
@@ -73,6 +76,11 @@ struct Simulation {
     world: Arc<World>,
     store: MemoryStore,
     options: SubscriptionOptions,
+    connections: Option<Connections>,
+    partitions: i16,
+    /// The number of distinct keys. Key 0 stands for no key.
+    keys: usize,
+    budget: Arc<DeliveryBudget>,
     lives: u64,
     broker: Option<Broker>,
 }
@@ -80,14 +88,9 @@ struct Simulation {
 impl Simulation {
     fn new(seed: u64, options: SubscriptionOptions, calm: bool) -> Self {
         fastrand::seed(seed);
-        let ordered = options.ordering == MessageOrder::Partition;
-        let world = Arc::new(World::new(seed, ordered, calm, options.call_timeout));
-        for partition in 0..PARTITIONS {
-            let first = Checkpoint::at(MessageId::MIN).to_payload();
-            world.lock().nodes.insert(paths::checkpoint(QUEUE, partition, NAME), (first, 0));
-        }
+        let world = Arc::new(World::new(seed, options.ordering, calm, options.call_timeout));
         let store = MemoryStore::new(Arc::new(Ticks(Arc::clone(&world))));
-        Self { world, store, options, lives: 0, broker: None }
+        Self { world, store, options, connections: Some(Connections::Auto), partitions: PARTITIONS, keys: 6, budget: DeliveryBudget::new(1 << 30), lives: 0, broker: None }
     }
 
     /// Kills the broker, if there is one, and starts another.
@@ -98,7 +101,11 @@ impl Simulation {
             broker.scope.abort.cancel();
             self.store = self.store.restarted();
         }
-        self.lives += 1;
+for partition in 0..self.partitions {
+let first = Checkpoint::at(MessageId::MIN).to_payload();
+self.world.lock().nodes.entry(paths::checkpoint(QUEUE, partition, NAME)).or_insert((first, 0));
+}
+self.lives += 1;
         let incarnation = Incarnation::new(&self.world);
         let scope = TaskScope {
             handle: Handle::current(),
@@ -106,22 +113,22 @@ impl Simulation {
             stop: CancellationToken::new(),
             abort: CancellationToken::new(),
         };
-        let waiters = Arc::new(CommitWaiters::new(PARTITIONS));
+        let waiters = Arc::new(CommitWaiters::new(self.partitions));
         let uid = uuid::Uuid::from_u128(7);
-        let spec = QueueSpec { name: QUEUE.to_owned(), uid, partitions: PARTITIONS, ttl_ms: i64::MAX / 4, limit: None };
+        let spec = QueueSpec { name: QUEUE.to_owned(), uid, partitions: self.partitions, ttl_ms: i64::MAX / 4, limit: None };
         let store = self.store.open_queue(spec, Arc::clone(&waiters) as Arc<_>).await.unwrap();
-        let ownership = Arc::new(Ownership::new(Lease::new(&incarnation), PARTITIONS));
-        (0..PARTITIONS).for_each(|partition| ownership.claimed(partition, 1));
+        let ownership = Arc::new(Ownership::new(Lease::new(&incarnation), self.partitions));
+        (0..self.partitions).for_each(|partition| ownership.claimed(partition, 1));
         let address = format!("simulated-{}:1", self.lives);
         CONSUMERS.with_borrow_mut(|consumers| consumers.insert(address.clone(), incarnation.clone()));
         let unread = Arc::new(Unread::new(Arc::clone(&store)));
         let readers = |p| (p, Readers::from([(NAME, self.node(p).id.successor())]));
-        unread.seen(&(0..PARTITIONS).map(readers).collect(), unread.stamp(), |_| false);
+        unread.seen(&(0..self.partitions).map(readers).collect(), unread.stamp(), |_| false);
         let shared = self.shared(&incarnation, &scope, ownership, &unread);
         let record = SubscriptionRecord::default();
         let subscription = Arc::new(Subscription::new(shared, record, Arc::clone(&store), Arc::clone(&waiters)));
         subscription.set_endpoints(vec![(EndpointSpec::fixed(address.clone()), None)]);
-        for partition in 0..PARTITIONS {
+        for partition in 0..self.partitions {
             subscription.start(partition, self.node(partition));
         }
         self.broker = Some(Broker { incarnation, address, scope, subscription, store, waiters, unread });
@@ -137,8 +144,8 @@ impl Simulation {
         SubscriptionShared::new(
             QUEUE.to_owned(),
             NAME.to_owned(),
-            PARTITIONS,
-            self.options.clone(),
+            self.partitions,
+SubscriptionConfig { base: self.options.clone(), connections: self.connections },
             TopicFilter::default(),
             Arc::new(CheckpointUpdater::new(Arc::new(incarnation.clone()), scope.clone())),
             scope.clone(),
@@ -146,7 +153,7 @@ impl Simulation {
             ownership,
             Arc::new(incarnation.clone()),
             Some(Arc::clone(unread)),
-            Calls::new(&Arc::default()),
+            Calls::new(&Arc::default()), Arc::clone(&self.budget),
         )
     }
 
@@ -218,12 +225,18 @@ impl Simulation {
     /// Puts messages with these fates.
     fn put(&self, partition: i16, fates: &[Fate]) {
         let mut batch = PutBatch::default();
-        fates.iter().for_each(|_| batch.push(b"t", b"v", &[]));
+let keys: Vec<usize> = fates.iter().map(|_| fastrand::usize(..self.keys)).collect();
+for key in &keys { batch.push(b"t", b"v", &[("hq-key", key.to_string().as_bytes())][..usize::from(*key > 0)]); }
         let broker = self.broker();
         // Before the commit wakes anybody.
         let append = broker.store.append(partition, batch).unwrap();
         let mut state = self.world.lock();
         state.fates.extend(append.ids.iter().zip(fates).map(|(id, fate)| ((partition, id), *fate)));
+for (id, key) in append.ids.iter().zip(keys).filter(|_| self.world.ordering != MessageOrder::None) {
+let lane = (partition, if self.world.ordering == MessageOrder::Key { key } else { 0 });
+let previous = state.last_in_lane.insert(lane, (partition, id));
+state.lanes.insert((partition, id), (lane, previous));
+}
         drop(state);
         broker.waiters.committed(partition);
     }
@@ -286,7 +299,6 @@ fn any_fate(random: &mut fastrand::Rng) -> Fate {
 
 fn any_options(random: &mut fastrand::Rng) -> SubscriptionOptions {
     SubscriptionOptions {
-        ordering: if random.bool() { MessageOrder::Partition } else { MessageOrder::None },
         calls: random.u32(1..5),
         max_span: random.u32(5..200),
         retry_min: Duration::from_millis(random.u64(10..2000)),
@@ -304,12 +316,15 @@ fn any_options(random: &mut fastrand::Rng) -> SubscriptionOptions {
 }
 
 /// One schedule. Returns what went wrong.
-async fn schedule(seed: u64) -> Vec<String> {
+async fn schedule(seed: u64, ordering: MessageOrder) -> Vec<String> {
     let mut random = fastrand::Rng::with_seed(seed);
     let mut asking = fastrand::Rng::with_seed(seed);
-    let options = any_options(&mut random);
+    let options = SubscriptionOptions { ordering, ..any_options(&mut random) };
     let blocks = options.on_poison == OnPoison::Block;
     let mut simulation = Simulation::new(seed, options.clone(), false);
+simulation.connections = [None, Some(Connections::Auto), Some(Connections::Fixed(3))][random.usize(0..3)];
+// The small budget forces constant eviction.
+simulation.budget = DeliveryBudget::new(if random.bool() { 1 << 30 } else { 2048 });
     simulation.restart().await;
     for _ in 0..random.usize(20..80) {
         sleep(Duration::from_millis(random.u64(0..4000))).await;
@@ -329,7 +344,7 @@ async fn schedule(seed: u64) -> Vec<String> {
                     .map(|(_, id)| *id)
                     .collect();
                 if let Some(to) = random.choice(&earlier) {
-                    simulation.move_back(partition, before(*to), random.bool());
+                    simulation.move_back(partition, to.predecessor(), random.bool());
                 }
             }
             3 => {
@@ -345,6 +360,11 @@ async fn schedule(seed: u64) -> Vec<String> {
                     .set_options(SubscriptionOptions { on_poison: options.on_poison, ordering: options.ordering, ..other })
                     .await;
             }
+            11 => {
+// The consumer registers again, while calls to its old registration are in flight.
+let spec = EndpointSpec { registration: random.i64(1..), ..EndpointSpec::fixed(simulation.broker().address.clone()) };
+simulation.broker().subscription.set_endpoints(vec![(spec, None)]);
+}
             5..9 => {
                 let troubles = [Trouble::Down, Trouble::Hangs, Trouble::FailsAll, Trouble::Busy];
                 simulation.world.lock().trouble = troubles[random.usize(0..4)];
@@ -376,7 +396,7 @@ async fn schedule(seed: u64) -> Vec<String> {
         let left: Vec<_> = state.fates.iter().filter(|(place, _)| !state.is_finished(place)).take(3).collect();
         wrong.push(format!("it does not end: {left:?}"));
         wrong.push(format!("{:?} at {:?}", simulation.broker().subscription.state(), Instant::now()));
-        wrong.extend(simulation.broker().subscription.workers().iter().map(|worker| worker.describe()));
+        wrong.extend(simulation.broker().subscription.workers().iter().map(|worker| format!("{:?} {:?}", worker.checkpoint(), worker.obstacles())));
     }
     if let Some(place) = poison.iter().find(|place| state.accepted.contains_key(*place)) {
         wrong.push(format!("{place:?} is poison, and was accepted"));

@@ -5,11 +5,11 @@ use super::*;
 #[test]
 fn everything_is_delivered_or_dead_lettered() {
     let one = std::env::var("HQUEUE_SEED").ok().map(|seed| seed.parse::<u64>().unwrap());
-    let many = std::env::var("HQUEUE_LONG_DELIVERIES").map_or(60, |many| many.parse::<u64>().unwrap());
+    let many = std::env::var("HQUEUE_LONG_DELIVERIES").map_or(30, |many| many.parse::<u64>().unwrap());
     let first = one.unwrap_or_else(|| fastrand::u64(..) / 2);
     for seed in first..first + if one.is_some() { 1 } else { many } {
-        let wrong = on_own_clock(schedule(seed));
-        assert!(wrong.is_empty(), "HQUEUE_SEED={seed}: {wrong:#?}");
+for ordering in ORDERINGS { let wrong = on_own_clock(schedule(seed, ordering));
+        assert!(wrong.is_empty(), "HQUEUE_SEED={seed}: {wrong:#?}"); }
     }
 }
 
@@ -44,7 +44,7 @@ const CALLS_A_DAY: u64 = 24 * 60 * 2 + 500;
 
 #[test]
 fn a_day_of_silence_dead_letters_nothing() {
-    for ordering in [MessageOrder::Partition, MessageOrder::None] {
+    for ordering in ORDERINGS {
         for trouble in [Trouble::Down, Trouble::Hangs, Trouble::Busy] {
             let (letters, calls, empty) = on_own_clock(day(trouble, ordering));
             println!("{trouble:?} {ordering:?}: {letters} letters, {calls} calls, {empty} empty ones");
@@ -60,7 +60,7 @@ fn a_day_of_silence_dead_letters_nothing() {
 
 #[test]
 fn a_day_of_failures_dead_letters_ten() {
-    for ordering in [MessageOrder::Partition, MessageOrder::None] {
+    for ordering in ORDERINGS {
         let (letters, calls, empty) = on_own_clock(day(Trouble::FailsAll, ordering));
         println!("{ordering:?}: {letters} letters, {calls} calls, {empty} empty ones");
         assert_eq!(letters, 10, "{ordering:?}");

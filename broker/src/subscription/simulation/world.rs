@@ -3,18 +3,19 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::Duration;
 
 use hqueue_coordination::{BoxFuture, CoordinationError, Coordinator, Created, Node, NodeKind, Observed, SessionState};
+use hqueue_metadata::{Checkpoint, Ordering as MessageOrder};
 use hqueue_protocol::endpoint::CallError;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::clock::Clock;
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::subscription::{Checkpoint, DeadLetter, DeadLetterBox};
+use crate::subscription::{DeadLetter, DeadLetterBox};
 
 /// How a consumer does not consume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,6 +50,8 @@ pub(super) enum Trouble {
 
 /// A message by its place.
 pub(super) type Place = (i16, MessageId);
+/// A partition and a key.
+pub(super) type Lane = (i16, usize);
 
 #[derive(Debug)]
 pub(super) struct State {
@@ -66,6 +69,14 @@ pub(super) struct State {
     pub(super) may_fall: HashMap<i16, u32>,
     /// Everything before it is finished.
     finished_to: HashMap<i16, MessageId>,
+    /// For each message, its lane and its predecessor in that lane. A lane is what the ordering policy keeps in order.
+    pub(super) lanes: HashMap<Place, (Lane, Option<Place>)>,
+    pub(super) last_in_lane: HashMap<Lane, Place>,
+    /// The server's thread pool. A connection occupies a thread until it is closed.
+    pub(super) threads: Arc<Semaphore>,
+    /// `None`: calls take a random time.
+    pub(super) time_per_message: Option<Duration>,
+    pub(super) deliveries: usize,
     pub(super) calls: u64,
     pub(super) empty_calls: u64,
     pub(super) violations: Vec<String>,
@@ -74,7 +85,7 @@ pub(super) struct State {
 #[derive(Debug)]
 pub(super) struct World {
     pub(super) state: Mutex<State>,
-    pub(super) ordered: bool,
+    pub(super) ordering: MessageOrder,
     pub(super) call_timeout: Duration,
     /// Nothing but the consumer makes trouble.
     pub(super) calm: bool,
@@ -84,7 +95,7 @@ pub(super) struct World {
 }
 
 impl World {
-    pub(super) fn new(seed: u64, ordered: bool, calm: bool, call_timeout: Duration) -> Self {
+    pub(super) fn new(seed: u64, ordering: MessageOrder, calm: bool, call_timeout: Duration) -> Self {
         let state = State {
             random: fastrand::Rng::with_seed(seed),
             fates: BTreeMap::new(),
@@ -96,13 +107,13 @@ impl World {
             nodes: HashMap::new(),
             may_fall: HashMap::new(),
             finished_to: HashMap::new(),
-            calls: 0,
+lanes: HashMap::new(), last_in_lane: HashMap::new(), threads: Arc::new(Semaphore::new(1000)), time_per_message: None, deliveries: 0, calls: 0,
             empty_calls: 0,
             violations: Vec::new(),
         };
         Self {
             state: Mutex::new(state),
-            ordered,
+            ordering,
             call_timeout,
             calm,
             deaths: watch::Sender::new(0),
@@ -140,13 +151,11 @@ impl State {
         }
     }
 
-    fn accept(&mut self, places: &[Place], ordered: bool) {
+    fn accept(&mut self, places: &[Place]) {
         for place in places {
-            if ordered
-                && let Some(first) = self.first_unfinished(place.0)
-                && first < place.1
+            if let Some((_, Some(first))) = self.lanes.get(place) && !self.is_finished(first)
             {
-                self.note(format!("{place:?} was delivered before {first}"));
+                self.note(format!("{place:?} was delivered before {first:?}"));
             }
             *self.accepted.entry(*place).or_default() += 1;
         }
@@ -189,12 +198,13 @@ pub(super) struct Incarnation {
     pub(super) world: Arc<World>,
     pub(super) lives: Arc<AtomicBool>,
     session: watch::Receiver<SessionState>,
+    busy_lanes: Arc<Mutex<HashSet<Lane>>>,
 }
 
 impl Incarnation {
     pub(super) fn new(world: &Arc<World>) -> Self {
         let session = watch::Sender::new(SessionState::Held { id: 1, lease_until: None }).subscribe();
-        Self { world: Arc::clone(world), lives: Arc::new(AtomicBool::new(true)), session }
+        Self { world: Arc::clone(world), lives: Arc::new(AtomicBool::new(true)), session, busy_lanes: Arc::default() }
     }
 
     /// Nothing comes from a broker that was killed.
@@ -218,18 +228,47 @@ impl Incarnation {
 
 /// A connection to the consumer.
 #[derive(Debug)]
-pub(in crate::subscription) struct SimulatedCaller(pub(super) Incarnation);
+pub(in crate::subscription) struct SimulatedCaller {
+    broker: Incarnation,
+    thread: Option<OwnedSemaphorePermit>,
+}
 
 impl SimulatedCaller {
+    pub(super) const fn new(broker: Incarnation) -> Self {
+        Self { broker, thread: None }
+    }
+
+    pub(in crate::subscription) const fn is_connected(&self) -> bool {
+        self.thread.is_some()
+    }
+
+    pub(in crate::subscription) async fn consume_shared(&mut self, batch: &Weak<Vec<StoredSlice>>, written: &AtomicBool) -> Result<i32, CallError> {
+        let batch = batch.upgrade().unwrap();
+        written.store(true, Ordering::Release);
+        self.consume(&batch).await
+    }
+
     pub(in crate::subscription) async fn consume(&mut self, batch: &[StoredSlice]) -> Result<i32, CallError> {
-        let world = Arc::clone(&self.0.world);
+        let world = &self.broker.world;
+        if self.thread.is_none() {
+            let threads = Arc::clone(&world.lock().threads);
+            let unserved = CallError::Timeout { address: "simulated:1".to_owned(), after: world.call_timeout };
+            self.thread = timeout(world.call_timeout, threads.acquire_owned()).await.map_err(|_| unserved)?.ok();
+        }
+        let places: Vec<Place> = batch.iter().flat_map(StoredSlice::messages).map(|m| m.map(|m| (m.partition, m.id)).unwrap()).collect();
+        let lanes: HashSet<Lane> = places.iter().filter_map(|place| Some(world.lock().lanes.get(place)?.0)).collect();
+        for lane in lanes.iter().filter(|lane| !self.broker.busy_lanes.lock().unwrap().insert(**lane)) {
+            world.lock().note(format!("{lane:?} is in two calls at once"));
+        }
+        let result = self.handle(&places).await;
+        self.broker.busy_lanes.lock().unwrap().retain(|lane| !lanes.contains(lane));
+        self.thread.take_if(|_| result.as_ref().is_err_and(|error| !error.is_answer()));
+        result
+    }
+
+    async fn handle(&self, places: &[Place]) -> Result<i32, CallError> {
+        let world = &self.broker.world;
         let address = || "simulated:1".to_owned();
-        let places: Vec<Place> = batch
-            .iter()
-            .flat_map(StoredSlice::messages)
-            .map(|message| message.unwrap())
-            .map(|message| (message.partition, message.id))
-            .collect();
         let mut deaths = world.deaths.subscribe();
         let (trouble, is_away, takes) = {
             let mut state = world.lock();
@@ -238,7 +277,10 @@ impl SimulatedCaller {
             } else {
                 state.calls += 1
             }
-            (state.trouble, state.away_until > Instant::now(), Duration::from_millis(state.random.u64(1..60)))
+            state.deliveries += places.len();
+let any_time = Duration::from_millis(state.random.u64(1..60));
+let takes = state.time_per_message.map_or(any_time, |time| time * u32::try_from(places.len()).unwrap());
+(state.trouble, state.away_until > Instant::now(), takes)
         };
         if trouble == Trouble::Down || is_away {
             sleep(Duration::from_millis(1)).await;
@@ -256,11 +298,11 @@ impl SimulatedCaller {
             _ = deaths.changed() => return Err(ended()),
             () = sleep(takes) => {}
         }
-        self.0.alive().await;
+        self.broker.alive().await;
         if places.is_empty() {
             return Ok(0);
         }
-        let failure = match self.answer(trouble, &places) {
+        let failure = match self.answer(trouble, places) {
             Ok(value) => return Ok(value),
             Err(failure) => failure,
         };
@@ -284,7 +326,7 @@ impl SimulatedCaller {
     }
 
     fn answer(&self, trouble: Trouble, places: &[Place]) -> Result<i32, Failure> {
-        let world = &self.0.world;
+        let world = &self.broker.world;
         let mut state = world.lock();
         match trouble {
             Trouble::FailsAll => {
@@ -296,20 +338,20 @@ impl SimulatedCaller {
         }
         let met = state.meets(places);
         let good = met.map_or(places.len(), |(at, _)| at);
-        let says_how_far = state.random.bool();
+        let says_how_far = state.time_per_message.is_none() && state.random.bool();
         match met {
             None if says_how_far && state.random.bool() => {
                 // Stops early, of its own accord.
                 let k = state.random.usize(1..=good);
-                state.accept(&places[..k], world.ordered);
+                state.accept(&places[..k]);
                 Ok(i32::try_from(k).unwrap())
             }
             None => {
-                state.accept(places, world.ordered);
+                state.accept(places);
                 Ok(0)
             }
             Some((at, Some(_) | None)) if at > 0 && says_how_far => {
-                state.accept(&places[..at], world.ordered);
+                state.accept(&places[..at]);
                 Ok(i32::try_from(at).unwrap())
             }
             Some((0, None)) => {

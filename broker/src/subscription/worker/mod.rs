@@ -1,350 +1,360 @@
-//! One subscription in one partition: from the scanner through the calls to the checkpoint.
+//! The worker of one subscription in one partition: it connects the [`Delivery`] state machine to the store, the endpoints, timers
+//! and the checkpoint updater. Every change goes through [`SubscriptionWorker::update`].
 
-mod commit;
-mod heir;
-mod note;
-mod poison;
-mod read;
-mod redeliver;
-mod seek;
-mod settle;
-mod standing;
-mod unordered;
-mod waking;
+mod dead_letter;
+mod reader;
+mod state;
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_metadata::Checkpoint;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::store::QueueStore;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::oneshot;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until, timeout};
 
-pub use self::redeliver::Unaccepted;
-use self::redeliver::{Redelivered, Redelivery};
-pub use self::standing::Standing;
-use super::checkpoint::Checkpoint;
-use super::flights::Flights;
-use super::letter::DeadLetter;
+pub(super) use self::reader::BatchReader;
+use self::state::{Turn, WorkerState};
+use super::batch::Batch;
+use super::call_log::{Call, Mover, What};
+use super::checkpoint::{CheckpointState, Commit};
+use super::delivery::{Delivery, Effect, Event, MessageState, Obstacle, Reply};
+use super::outcome::{Outcome, Redelivered, Unaccepted};
 use super::shared::SubscriptionShared;
-use super::turn::Turn;
-use super::under_way::UnderWay;
-use crate::partition::MessageScanner;
+use super::standing::Standing;
+use crate::partition::{MissingCounts, Wake};
 
-/// Pushes one partition to one subscription. At most one call is in flight for it, so the partition stays in order.
+/// How long a redelivery may wait for a connection, in addition to the call timeout.
+const REDELIVERY_WAIT: Duration = Duration::from_secs(10);
+
+/// A worker has no task of its own. When it has caught up, it is only an entry in the partition's `CommitWaiters`.
 #[derive(Debug)]
 pub struct SubscriptionWorker {
     partition: i16,
     shared: Arc<SubscriptionShared>,
-    turn: Turn,
-    progress: Mutex<Progress>,
-    /// The checkpoint has moved since it was last written.
-    dirty: AtomicBool,
-    /// It stands in the updater's list.
-    listed: AtomicBool,
-    /// Held while its checkpoint is written.
+    store: Arc<dyn QueueStore>,
+    state: Mutex<WorkerState>,
+    /// Held while the checkpoint is being written.
     pub(super) writing: tokio::sync::Mutex<()>,
-    /// Deleted: its checkpoint is nobody's business any more.
-    forgotten: AtomicBool,
-    in_flight: AtomicU64,
-    under_way: UnderWay,
-    /// It rested on work when it was last looked at.
-    rested: AtomicBool,
 }
 
-#[derive(Debug)]
-struct Progress {
-    /// `None` while a read from disk is under way.
-    scanner: Option<MessageScanner>,
-    checkpoint: Checkpoint,
-    /// Most messages of the next call: halved by a timeout, growing back with success.
-    limit: u32,
-    /// Repetitions asked for by the endpoint (-2) in a row.
-    busy: u32,
-    /// Rises when somebody else moves the checkpoint: a call that began before does not move it any more.
-    generation: u64,
-    /// What was read does not count any more: the scanner begins behind the checkpoint, once whoever has it gives it back.
-    restart: bool,
-    closed: bool,
-    /// While poison is looked for: messages of the next call.
-    hunt: Option<u32>,
-    /// Poison that has to be kept as a dead letter before anything else is sent.
-    letter: Option<DeadLetter>,
-    /// The next message is in the way.
-    blocked: bool,
-    redelivery: Option<Redelivery>,
-    /// Where order does not matter: what is on its way.
-    flights: Flights,
-    /// When a timer will wake the worker.
-    timer: Option<Instant>,
-    /// What failed is not tried again before, whatever wakes the worker.
-    not_before: Option<Instant>,
-    /// That is because its endpoint did not answer: another one need not wait.
-    unanswered: bool,
-    /// A batch is held back until then because of a rate.
-    paced_to: Option<Instant>,
-    /// What is missing below it was found and counted already.
-    missed_to: MessageId,
-    /// What we wrote last to the node, or tried to.
-    written: Option<Checkpoint>,
-}
-
-/// A batch to be sent.
-#[derive(Debug)]
-pub(super) struct Batch {
-    pub(super) slices: Vec<StoredSlice>,
-    pub(super) messages: u32,
-    /// It came from the disk.
-    pub(super) cold: bool,
-    /// Nothing was behind it when it was read.
-    is_last: bool,
-    generation: u64,
-    /// It is no part of the order: who waits for its end.
-    redelivery: Option<oneshot::Sender<Redelivered>>,
-    /// Where order does not matter: which one of those on their way.
-    pub(super) flight: Option<MessageId>,
-}
-
-impl Batch {
-    pub(super) const fn is_redelivery(&self) -> bool {
-        self.redelivery.is_some()
+impl Wake for SubscriptionWorker {
+    fn on_commit(self: Arc<Self>) {
+        let mut state = self.state.lock();
+        if !std::mem::replace(&mut state.has_unread, true) {
+            let linger = self.shared.options.linger;
+            state.linger_until = (!linger.is_zero()).then(|| Instant::now() + linger);
+        } else if state.turn != Turn::Parked {
+            return;
+        }
+        self.schedule(state);
     }
-
-    pub(super) fn bytes(&self) -> usize {
-        self.slices.iter().map(|slice| slice.bytes.len()).sum()
-    }
-}
-
-/// What is to be done with a worker after a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Next {
-    /// It may have more to send.
-    Again,
-    /// All that was there is consumed: whatever else it has to send has woken it.
-    Done,
-    /// Nothing of it before so long.
-    Wait(Duration),
-    /// Its endpoint did not answer: it has to be asked whether it is there before anything is sent, and then nothing of this worker
-    /// before so long.
-    Ask(Duration),
 }
 
 impl SubscriptionWorker {
-    #[must_use]
-    pub fn new(shared: Arc<SubscriptionShared>, store: Arc<dyn QueueStore>, partition: i16, checkpoint: Checkpoint) -> Self {
-        let from = checkpoint.id.successor();
-        let mut scanner = MessageScanner::new(store, partition, shared.filter(), from, MessageId::MAX);
-        scanner.reset(from, checkpoint.number);
-        let limit = shared.options.batch_messages;
-        let progress = Progress {
-            scanner: Some(scanner),
-            checkpoint,
-            limit,
-            busy: 0,
-            generation: 0,
-            restart: false,
-            closed: false,
-            // After a restart the batch that failed is tried once more as a whole before it is halved.
-            hunt: (checkpoint.attempts >= shared.options.max_attempts).then_some(limit),
-            letter: None,
-            blocked: false,
-            redelivery: None,
-            flights: Flights::default(),
-            timer: None,
-            not_before: None,
-            unanswered: false,
-            paced_to: None,
-            missed_to: MessageId::MIN,
-            written: None,
-        };
-        Self {
-            partition,
-            shared,
-            turn: Turn::default(),
-            progress: Mutex::new(progress),
-            dirty: AtomicBool::new(false),
-            listed: AtomicBool::new(false),
-            writing: tokio::sync::Mutex::default(),
-            forgotten: AtomicBool::new(false),
-            in_flight: AtomicU64::new(0),
-            under_way: UnderWay::default(),
-            rested: AtomicBool::new(false),
-        }
-    }
-
-    /// Where it stands, for the messages of simulations.
-    #[cfg(test)]
-    pub(super) fn describe(&self) -> String {
-        let p = self.lock();
-        let (partition, turn, checkpoint) = (self.partition, &self.turn, p.checkpoint);
-        let scanner = p.scanner.as_ref().map(|scanner| (scanner.is_hand_empty(), scanner.scanned_to()));
-        format!(
-            "partition {partition}: {turn:?}, {checkpoint:?}, scanner {scanner:?}, limit {}, hunt {:?}, letter {}, blocked {}, restart {}, \
-             not before {:?}, {} flights",
-            p.limit,
-            p.hunt,
-            p.letter.is_some(),
-            p.blocked,
-            p.restart,
-            p.not_before,
-            p.flights.span()
-        )
+    pub(super) fn new(shared: Arc<SubscriptionShared>, store: Arc<dyn QueueStore>, partition: i16, checkpoint: Checkpoint) -> Self {
+        let delivery = Delivery::new(&shared.options, shared.letters.takes(&shared.queue), checkpoint, fastrand::u64(..));
+        let state = Mutex::new(WorkerState::new(delivery, checkpoint, shared.filter()));
+        Self { partition, shared, store, state, writing: tokio::sync::Mutex::default() }
     }
 
     #[must_use]
-    pub fn partition(&self) -> i16 {
+    pub const fn partition(&self) -> i16 {
         self.partition
     }
 
     #[must_use]
-    pub fn shared(&self) -> &Arc<SubscriptionShared> {
+    pub const fn shared(&self) -> &Arc<SubscriptionShared> {
         &self.shared
     }
 
-    fn lock(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    // Scheduling.
+
+    /// Applies a change, then does whatever the new state calls for. Since that depends on the state alone, no wakeup can be lost.
+    fn update<T>(self: &Arc<Self>, change: impl FnOnce(&mut WorkerState) -> T) -> T {
+        let mut state = self.state.lock();
+        let result = change(&mut state);
+        let progress = state.delivery.checkpoint();
+        if state.checkpoint.advance(progress) {
+            self.shared.checkpoints.enqueue(Arc::clone(self));
+        }
+        self.schedule(state);
+        result
     }
+
+    fn schedule(self: &Arc<Self>, mut state: MutexGuard<'_, WorkerState>) {
+        let (mut endpoint, mut deadline) = (None, None);
+        if matches!(state.turn, Turn::Idle | Turn::Parked) && !state.is_closed {
+            let now = Instant::now();
+            if state.has_work(now) {
+                endpoint = self.shared.enqueue(self);
+                state.turn = if endpoint.is_some() { Turn::Queued } else { Turn::Parked };
+            } else {
+                deadline = state.arm_timer(now);
+                state.turn = Turn::Idle;
+            }
+        }
+        state.account_memory(&self.shared.cache);
+        drop(state);
+        if let Some(endpoint) = endpoint {
+            endpoint.dispatch();
+        }
+        if let Some(deadline) = deadline {
+            let (worker, stop) = (Arc::downgrade(self), self.shared.scope.stop.clone());
+            self.shared.scope.spawn(async move {
+                if let Some(worker) = stop.run_until_cancelled(sleep_until(deadline)).await.and_then(|()| worker.upgrade()) {
+                    worker.update(|state| state.timer.take_if(|armed| *armed == deadline));
+                }
+            });
+        }
+    }
+
+    /// Checks for work. Needed when calls become possible again.
+    pub fn wake(self: &Arc<Self>) {
+        let last = self.store.committed(self.partition).map_or(Some(MessageId::MAX), |committed| committed.last);
+        self.update(|state| state.has_unread |= last > Some(state.delivery.read_position().id));
+    }
+
+    /// Must be called by whoever takes the worker from an endpoint's queue.
+    pub(super) fn end_turn(self: &Arc<Self>) {
+        self.update(|state| state.turn = Turn::Idle);
+    }
+
+    /// Passes on an event that has no effect to carry out.
+    pub(super) fn notify(self: &Arc<Self>, event: Event<'_>) {
+        self.update(|state| state.handle(event));
+    }
+
+    /// Reads again from the checkpoint, with the subscription's current topics.
+    pub(super) fn rescan(self: &Arc<Self>) {
+        self.update(|state| {
+            state.filter = self.shared.filter();
+            state.handle(Event::Rescan)
+        });
+    }
+
+    /// Starts no more calls.
+    pub(super) fn close(self: &Arc<Self>) {
+        self.update(|state| (state.is_closed, state.redelivery) = (true, None));
+    }
+
+    /// Takes over the pending messages of a closed worker that had other options and has no call in flight.
+    pub(super) fn inherit(self: &Arc<Self>, former: &Self) {
+        self.update(|state| {
+            let mut old = former.state.lock();
+            std::mem::swap(&mut state.delivery, &mut old.delivery);
+            state.checkpoint = old.checkpoint.hand_over();
+            (state.reported_to, state.filter) = (old.reported_to, old.filter.clone());
+            state.handle(Event::Reconfigured(&self.shared.options));
+            if self.shared.options.ordering != former.shared.options.ordering || state.filter != self.shared.filter() {
+                state.filter = self.shared.filter();
+                state.handle(Event::Rescan);
+            }
+            for letter in state.delivery.obstacles(Instant::now()).filter(|o| o.state == MessageState::DeadLettering) {
+                let error = self.shared.last_error().map(|error| error.text).unwrap_or_default();
+                dead_letter::spawn(self, letter.id, letter.attempts, error);
+            }
+        });
+    }
+
+    // Calls.
+
+    /// Applies the outcome of a call.
+    pub(super) fn complete(self: &Arc<Self>, mut batch: Batch, outcome: &Outcome, is_attempt: bool) {
+        let (shared, call, requester) = (&self.shared, batch.call, batch.requester.take());
+        let reply = outcome.reply(batch.messages, is_attempt, shared.is_failing());
+        let ids = if reply == Reply::All { &[] } else { batch.free_bodies() };
+        match (outcome, outcome.error()) {
+            _ if requester.is_some() => {}
+            (Outcome::Consumed(messages), _) => shared.succeeded(*messages),
+            (_, Some(error)) => shared.note_error(error),
+            (_, None) => {}
+        }
+        let error = outcome.error().unwrap_or_default();
+        self.update(|state| {
+            if let Some(ended) = state.end_call(call) {
+                self.note(What::Call(Call::ended(ended, outcome, is_attempt, ids)));
+            }
+            match state.handle(Event::Completed { call, reply, ids }) {
+                Some(Effect::DeadLetter { id, attempts, was_rejected }) if was_rejected || shared.admit_dead_letter() => {
+                    dead_letter::spawn(self, id, attempts, error.to_owned());
+                }
+                Some(Effect::DeadLetter { id, .. }) => _ = state.handle(Event::DeadLetterDenied(id)),
+                Some(Effect::Blocked(id)) => shared.note_error(&format!("partition {} is blocked by message {id}: {error}", self.partition)),
+                Some(Effect::Lost(_)) | None => {}
+            }
+        });
+        if let Some(requester) = requester {
+            // The requester may have timed out.
+            let _ = requester.send(outcome.redelivered());
+        }
+    }
+
+    /// Takes back a batch that was not sent, perhaps because of a rate limit.
+    pub(super) fn cancel(self: &Arc<Self>, mut batch: Batch, rate_limit: Option<Duration>) {
+        self.update(|state| {
+            state.end_call(batch.call);
+            state.handle(Event::Completed { call: batch.call, reply: Reply::Inconclusive, ids: &[] });
+            (state.turn, state.rate_limited_until) = (Turn::Queued, rate_limit.map(|wait| Instant::now() + wait));
+            if let Some(redelivery) = batch.slices().first().cloned().zip(batch.requester.take()) {
+                state.redelivery.get_or_insert(Box::new(redelivery));
+            }
+        });
+    }
+
+    /// Sends as many of these dead letters as fit in one call, ahead of other messages. The checkpoint is not affected.
+    pub async fn redeliver(self: &Arc<Self>, slice: StoredSlice) -> Redelivered {
+        let untried = |reason: &str| Err(Unaccepted::Untried(reason.to_owned()));
+        if let Some(reason) = self.shared.why_no_calls(self.partition) {
+            return untried(&reason);
+        }
+        let (requester, reply) = oneshot::channel();
+        if self.update(|state| state.redelivery.is_some() || state.redelivery.replace(Box::new((slice, requester))).is_some()) {
+            return untried("another redelivery is under way");
+        }
+        let Ok(result) = timeout(self.shared.options.call_timeout + REDELIVERY_WAIT, reply).await else {
+            self.update(|state| state.redelivery = None);
+            return untried("the subscriber does not answer");
+        };
+        result.unwrap_or_else(|_| untried("the subscription was ended"))
+    }
+
+    // The checkpoint.
 
     #[must_use]
     pub fn checkpoint(&self) -> Checkpoint {
-        self.lock().checkpoint
+        self.checkpoint_state().current()
     }
 
-    /// The checkpoint that is now to be written to its node.
-    pub(super) fn begin_write(&self) -> Checkpoint {
-        let mut progress = self.lock();
-        progress.written = Some(progress.checkpoint);
-        progress.checkpoint
+    pub(super) fn checkpoint_state(&self) -> MappedMutexGuard<'_, CheckpointState> {
+        MutexGuard::map(self.state.lock(), |state| &mut state.checkpoint)
     }
 
-    /// The checkpoint's node has been written and has this version now. Somebody may have written behind us already.
-    pub(super) fn stored_as(&self, version: i32) {
-        let mut progress = self.lock();
-        progress.checkpoint.version = progress.checkpoint.version.max(version);
-        self.note_stored(&progress);
+    /// Moves the checkpoint forward or back, by command.
+    pub fn seek(self: &Arc<Self>, to: Checkpoint) {
+        self.update(|state| {
+            self.shared.lowers(self.partition, to.id);
+            self.move_to(state, to, Mover::Seek);
+        });
     }
 
-    /// What we wrote last stands in the node. We may have gone back since, and that is not there yet.
-    fn note_stored(&self, progress: &Progress) {
-        if let Some(written) = progress.written.filter(|_| !self.is_forgotten()) {
-            self.shared.stored(self.partition, written.id.min(progress.checkpoint.id));
-        }
+    /// Continues from a checkpoint that someone else has stored.
+    pub fn moved(self: &Arc<Self>, node: Checkpoint) {
+        self.update(|state| {
+            self.shared.stored(self.partition, node.id);
+            self.move_to(state, node, Mover::Hand);
+        });
     }
 
-    /// The checkpoint is to be written. Returns itself if the caller is to put it in the updater's list.
-    pub(super) fn mark_dirty(self: &Arc<Self>) -> Option<Arc<Self>> {
-        self.dirty.store(true, Ordering::Release);
-        (!self.listed.swap(true, Ordering::AcqRel)).then(|| Arc::clone(self))
-    }
-
-    /// It was taken out of the updater's list: what moves from here on puts it there again.
-    pub(super) fn is_out(&self) {
-        self.listed.store(false, Ordering::Release);
-    }
-
-    /// True: the checkpoint has moved, and is written now.
-    pub(super) fn begin_dirty(&self) -> bool {
-        self.dirty.swap(false, Ordering::AcqRel)
-    }
-
-    /// This stands in the node. If somebody else wrote it, the worker goes on from there: true.
+    /// Reports the content of the checkpoint's node. Returns true if someone else wrote it, in which case delivery continues there.
     pub fn seen(self: &Arc<Self>, node: Checkpoint) -> bool {
-        let mut progress = self.lock();
-        if node.version == progress.checkpoint.version {
-            self.shared.stored(self.partition, node.id.min(progress.checkpoint.id));
+        let is_foreign = self.checkpoint_state().observe(node, |id| self.shared.stored(self.partition, id));
+        if is_foreign {
+            let (queue, subscriber, partition) = (&self.shared.queue, &self.shared.name, self.partition);
+            tracing::info!(queue, subscriber, partition, "the checkpoint was moved to {} by hand", node.id);
+            self.moved(node);
         }
-        if node.version <= progress.checkpoint.version {
-            return false;
-        }
-        let ours = |written: Checkpoint| Checkpoint { version: 0, ..written } == Checkpoint { version: 0, ..node };
-        if progress.written.is_some_and(ours) {
-            // The answer to our write has been lost, or is still on its way.
-            progress.checkpoint.version = node.version;
-            self.note_stored(&progress);
-            return false;
-        }
-        drop(progress);
-        tracing::info!(
-            queue = self.shared.queue,
-            subscriber = self.shared.name,
-            partition = self.partition,
-            "the checkpoint was moved to {} by hand",
-            node.id
-        );
-        self.moved(node);
-        true
+        is_foreign
     }
 
-    /// The same for what was read behind our last write: a node of a lower version is another one, made anew by somebody.
-    pub(super) fn reread(self: &Arc<Self>, node: Checkpoint) -> bool {
-        if node.version >= self.checkpoint().version {
-            return self.seen(node);
-        }
-        let (queue, subscriber, partition) = (&self.shared.queue, &self.shared.name, self.partition);
-        tracing::info!(queue, subscriber, partition, "the checkpoint was made anew by hand, at {}", node.id);
-        self.moved(node);
-        true
+    /// Advances the checkpoint for a pulling consumer. It never moves back.
+    pub fn commit(self: &Arc<Self>, id: MessageId) -> Commit {
+        self.update(|state| {
+            if id > state.checkpoint.current().id {
+                self.move_to(state, Checkpoint::at(id), Mover::Commit);
+            }
+            state.checkpoint.commit(id)
+        })
     }
 
-    /// Its oldest batch has failed and was not consumed since: it waits to be sent again, or is under way again.
     #[must_use]
-    pub fn is_retrying(&self) -> bool {
-        self.turn.is_waiting() || self.lock().checkpoint.attempts > 0
+    pub fn is_stored(&self, commit: Commit) -> bool {
+        self.checkpoint_state().is_stored(commit)
+    }
+
+    /// Supplies the running number of the message after a commit.
+    pub fn note_number(self: &Arc<Self>, commit: Commit, number: Option<u64>) {
+        self.renumber(Checkpoint::at(commit.id), number);
+    }
+
+    /// Counts the expired messages that a fetch found after `from`, once however often the fetch is repeated.
+    pub fn count_unread(self: &Arc<Self>, from: Checkpoint, missing: MissingCounts) {
+        if self.renumber(from, missing.expired_to) {
+            self.shared.count_missing(self.partition, from.id, missing.expired, 0);
+        }
+    }
+
+    fn renumber(self: &Arc<Self>, expected: Checkpoint, number: Option<u64>) -> bool {
+        self.update(|state| {
+            let current = state.checkpoint.current();
+            let applies = number.is_some() && (current.id, current.number) == (expected.id, expected.number);
+            if applies {
+                state.handle(Event::Renumbered(number));
+            }
+            applies
+        })
+    }
+
+    fn move_to(&self, state: &mut WorkerState, to: Checkpoint, by: Mover) {
+        let from = state.checkpoint.current().id;
+        if from != to.id {
+            self.note(What::Moved { by, from, to: to.id });
+        }
+        state.checkpoint.move_to(to, by == Mover::Hand);
+        state.reported_to = MessageId::MIN;
+        state.handle(Event::Seek(to));
+    }
+
+    // Status.
+
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.state.lock().is_closed
     }
 
     #[must_use]
     pub fn in_flight(&self) -> u64 {
-        self.in_flight.load(Ordering::Relaxed)
+        self.state.lock().calls.iter().map(|(_, call)| u64::from(call.messages)).sum()
     }
 
-    /// It rests although `last` is committed and not read, and did so when it was asked before. `last` is that of the partition.
-    pub fn rests_on_work(worker: &Arc<Self>, last: Option<MessageId>) -> bool {
-        let progress = worker.lock();
-        let has_work = progress
-            .scanner
-            .as_ref()
-            .is_some_and(|scanner| !scanner.is_hand_empty() || last.is_some_and(|last| last >= scanner.scanned_to()));
-        let may_work =
-            !progress.blocked && !progress.flights.is_blocked() && progress.flights.is_empty() && progress.letter.is_none();
-        drop(progress);
-        let rests = has_work
-            && may_work
-            && worker.turn.is_idle()
-            && !worker.shared.is_held(worker.partition)
-            && worker.shared.has_endpoint(worker.partition);
-        worker.rested.swap(rests, Ordering::Relaxed) && rests
+    pub(super) fn obstacles(&self) -> Vec<Obstacle> {
+        self.state.lock().delivery.obstacles(Instant::now()).collect()
     }
 
-    /// No more calls and no more checkpoints of this worker.
-    pub(super) fn close(&self) {
-        self.lock().closed = true;
+    pub(super) fn is_retrying(&self) -> bool {
+        let state = self.state.lock();
+        state.suspended_until.is_some() || state.checkpoint.current().attempts > 0 || state.delivery.obstacles(Instant::now()).next().is_some()
     }
 
-    /// What is asked of it from now on counts no more: if its partition is still read, another one reads it.
     #[must_use]
-    pub fn is_closed(&self) -> bool {
-        self.lock().closed
+    pub fn standing(&self, id: MessageId) -> Standing {
+        let (state, now) = (self.state.lock(), Instant::now());
+        Standing {
+            is_finished: state.delivery.is_finished(id),
+            began: state.checkpoint.current().began,
+            obstacle: state.delivery.obstacle_for(id, now),
+            span_is_full: state.delivery.span_left() == 0 && id > state.delivery.read_position().id,
+            calls_are_full: !state.delivery.can_call(),
+            pace: state.rate_limited_until.filter(|until| *until > now).map(|until| until - now),
+            is_lingering: state.has_unread && !state.can_read(now),
+            calls: state.calls.iter().map(|(_, call)| call.clone()).collect(),
+        }
     }
 
-    pub(super) fn forget(&self) {
-        self.forgotten.store(true, Ordering::Release);
+    /// Whether the worker was idle despite having work at both this check and the previous one. `last` is the partition's newest id.
+    pub fn rests_on_work(&self, last: Option<MessageId>) -> bool {
+        let mut state = self.state.lock();
+        let is_stalled = matches!(state.turn, Turn::Idle | Turn::Parked)
+            && state.timer.is_none()
+            && state.delivery.has_work(last > Some(state.delivery.read_position().id), Instant::now())
+            && self.shared.why_no_calls(self.partition).is_none();
+        std::mem::replace(&mut state.was_stalled, is_stalled) && is_stalled
     }
 
-    pub(super) fn is_forgotten(&self) -> bool {
-        self.forgotten.load(Ordering::Acquire)
-    }
-}
-
-/// The id before this one: a position is inclusive, a checkpoint is what lies before it.
-#[must_use]
-pub const fn before(id: MessageId) -> MessageId {
-    if id.sequence > 0 {
-        MessageId::new(id.timestamp, id.sequence - 1)
-    } else if id.timestamp > 0 {
-        MessageId::new(id.timestamp - 1, i16::MAX)
-    } else {
-        MessageId::MIN
+    fn note(&self, what: What) {
+        self.shared.calls.note(Some(self.partition), what);
     }
 }

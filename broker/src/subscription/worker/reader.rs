@@ -1,0 +1,149 @@
+//! Carries out the reads that the state machine asks for, until it has a batch.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_protocol::id::MessageId;
+use hqueue_storage::store::StoreError;
+use tokio::time::Instant;
+
+use super::SubscriptionWorker;
+use super::state::{Turn, WorkerState};
+use crate::partition::{Hole, MessageScanner};
+use crate::subscription::batch::Batch;
+use crate::subscription::buffer::{Scan, ScanBuffer};
+use crate::subscription::call_log::What;
+use crate::subscription::delivery::{Action, Capacity, Effect, Event};
+
+const STORE_ERROR_BACKOFF: Duration = Duration::from_secs(1);
+
+/// A sender's access to a worker's messages.
+#[derive(Debug)]
+pub struct BatchReader<'a> {
+    worker: &'a Arc<SubscriptionWorker>,
+    capacity: Capacity,
+}
+
+impl<'a> BatchReader<'a> {
+    pub const fn new(worker: &'a Arc<SubscriptionWorker>, capacity: Capacity) -> Self {
+        Self { worker, capacity }
+    }
+
+    /// Requires the worker's turn. A turn has at most one read and one reload, which bounds its time and memory.
+    pub async fn next_batch(&self, endpoint: &Arc<str>) -> Option<Batch> {
+        let SubscriptionWorker { shared, partition, .. } = &**self.worker;
+        let (mut has_read, mut has_reloaded) = (false, false);
+        loop {
+            let (action, epoch) = {
+                let (mut state, now) = (self.worker.state.lock(), Instant::now());
+                (state.turn, state.suspended_until) = (Turn::Running, None);
+                if state.is_closed || shared.is_suspended(*partition) {
+                    return None;
+                } else if state.redelivery.is_some() {
+                    return state.start_redelivery(self.capacity, endpoint);
+                }
+                let can_read = !has_read && state.can_read(now);
+                match state.delivery.poll(self.capacity, can_read, now)? {
+                    Action::Send(request) => return state.start_call(request, endpoint, None),
+                    action => (action, state.epoch),
+                }
+            };
+            let result = match action {
+                Action::Read(messages) => {
+                    has_read = true;
+                    self.read(messages, epoch).await
+                }
+                Action::Reload(ids) if !std::mem::replace(&mut has_reloaded, true) => Box::pin(self.reload(ids, epoch)).await,
+                Action::Reload(_) | Action::Send(_) => return None,
+            };
+            if let Err(error) = result {
+                // `NotHeld` is a normal part of a handover.
+                if !matches!(error, StoreError::NotHeld { .. }) {
+                    shared.note_error(&format!("partition {partition} cannot be read: {error}"));
+                }
+                let mut state = self.worker.state.lock();
+                (state.buffer, state.has_unread, state.suspended_until) = (None, true, Some(Instant::now() + STORE_ERROR_BACKOFF));
+                return None;
+            }
+        }
+    }
+
+    /// Fills the buffer in the background if the worker is reading a backlog.
+    pub fn prefetch(&self) {
+        let (shared, bytes) = (&self.worker.shared, self.capacity.bytes);
+        let state = self.worker.state.lock();
+        let messages = self.capacity.messages.min(state.delivery.span_left());
+        let is_useful = |buffer: &&Arc<ScanBuffer>| buffer.should_prefetch(messages, bytes) && shared.cache.has_room(2 * bytes);
+        let Some(buffer) = state.buffer.as_ref().filter(is_useful).cloned() else { return };
+        drop(state);
+        let worker = Arc::clone(self.worker);
+        shared.scope.spawn(async move {
+            let _memory = worker.shared.budget.reserve(bytes).await;
+            buffer.fill(messages, bytes).await;
+            worker.schedule(worker.state.lock());
+        });
+    }
+
+    async fn read(&self, messages: u32, epoch: u64) -> Result<(), StoreError> {
+        let Some(buffer) = self.if_current(epoch, |state| self.begin_read(state)) else { return Ok(()) };
+        let scan = buffer.next(messages, self.capacity.bytes).await?;
+        self.worker.shared.budget.record_read(self.capacity.bytes, scan.bytes() + buffer.bytes());
+        self.if_current(epoch, |state| {
+            if !scan.at_end {
+                (state.has_unread, state.linger_until) = (true, None);
+            }
+            // A dropped buffer makes the next scanner find the same holes again.
+            let end = scan.holes.last().map(|(_, to)| *to);
+            if end.is_none_or(|end| end > state.reported_to) {
+                state.reported_to = end.unwrap_or(state.reported_to);
+                self.report(state, scan.holes, scan.missing.expired, scan.missing.damaged);
+            }
+            state.handle(Event::Read(scan.chunk));
+        });
+        Ok(())
+    }
+
+    fn begin_read(&self, state: &mut WorkerState) -> Arc<ScanBuffer> {
+        // Cleared first, so that a commit during the read sets it again.
+        state.has_unread = false;
+        let buffer = state.buffer.take().unwrap_or_else(|| {
+            let start = state.delivery.read_position();
+            let mut scanner = self.scanner(state, start.id.successor(), MessageId::MAX);
+            scanner.reset(start.id.successor(), start.number);
+            Arc::new(ScanBuffer::new(scanner))
+        });
+        Arc::clone(state.buffer.insert(buffer))
+    }
+
+    async fn reload(&self, ids: RangeInclusive<MessageId>, epoch: u64) -> Result<(), StoreError> {
+        let (from, to) = ids.into_inner();
+        let mut scanner = self.scanner(&self.worker.state.lock(), from, to.successor());
+        scanner.fill_cold(1, self.capacity.bytes).await?;
+        let Scan { mut chunk, missing, holes, at_end, .. } = Scan::run(&mut scanner, u32::MAX, self.capacity.bytes).await?;
+        chunk.end.id = if at_end { to } else { chunk.end.id.min(to) };
+        self.if_current(epoch, |state| {
+            if let Some(Effect::Lost(lost)) = state.handle(Event::Reloaded { from, chunk }) {
+                // Truncated messages and removed dead letters also disappear, but have not expired.
+                let damaged = lost.min(missing.damaged);
+                let has_expired = missing.expired > 0 || (missing.truncated == 0 && !state.filter.hides_messages());
+                self.report(state, holes, if has_expired { lost - damaged } else { 0 }, damaged);
+            }
+        });
+        Ok(())
+    }
+
+    /// Skips the change if the worker was repositioned since `epoch`.
+    fn if_current<T>(&self, epoch: u64, change: impl FnOnce(&mut WorkerState) -> T) -> Option<T> {
+        self.worker.update(|state| (state.epoch == epoch).then(|| change(state)))
+    }
+
+    fn scanner(&self, state: &WorkerState, from: MessageId, stop: MessageId) -> MessageScanner {
+        MessageScanner::new(Arc::clone(&self.worker.store), self.worker.partition, state.filter.clone(), from, stop)
+    }
+
+    fn report(&self, state: &WorkerState, holes: Vec<Hole>, expired: u64, damaged: u64) {
+        holes.into_iter().for_each(|(from, to)| self.worker.note(What::Missed { from, to }));
+        self.worker.shared.count_missing(self.worker.partition, state.checkpoint.current().id, expired, damaged);
+    }
+}
