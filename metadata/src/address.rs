@@ -3,11 +3,10 @@
 use std::net::Ipv6Addr;
 
 use hqueue_protocol::generated::TRegistration;
-use hqueue_protocol::text::is_keyword;
 use serde::{Deserialize, Serialize};
 
 use crate::record::{Record, from_json, text};
-use crate::{ProtocolChoice, SubscriptionOptions, TransportChoice};
+use crate::{Connections, ProtocolChoice, SubscriptionOptions, TransportChoice};
 
 /// The most connections that an endpoint can ask for.
 pub const MAX_CONNECTIONS: u16 = 256;
@@ -44,7 +43,7 @@ pub struct AddressRecord {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub protocol: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub connections: Option<u16>,
+    pub connections: Option<Connections>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tls: bool,
     /// The id that `unsubscribe` takes. A hand-written registration has none, and is identified by its session.
@@ -55,13 +54,12 @@ pub struct AddressRecord {
 impl AddressRecord {
     /// Validates the endpoint of a `subscribe` request, which is given the registration `id`.
     pub fn from_registration(request: &TRegistration, id: i64) -> Result<Self, String> {
-        let connections = request.connections.as_deref().filter(|text| !text.is_empty() && !is_keyword(text, "auto"));
-        let connections = connections.map(|text| text.trim().parse().map_err(|_| invalid_connections(format!("{text:?}"))));
+        let connections = request.connections.as_deref().filter(|text| !text.is_empty()).map(str::parse::<Connections>);
         Self {
             address: request.address.clone().unwrap_or_default(),
             transport: request.transport.clone(),
             protocol: request.protocol.clone(),
-            connections: connections.transpose()?,
+            connections: connections.transpose().map_err(|error| error.to_string())?,
             tls: false,
             registration: Some(id),
         }
@@ -72,10 +70,7 @@ impl AddressRecord {
     pub fn dialect(&self) -> Result<(TransportChoice, ProtocolChoice), String> {
         let mut options = SubscriptionOptions::default();
         for (name, value) in [("transport", &self.transport), ("protocol", &self.protocol)] {
-            value
-                .iter()
-                .try_for_each(|value| options.set(name, &value.trim().to_ascii_lowercase()))
-                .map_err(|error| error.to_string())?;
+            value.iter().try_for_each(|value| options.set(name, value)).map_err(|error| error.to_string())?;
         }
         Ok((options.transport, options.protocol))
     }
@@ -84,16 +79,11 @@ impl AddressRecord {
         self.address = self.address.trim().to_owned();
         check_address(&self.address)?;
         self.dialect()?;
-        match self.connections {
-            Some(n) if !(1..=MAX_CONNECTIONS).contains(&n) => Err(invalid_connections(n)),
-            _ if self.tls => Err("the address asks for TLS, which brokers do not support for endpoints".to_owned()),
-            _ => Ok(self),
+        if self.tls {
+            return Err("the address asks for TLS, which brokers do not support for endpoints".to_owned());
         }
+        Ok(self)
     }
-}
-
-fn invalid_connections(n: impl std::fmt::Display) -> String {
-    format!("{n} connections: expected 1 to {MAX_CONNECTIONS}")
 }
 
 impl Record for AddressRecord {

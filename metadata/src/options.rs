@@ -1,54 +1,55 @@
-//! What can be set for a subscription: every option with its effect, unit, default and limits.
+//! Subscription options, each with its effect, unit, default and limits.
 
 use std::time::Duration;
 
+use hqueue_protocol::text::{is_keyword, keyword, trim};
 use hqueue_protocol::wire::{Protocol, Transport};
+use hqueue_protocol::{duration, size};
 use serde::{Deserialize, Serialize};
 
 /// How a subscription is served.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 pub struct SubscriptionOptions {
-    /// The wait before the first repetition of a failed call; it doubles with each failure. Default 1 s, 10 ms to `retry-max`.
+    /// Backoff before the first retry; it doubles with each failure. Default 1 s, 10 ms to `retry-max`.
     #[serde(with = "milliseconds")]
     pub retry_min: Duration,
-    /// The longest wait between repetitions. Default 60 s, at most 1 h.
+    /// Maximum backoff between retries. Default 60 s, at most 1 h.
     #[serde(with = "milliseconds")]
     pub retry_max: Duration,
-    /// How long a call may take, from its first byte to the last of its answer. Default 30 s, 100 ms to 1 h.
+    /// Timeout of one call. Default 30 s, 100 ms to 1 h.
     #[serde(with = "milliseconds")]
     pub call_timeout: Duration,
-    /// How the endpoint's messages are told apart: auto (found out), buffered or framed. Default auto.
+    /// Thrift transport of the endpoint. Default auto.
     pub transport: TransportChoice,
-    /// How the endpoint's values are encoded: auto (found out), binary or compact. Default auto.
+    /// Thrift protocol of the endpoint. Default auto.
     pub protocol: ProtocolChoice,
-    /// Most messages in a call. Default 1,000, 1 to 100,000.
+    /// Maximum messages per call; slow handlers get fewer. Default 1,000, 1 to 100,000.
     pub batch_messages: u32,
-    /// Most bytes in a call, unless a single message is larger. Default 1,048,576, 1,024 to 16,000,000.
+    /// Maximum bytes per call, unless a single message is larger. Default 1,048,576, 1,024 to 16,000,000.
     pub batch_bytes: u32,
-    /// How often a batch is tried before the message that it fails by is looked for. Default 16, 1 to 1,000,000.
+    /// Failed attempts after which a message is poison. Default 16, 1 to 1,000,000.
     pub max_attempts: u32,
-    /// What becomes of a message that cannot be consumed. Default dead-letter.
+    /// What to do with a poison message. Default dead-letter.
     pub on_poison: OnPoison,
-    /// After so many dead letters without a success between them nothing more is dead-lettered: the consumer fails at everything.
-    /// Default 10, 1 to 1,000,000.
+    /// Stop dead-lettering after this many dead letters without a successful call. Default 10, 1 to 1,000,000.
     pub max_dead_in_a_row: u32,
-    /// Most messages in flight, over all endpoints of a broker; 0: two batches for each connection. Default 0, at most 10,000,000.
+    /// Maximum messages in flight, over all endpoints; 0 is unlimited. Default 0, at most 10,000,000.
     pub window_messages: u32,
-    /// Most bytes in flight, over all endpoints of a broker, unless a single message is larger. Default 33,554,432, 1,024 to 1,073,741,824.
+    /// Maximum bytes in flight, over all endpoints. Default 33,554,432, 1,024 to 1,073,741,824.
     pub window_bytes: u32,
-    /// How long a new message waits for others, to be sent in one call with them; a backlog is sent without pauses. Default 0, at most 5 s.
+    /// How long a new message waits to be batched with others. Default 0, at most 5 s.
     #[serde(with = "milliseconds")]
     pub linger: Duration,
-    /// Most messages a second, for each broker; 0: as many as it takes. Default 0.
+    /// Maximum messages per second; 0 is unlimited. Default 0.
     pub rate_messages: u32,
-    /// Most bytes a second, for each broker; 0: as many as it takes. Default 0.
+    /// Maximum bytes per second; 0 is unlimited. Default 0.
     pub rate_bytes: u32,
-    /// Whether messages of a partition are consumed in order. Default partition.
+    /// Which messages are delivered in order; key uses the hq-key header. Default partition.
     pub ordering: Ordering,
-    /// Without order: calls of one partition in flight. Default 4, 1 to 16.
+    /// Calls in flight per partition, with --ordering none. Default 4, 1 to 16.
     pub calls: u32,
-    /// Without order: most messages between the checkpoint and the furthest that was sent. Default 2,000, 1 to 1,000,000.
+    /// How many messages delivery may run ahead of the checkpoint, with --ordering key or none. Default 2,000, 1 to 1,000,000.
     pub max_span: u32,
 }
 
@@ -59,8 +60,10 @@ pub enum Ordering {
     /// One call in flight for a partition.
     #[default]
     Partition,
-    /// Several: a batch that fails comes back while others go on.
+    /// Several calls in flight. A failing message is retried while the others continue.
     None,
+    /// Messages with the same `hq-key` header are in order. Different keys run in parallel.
+    Key,
 }
 
 /// What becomes of a message that its subscriber fails at again and again.
@@ -118,13 +121,6 @@ pub enum ProtocolChoice {
 }
 
 impl TransportChoice {
-    fn from_name(name: &str) -> Option<Self> {
-        [("auto", Self::Auto), ("buffered", Self::Buffered), ("framed", Self::Framed)]
-            .into_iter()
-            .find(|(n, _)| *n == name)
-            .map(|(_, c)| c)
-    }
-
     #[must_use]
     pub const fn known(self) -> Option<Transport> {
         match self {
@@ -136,13 +132,6 @@ impl TransportChoice {
 }
 
 impl ProtocolChoice {
-    fn from_name(name: &str) -> Option<Self> {
-        [("auto", Self::Auto), ("binary", Self::Binary), ("compact", Self::Compact)]
-            .into_iter()
-            .find(|(n, _)| *n == name)
-            .map(|(_, c)| c)
-    }
-
     #[must_use]
     pub const fn known(self) -> Option<Protocol> {
         match self {
@@ -153,8 +142,8 @@ impl ProtocolChoice {
     }
 }
 
-/// The names of all options, as they stand on the command line.
-pub const OPTION_NAMES: [&str; 18] = [
+/// The names of all options, as written on the command line.
+pub const OPTION_NAMES: &[&str] = &[
     "retry-min",
     "retry-max",
     "call-timeout",
@@ -173,96 +162,76 @@ pub const OPTION_NAMES: [&str; 18] = [
     "ordering",
     "calls",
     "max-span",
+    "connections",
 ];
 
-/// An option that cannot be set so.
+/// An invalid option.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OptionError {
-    #[error("there is no option {0:?}; the options are {names}", names = OPTION_NAMES.join(", "))]
+    #[error("unknown option {0:?}; the options are {names}", names = OPTION_NAMES.join(", "))]
     Unknown(String),
-    #[error("{value:?} is no value for {name}: {wanted}")]
+    #[error("invalid value {value:?} for {name}: expected {wanted}")]
     BadValue { name: String, value: String, wanted: &'static str },
     #[error("retry-min ({min:?}) is longer than retry-max ({max:?})")]
     RetryOrder { min: Duration, max: Duration },
 }
 
 impl SubscriptionOptions {
-    /// Sets one option from its text.
+    /// Sets one option from its text. Names and keywords ignore letter case.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
+        use {ProtocolChoice as P, TransportChoice as T};
         let bad = |wanted| OptionError::BadValue { name: name.to_owned(), value: value.to_owned(), wanted };
-        match name {
-            "retry-min" => {
-                self.retry_min = duration(value, 10, 3_600_000)
-                    .ok_or_else(|| bad("a length of time from 10ms to 1h: a whole number and ms, s, m, h or d"))?;
-            }
-            "retry-max" => {
-                self.retry_max = duration(value, 10, 3_600_000)
-                    .ok_or_else(|| bad("a length of time from 10ms to 1h: a whole number and ms, s, m, h or d"))?;
-            }
-            "call-timeout" => {
-                self.call_timeout = duration(value, 100, 3_600_000)
-                    .ok_or_else(|| bad("a length of time from 100ms to 1h: a whole number and ms, s, m, h or d"))?;
-            }
+        let number =
+            |min: u32, max, wanted| trim(value).parse().ok().filter(|n| (min..=max).contains(n)).ok_or_else(|| bad(wanted));
+        let bytes = |min: u32, max, wanted| {
+            size::parse(value)
+                .ok()
+                .and_then(|n| u32::try_from(n).ok())
+                .filter(|n| (min..=max).contains(n))
+                .ok_or_else(|| bad(wanted))
+        };
+        // Truncated to what is stored.
+        let time = |min_ms: u64, max_ms, wanted| {
+            let ms = duration::parse(value).ok().and_then(|time| u64::try_from(time.as_millis()).ok());
+            ms.filter(|ms| (min_ms..=max_ms).contains(ms)).map(Duration::from_millis).ok_or_else(|| bad(wanted))
+        };
+        match OPTION_NAMES.iter().copied().find(|known| is_keyword(name, known)).unwrap_or_default() {
+            "retry-min" => self.retry_min = time(10, 3_600_000, "a duration from 10ms to 1h")?,
+            "retry-max" => self.retry_max = time(10, 3_600_000, "a duration from 10ms to 1h")?,
+            "call-timeout" => self.call_timeout = time(100, 3_600_000, "a duration from 100ms to 1h")?,
+            "linger" => self.linger = time(0, 5000, "a duration from 0ms to 5s")?,
+            "batch-messages" => self.batch_messages = number(1, 100_000, "a number from 1 to 100000")?,
+            "batch-bytes" => self.batch_bytes = bytes(1024, 16_000_000, "a size from 1024 to 16000000 bytes")?,
+            "max-attempts" => self.max_attempts = number(1, 1_000_000, "a number from 1 to 1000000")?,
+            "max-dead-in-a-row" => self.max_dead_in_a_row = number(1, 1_000_000, "a number from 1 to 1000000")?,
+            "window-messages" => self.window_messages = number(0, 10_000_000, "a number from 0 to 10000000")?,
+            "window-bytes" => self.window_bytes = bytes(1024, 1 << 30, "a size from 1024 to 1073741824 bytes")?,
+            "rate-messages" => self.rate_messages = number(0, u32::MAX, "a number from 0 to 4294967295")?,
+            "rate-bytes" => self.rate_bytes = bytes(0, u32::MAX, "a size from 0 to 4294967295 bytes")?,
+            "calls" => self.calls = number(1, 16, "a number from 1 to 16")?,
+            "max-span" => self.max_span = number(1, 1_000_000, "a number from 1 to 1000000")?,
             "transport" => {
-                self.transport = TransportChoice::from_name(value).ok_or_else(|| bad("auto, buffered or framed"))?;
+                let choices = [("auto", T::Auto), ("buffered", T::Buffered), ("framed", T::Framed)];
+                self.transport = keyword(value, &choices).ok_or_else(|| bad("auto, buffered or framed"))?;
             }
             "protocol" => {
-                self.protocol = ProtocolChoice::from_name(value).ok_or_else(|| bad("auto, binary or compact"))?;
-            }
-            "batch-messages" => {
-                self.batch_messages = number(value, 1, 100_000).ok_or_else(|| bad("a number from 1 to 100000"))?;
-            }
-            "batch-bytes" => {
-                self.batch_bytes =
-                    number(value, 1024, 16_000_000).ok_or_else(|| bad("a number of bytes from 1024 to 16000000"))?;
-            }
-            "max-attempts" => {
-                self.max_attempts = number(value, 1, 1_000_000).ok_or_else(|| bad("a number from 1 to 1000000"))?;
+                let choices = [("auto", P::Auto), ("binary", P::Binary), ("compact", P::Compact)];
+                self.protocol = keyword(value, &choices).ok_or_else(|| bad("auto, binary or compact"))?;
             }
             "on-poison" => {
-                self.on_poison = match value {
-                    "dead-letter" => OnPoison::DeadLetter,
-                    "block" => OnPoison::Block,
-                    _ => return Err(bad("dead-letter or block")),
-                };
-            }
-            "max-dead-in-a-row" => {
-                self.max_dead_in_a_row = number(value, 1, 1_000_000).ok_or_else(|| bad("a number from 1 to 1000000"))?;
-            }
-            "window-messages" => {
-                self.window_messages = number(value, 0, 10_000_000).ok_or_else(|| bad("a number from 0 to 10000000"))?;
-            }
-            "window-bytes" => {
-                self.window_bytes =
-                    number(value, 1024, 1 << 30).ok_or_else(|| bad("a number of bytes from 1024 to 1073741824"))?;
-            }
-            "linger" => {
-                self.linger = duration(value, 0, 5000)
-                    .ok_or_else(|| bad("a length of time from 0ms to 5s: a whole number and ms, s, m, h or d"))?;
-            }
-            "rate-messages" => {
-                self.rate_messages = number(value, 0, u32::MAX).ok_or_else(|| bad("a number from 0 to 4294967295"))?;
-            }
-            "rate-bytes" => {
-                self.rate_bytes = number(value, 0, u32::MAX).ok_or_else(|| bad("a number of bytes from 0 to 4294967295"))?;
+                let choices = [("dead-letter", OnPoison::DeadLetter), ("block", OnPoison::Block)];
+                self.on_poison = keyword(value, &choices).ok_or_else(|| bad("dead-letter or block"))?;
             }
             "ordering" => {
-                self.ordering = match value {
-                    "partition" => Ordering::Partition,
-                    "none" => Ordering::None,
-                    _ => return Err(bad("partition or none")),
-                };
-            }
-            "calls" => self.calls = number(value, 1, 16).ok_or_else(|| bad("a number from 1 to 16"))?,
-            "max-span" => {
-                self.max_span = number(value, 1, 1_000_000).ok_or_else(|| bad("a number from 1 to 1000000"))?;
+                let choices = [("partition", Ordering::Partition), ("key", Ordering::Key), ("none", Ordering::None)];
+                self.ordering = keyword(value, &choices).ok_or_else(|| bad("partition, key or none"))?;
             }
             _ => return Err(OptionError::Unknown(name.to_owned())),
         }
         Ok(())
     }
 
-    /// Whether every option is within its limits, however it came here, and what concerns several at once.
+    /// Validates every option's limits, and the rules between options.
     pub fn check(&self) -> Result<(), OptionError> {
         let mut probe = Self::default();
         for (name, value) in self.limited() {
@@ -273,12 +242,10 @@ impl SubscriptionOptions {
         }
         Ok(())
     }
-}
 
-impl SubscriptionOptions {
     /// The options that have limits, as texts.
     fn limited(&self) -> [(&'static str, String); 13] {
-        let duration = hqueue_protocol::duration::format;
+        let duration = duration::format;
         [
             ("retry-min", duration(self.retry_min)),
             ("retry-max", duration(self.retry_max)),
@@ -297,16 +264,7 @@ impl SubscriptionOptions {
     }
 }
 
-fn number(text: &str, min: u32, max: u32) -> Option<u32> {
-    text.parse().ok().filter(|n| (min..=max).contains(n))
-}
-
-fn duration(text: &str, min_ms: u64, max_ms: u64) -> Option<Duration> {
-    let allowed = Duration::from_millis(min_ms)..=Duration::from_millis(max_ms);
-    hqueue_protocol::duration::parse(text).ok().filter(|d| allowed.contains(d))
-}
-
-/// Durations stand as whole milliseconds in the options node.
+/// Durations are stored as whole milliseconds in the options node.
 mod milliseconds {
     use std::time::Duration;
 

@@ -5,7 +5,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
 use crate::record::{Record, from_json};
-use crate::{OptionError, SubscriptionOptions};
+use crate::{OptionError, SubscriptionConfig};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -20,7 +20,7 @@ pub struct SubscriptionRecord {
     /// Sorted. Empty means all.
     pub partitions: Vec<i16>,
     #[serde(deserialize_with = "options")]
-    pub options: SubscriptionOptions,
+    pub options: SubscriptionConfig,
 }
 
 impl SubscriptionRecord {
@@ -50,10 +50,10 @@ impl Record for SubscriptionRecord {
 }
 
 /// String values go through the parsers of the command line, so a hand-written node can say `"30s"` or `"1 MiB"`.
-fn options<'de, D: Deserializer<'de>>(from: D) -> Result<SubscriptionOptions, D::Error> {
+fn options<'de, D: Deserializer<'de>>(from: D) -> Result<SubscriptionConfig, D::Error> {
     let entries = Map::deserialize(from)?.into_iter().map(|(name, value)| (name.to_ascii_lowercase().replace('_', "-"), value));
     let (strings, rest): (Map<_, _>, Map<_, _>) = entries.partition(|(_, value)| value.is_string());
-    let mut options = SubscriptionOptions::deserialize(Value::Object(rest)).map_err(Error::custom)?;
+    let mut options = SubscriptionConfig::deserialize(Value::Object(rest)).map_err(Error::custom)?;
     for (name, value) in &strings {
         match options.set(name, &value.as_str().unwrap_or_default().to_ascii_lowercase()) {
             Ok(()) | Err(OptionError::Unknown(_)) => {}

@@ -83,7 +83,7 @@ fn invalid_payloads_name_the_problem() {
         (address("a:1,b:2"), "a:1,b:2"),
         (address("{broken"), "cannot be read"),
         (address(r#"{"address":"h:1","transport":"x"}"#), "transport"),
-        (address(r#"{"address":"h:1","connections":0}"#), "0 connections"),
+        (address(r#"{"address":"h:1","connections":0}"#), "for connections"),
         (address(r#"{"address":"h:1","tls":true}"#), "TLS"),
         (TopicsRecord::from_payload(b"\xff").unwrap_err(), "UTF-8"),
         (TopicsRecord::from_payload(b"a,b").unwrap_err(), "cannot be read"),

@@ -10,7 +10,7 @@ use super::facts::{Facts, Held, Letter, Past};
 use super::verdict::{Reason, Verdict, Wait, explanation};
 use super::words;
 use crate::subscription::MessageState::{self, Blocked, DeadLettering, Ready};
-use crate::subscription::{Call, CallResult, Event, Obstacle, Mover, InFlightCall, Standing, What};
+use crate::subscription::{Call, CallResult, Event, InFlightCall, Mover, Obstacle, Standing, What};
 use crate::time::Moment;
 
 fn id(ms: i64) -> MessageId {
@@ -19,7 +19,16 @@ fn id(ms: i64) -> MessageId {
 
 fn standing(checkpoint: i64) -> Standing {
     Standing {
-is_finished: checkpoint >= 10, began: None, obstacle: None, span_is_full: false, calls_are_full: false, pace: None, is_lingering: false, calls: Vec::new() } }
+        is_finished: checkpoint >= 10,
+        began: None,
+        obstacle: None,
+        span_is_full: false,
+        calls_are_full: false,
+        pace: None,
+        is_lingering: false,
+        calls: Vec::new(),
+    }
+}
 
 /// Without attempts, the consumer was busy.
 fn obstacle(at: i64, state: MessageState, attempts: u32) -> Option<Obstacle> {
@@ -42,7 +51,8 @@ fn call(first: i64, last: i64, consumed_to: Option<i64>, result: CallResult) -> 
     Call {
         first: id(first),
         last: id(last),
-gaps: Vec::new(), consumed_to: consumed_to.map(id),
+        gaps: Vec::new(),
+        consumed_to: consumed_to.map(id),
         endpoint: "a:1".into(),
         attempt: 3,
         result,
@@ -64,7 +74,16 @@ fn moved(by: Mover, from: i64, to: i64) -> Past {
 
 fn on_its_way(first: i64, last: i64) -> InFlightCall {
     let (began, attempts) = (Moment(1_700_000_000_000), 2);
-    InFlightCall { first: id(first), last: id(last), gaps: Vec::new(), messages: 1, endpoint: "a:1".into(), began, attempts, is_redelivery: false }
+    InFlightCall {
+        first: id(first),
+        last: id(last),
+        gaps: Vec::new(),
+        messages: 1,
+        endpoint: "a:1".into(),
+        began,
+        attempts,
+        is_redelivery: false,
+    }
 }
 
 #[track_caller]
@@ -174,7 +193,11 @@ fn a_message_waits_for_the_nearest_obstacle() {
         (facts(5), "waiting next", None),
         (with(facts(5), |f, _| behind(f)), "waiting messages", Some(6)),
         (with(facts(5), |f, _| f.held = Some(Held::Paused)), "waiting paused", None),
-        (with(facts(5), |f, s| (f.held, s.obstacle) = (Some(Held::Disabled), obstacle(10, Blocked, 2))), "waiting disabled", None),
+        (
+            with(facts(5), |f, s| (f.held, s.obstacle) = (Some(Held::Disabled), obstacle(10, Blocked, 2))),
+            "waiting disabled",
+            None,
+        ),
         (with(facts(5), |f, _| f.held = Some(Held::Changing)), "waiting changing", None),
         (with(facts(5), |_, s| s.obstacle = obstacle(10, Blocked, 2)), "waiting blocked", None),
         (with(facts(5), |_, s| s.obstacle = obstacle(6, Blocked, 2)), "waiting blocked", Some(6)),
@@ -183,10 +206,10 @@ fn a_message_waits_for_the_nearest_obstacle() {
         (with(facts(5), |f, s| (f.endpoint, s.obstacle) = (None, obstacle(10, Ready, 3))), "waiting no_endpoint", None),
         (with(facts(5), |f, s| (f.endpoint_is_away, s.obstacle) = (true, obstacle(10, Ready, 3))), "waiting endpoint_away", None),
         (with(facts(5), |f, _| f.is_failing = true), "waiting failing", None),
-(with(facts(5), |_, s| s.obstacle = obstacle(10, Ready, 2)), "waiting retrying", None),
-(with(facts(5), |_, s| s.obstacle = obstacle(6, Ready, 2)), "waiting retrying", Some(6)),
-(with(facts(5), |_, s| s.obstacle = obstacle(10, Ready, 0)), "waiting busy", None),
-(with(facts(5), |_, s| s.span_is_full = true), "waiting span", None),
+        (with(facts(5), |_, s| s.obstacle = obstacle(10, Ready, 2)), "waiting retrying", None),
+        (with(facts(5), |_, s| s.obstacle = obstacle(6, Ready, 2)), "waiting retrying", Some(6)),
+        (with(facts(5), |_, s| s.obstacle = obstacle(10, Ready, 0)), "waiting busy", None),
+        (with(facts(5), |_, s| s.span_is_full = true), "waiting span", None),
         (with(facts(5), |_, s| s.pace = Some(Duration::from_secs(1))), "waiting rate_limit", None),
         (with(facts(5), |_, s| s.is_lingering = true), "waiting linger", None),
         (with(facts(5), |_, s| (s.calls, s.calls_are_full) = (vec![on_its_way(6, 8)], true)), "waiting call", Some(6)),
@@ -257,12 +280,12 @@ fn any(random: &mut fastrand::Rng) -> Facts {
     let gone = [None, None, Some(MissingReason::Expired), Some(MissingReason::Damaged)][random.usize(0..4)];
     let wanted = if gone.is_some() { None } else { Some(random.u8(0..4) > 0) };
     let checkpoint = random.i64(0..20);
-let state = [Ready, Blocked, DeadLettering][random.usize(0..3)];
+    let state = [Ready, Blocked, DeadLettering][random.usize(0..3)];
     let calls = if random.u8(0..3) == 0 { vec![on_its_way(checkpoint + 1, checkpoint + random.i64(1..9))] } else { Vec::new() };
     let maybe = |random: &mut fastrand::Rng, one_in: u8| random.u8(0..one_in) == 0;
     let standing = Standing {
         began: maybe(random, 3).then(|| id(random.i64(1..20).min(checkpoint))),
-obstacle: obstacle(random.i64(1..11), state, random.u32(0..3)).filter(|_| maybe(random, 2)),
+        obstacle: obstacle(random.i64(1..11), state, random.u32(0..3)).filter(|_| maybe(random, 2)),
         span_is_full: maybe(random, 5),
         calls_are_full: !calls.is_empty(),
         pace: maybe(random, 8).then(|| Duration::from_millis(5)),

@@ -60,7 +60,9 @@ impl TopicFilter {
     }
 
     #[must_use]
-    pub const fn hides_messages(&self) -> bool { self.letters.is_some() }
+    pub const fn hides_messages(&self) -> bool {
+        self.letters.is_some()
+    }
 
     #[must_use]
     pub fn topics(&self) -> &Arc<[Vec<u8>]> {

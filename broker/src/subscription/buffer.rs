@@ -76,7 +76,7 @@ impl ScanBuffer {
         let scan = Scan::run(&mut scanner, messages, bytes).await;
         self.bytes.fetch_add((scanner.buffered_bytes() + scan.as_ref().map_or(0, Scan::bytes)).wrapping_sub(held), Relaxed);
         let has_backlog = scan.as_ref().is_ok_and(|scan| !scan.at_end && (scan.was_cold || self.has_backlog.load(Relaxed)));
-self.has_backlog.store(has_backlog, Relaxed);
+        self.has_backlog.store(has_backlog, Relaxed);
         self.input.send(scan).await.is_ok()
     }
 
@@ -95,6 +95,8 @@ self.has_backlog.store(has_backlog, Relaxed);
 
     /// Whether the next chunk would probably have to wait for the store.
     pub(super) fn should_prefetch(&self, messages: u32, bytes: usize) -> bool {
-        self.has_backlog.load(Relaxed) && !self.input.is_full() && self.scanner.try_lock().is_ok_and(|scanner| !scanner.holds(messages, bytes))
+        self.has_backlog.load(Relaxed)
+            && !self.input.is_full()
+            && self.scanner.try_lock().is_ok_and(|scanner| !scanner.holds(messages, bytes))
     }
 }

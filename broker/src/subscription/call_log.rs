@@ -142,14 +142,16 @@ impl CallLog {
         ring.events.push_back(entry);
         while ring.calls > KEPT || ring.events.len() - ring.calls > KEPT || ring.gaps > KEPT_GAPS {
             let Some(oldest) = ring.events.pop_front() else { break };
-ring.gaps -= oldest.event.what.gaps();
+            ring.gaps -= oldest.event.what.gaps();
             ring.calls -= usize::from(oldest.event.what.is_call());
         }
     }
 }
 
 impl What {
-const fn gaps(&self) -> usize { if let Self::Call(call) = self { call.gaps.len() } else { 0 } }
+    const fn gaps(&self) -> usize {
+        if let Self::Call(call) = self { call.gaps.len() } else { 0 }
+    }
 
     const fn is_call(&self) -> bool {
         matches!(self, Self::Call(_))
@@ -212,7 +214,8 @@ mod tests {
     fn call(first: i64, last: i64) -> What {
         What::Call(Call {
             first: id(first),
-            last: id(last), gaps: Vec::new(),
+            last: id(last),
+            gaps: Vec::new(),
             consumed_to: Some(id(last)),
             endpoint: "a:1".into(),
             attempt: 1,

@@ -173,8 +173,13 @@ mod tests {
 
     #[test]
     fn grows_only_while_throughput_improves() {
-        for (threads, partitions, expected) in [(1, 32, 1), (4, 32, 4), (20, 500, 32), (64, 18, 18), (64, 1, 1), (999, 999, 256)] {
-            assert_eq!(settles_at(threads, partitions, Duration::from_millis(50)), expected, "{threads} threads, {partitions} partitions");
+        for (threads, partitions, expected) in [(1, 32, 1), (4, 32, 4), (20, 500, 32), (64, 18, 18), (64, 1, 1), (999, 999, 256)]
+        {
+            assert_eq!(
+                settles_at(threads, partitions, Duration::from_millis(50)),
+                expected,
+                "{threads} threads, {partitions} partitions"
+            );
         }
     }
 

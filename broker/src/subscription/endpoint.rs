@@ -33,7 +33,7 @@ pub struct EndpointSpec {
     pub registration: i64,
     pub transport: TransportChoice,
     pub protocol: ProtocolChoice,
-    pub connections: Option<u16>,
+    pub connections: Option<Connections>,
 }
 
 /// The partitions that an endpoint accepts, sorted. `None` means all.
@@ -48,12 +48,12 @@ impl EndpointSpec {
 
     fn concurrency(&self, options: &SubscriptionConfig) -> ConcurrencyLimit {
         let calls = if options.ordering == Ordering::None { options.calls } else { 1 };
-        let (limit, is_auto) = match (self.connections, options.connections) {
-            (Some(n), Some(_)) | (None, Some(Connections::Fixed(n))) => (n.into(), false),
-            (None, Some(Connections::Auto)) => (calls, true),
-            // Stored without the option. Key ordering is pointless on one connection, and is newer than such subscriptions.
-            (None, None) => (calls, options.ordering == Ordering::Key),
-            (Some(n), None) => (calls.max(n.into()), false),
+        let (limit, is_auto) = match self.connections.or(options.connections) {
+            Some(Connections::Auto) => (calls, true),
+            Some(Connections::Fixed(n)) if options.connections.is_some() => (n.into(), false),
+            // A subscription that is stored without the option gets at least `--calls` connections.
+            Some(Connections::Fixed(n)) => (calls.max(n.into()), false),
+            None => (calls, options.ordering == Ordering::Key),
         };
         ConcurrencyLimit::new(limit, is_auto, Instant::now())
     }

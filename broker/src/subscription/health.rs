@@ -168,7 +168,7 @@ mod tests {
         }
         let call = health.begin();
         assert!(health.end(call, End::Silent(Silence::Broken), 0), "it ended alone");
-health.on_ping_answered();
+        health.on_ping_answered();
         assert!(!health.is_serial());
     }
 

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 use super::batch_size::BatchSizer;
 use super::caller::Caller;
 use super::concurrency::{ConcurrencyLimit, Sample};
-use super::health::{End, Health, CallStart};
+use super::health::{CallStart, End, Health};
 use super::outcome::Outcome;
 use super::worker::SubscriptionWorker;
 
@@ -43,7 +43,11 @@ pub(super) enum Start {
 /// What a sender does next.
 #[derive(Debug)]
 pub(super) enum Job {
-    Serve { worker: Arc<SubscriptionWorker>, messages: u32, connections: u32 },
+    Serve {
+        worker: Arc<SubscriptionWorker>,
+        messages: u32,
+        connections: u32,
+    },
     /// Find out whether the endpoint is up again.
     Ping,
 }
@@ -173,7 +177,12 @@ impl Pool {
     /// `None` if the endpoint has failed or was closed while the batch was being read.
     pub(super) fn begin_call(&mut self, messages: u32) -> Option<Ticket> {
         let must_wait = self.health.is_down() || (self.health.is_serial() && self.senders > 1);
-        (!self.is_closed && !must_wait).then(|| Ticket { started: Instant::now(), messages, health: self.health.begin(), is_overdue: false })
+        (!self.is_closed && !must_wait).then(|| Ticket {
+            started: Instant::now(),
+            messages,
+            health: self.health.begin(),
+            is_overdue: false,
+        })
     }
 
     /// Under `auto`, a call that hangs does not count against the limit, so that other partitions and keys continue.
@@ -201,7 +210,8 @@ impl Pool {
         let mut end = End::Answered;
         match *outcome {
             Outcome::Consumed(messages) => {
-                let sample = Sample { started, messages, in_flight: self.health.calls(), work_is_waiting: self.is_work_waiting() };
+                let sample =
+                    Sample { started, messages, in_flight: self.health.calls(), work_is_waiting: self.is_work_waiting() };
                 self.concurrency.record(sample, now);
                 self.sizer.on_success(messages, now - started);
                 self.last_call_time = Some(now - started);
@@ -267,7 +277,7 @@ impl Pool {
     /// Only an endpoint's sole connection may reconnect without a probe.
     fn is_usable(&self, connection: &mut Connection) -> bool {
         let is_sole = if self.health.is_down() { self.senders == 1 } else { self.open() == 1 && !self.is_probing };
-connection.is_new || is_sole || connection.caller.is_connected()
+        connection.is_new || is_sole || connection.caller.is_connected()
     }
 }
 

@@ -45,10 +45,12 @@ impl MessageSender {
     pub(super) async fn run(mut self) {
         let endpoint = Arc::clone(&self.endpoint);
         loop {
-if endpoint.closed.is_cancelled() { endpoint.close(); }
+            if endpoint.closed.is_cancelled() {
+                endpoint.close();
+            }
             let is_standby = self.is_standby();
             let Some((job, connection)) = endpoint.pool().next_job(self.connection, is_standby) else { break };
-self.connection = connection;
+            self.connection = connection;
             match job {
                 Job::Serve { worker, messages, connections } => {
                     endpoint.dispatch();
@@ -79,9 +81,8 @@ self.connection = connection;
         BatchReader::new(next.as_ref().unwrap_or(worker), capacity).prefetch();
 
         trace::pushed(&shared.queue, &shared.name, &self.endpoint.address, batch.slices());
-        shared.counters.in_flight.fetch_add(batch.messages.into(), Ordering::Relaxed);
         let outcome = self.call(&mut batch, &mut ticket, &mut permits.memory).await;
-        shared.counters.record_call(&outcome, batch.messages, ticket.started.elapsed());
+        shared.counters.record_call(&outcome, ticket.started.elapsed());
         if !matches!(outcome, Outcome::Refused | Outcome::Busy) {
             permits.endpoint.ended(matches!(outcome, Outcome::Consumed(_)));
         }
@@ -138,7 +139,10 @@ self.connection = connection;
                 interval *= 2;
             } else if endpoint.shared.budget.is_contended() && endpoint.pool().should_abandon_write(ticket) {
                 // The handler cannot have seen an incomplete request.
-                return Outcome::unsent(format!("{} is not reading its request, and the broker needs the memory", endpoint.address));
+                return Outcome::unsent(format!(
+                    "{} is not reading its request, and the broker needs the memory",
+                    endpoint.address
+                ));
             }
             endpoint.pool().check_overdue(ticket);
             endpoint.dispatch();

@@ -27,7 +27,6 @@ use crate::cluster::Ownership;
 use crate::partition::TopicFilter;
 use crate::tasks::TaskScope;
 use crate::time::Moment;
-use hqueue_metadata::SubscriptionOptions;
 
 /// A dead-letter queue writes one letter at a time, so more would only hold memory.
 const CONCURRENT_DEAD_LETTERS: usize = 2;
@@ -80,21 +79,19 @@ pub struct SubscriptionCounters {
     pub busy: AtomicU64,
     /// The duration of all calls that got a reply.
     pub call_micros: AtomicU64,
-    pub in_flight: AtomicU64,
     pub expired: AtomicU64,
     pub damaged: AtomicU64,
     pub dead_lettered: AtomicU64,
 }
 
 impl SubscriptionCounters {
-    pub(super) fn record_call(&self, outcome: &Outcome, messages: u32, took: Duration) {
+    pub(super) fn record_call(&self, outcome: &Outcome, took: Duration) {
         let calls = match outcome {
             Outcome::Consumed(_) => &self.consumed,
             Outcome::Busy => &self.busy,
             Outcome::Failed(_) | Outcome::Refused | Outcome::NoAnswer { .. } => &self.failed,
         };
         calls.fetch_add(1, Ordering::Relaxed);
-        self.in_flight.fetch_sub(messages.into(), Ordering::Relaxed);
         if !matches!(outcome, Outcome::NoAnswer { .. }) {
             self.call_micros.fetch_add(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
         }

@@ -72,7 +72,12 @@ pub struct Subscription {
 
 impl Subscription {
     #[must_use]
-    pub fn new(shared: SubscriptionShared, record: SubscriptionRecord, store: Arc<dyn QueueStore>, waiters: Arc<CommitWaiters>) -> Self {
+    pub fn new(
+        shared: SubscriptionShared,
+        record: SubscriptionRecord,
+        store: Arc<dyn QueueStore>,
+        waiters: Arc<CommitWaiters>,
+    ) -> Self {
         Self {
             shared: Arc::new(shared),
             store,
@@ -246,7 +251,11 @@ impl Subscription {
         self.set_endpoints(Vec::new());
         let is_idle = self.draining().is_empty();
         if !is_idle && !was_retiring {
-            tracing::info!(queue = self.shared.queue, subscriber = self.shared.name, "new options apply after the calls in flight");
+            tracing::info!(
+                queue = self.shared.queue,
+                subscriber = self.shared.name,
+                "new options apply after the calls in flight"
+            );
         }
         is_idle
     }
@@ -311,7 +320,12 @@ impl Subscription {
     /// Open connections to the endpoints that are up.
     #[must_use]
     pub fn connections(&self) -> u32 {
-        self.endpoints().iter().map(|endpoint| endpoint.pool()).filter(|pool| !pool.health.is_down()).map(|pool| pool.open()).sum()
+        self.endpoints()
+            .iter()
+            .map(|endpoint| endpoint.pool())
+            .filter(|pool| !pool.health.is_down())
+            .map(|pool| pool.open())
+            .sum()
     }
 
     /// Under key ordering, keys whose oldest message has failed.
@@ -334,7 +348,9 @@ impl Subscription {
             SubscriptionState::Failing
         } else if endpoints.is_empty() && !self.is_retiring() {
             SubscriptionState::Waiting
-        } else if endpoints.iter().any(|endpoint| endpoint.pool().health.is_down()) || workers.iter().any(|worker| worker.is_retrying()) {
+        } else if endpoints.iter().any(|endpoint| endpoint.pool().health.is_down())
+            || workers.iter().any(|worker| worker.is_retrying())
+        {
             SubscriptionState::Retrying
         } else {
             SubscriptionState::Active

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 
 use clap::Args;
 use hqueue::{Position, SubscriberSpec};
-use hqueue_broker::SubscriptionOptions;
+use hqueue_broker::SubscriptionConfig;
 
 use super::subscription_options::Options;
 use crate::connection::Connection;
@@ -42,7 +42,7 @@ pub(crate) struct AddSubscriber {
 
 /// Whether those that were given go together.
 fn check(given: &BTreeMap<String, String>) -> Result<(), Failure> {
-    let mut all = SubscriptionOptions::default();
+    let mut all = SubscriptionConfig::default();
     given.iter().try_for_each(|(name, value)| all.set(name, value)).and_then(|()| all.check()).map_err(Failure::usage)
 }
 

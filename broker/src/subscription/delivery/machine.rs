@@ -51,7 +51,9 @@ impl Delivery {
         let mut effect = None;
         match event {
             Event::Read(chunk) => self.append(chunk),
-            Event::Reloaded { from, chunk } => effect = Some(self.pending.reload(from, chunk)).filter(|n| *n > 0).map(Effect::Lost),
+            Event::Reloaded { from, chunk } => {
+                effect = Some(self.pending.reload(from, chunk)).filter(|n| *n > 0).map(Effect::Lost)
+            }
             Event::Completed { call, reply, ids } => effect = self.complete(call, reply, ids, now),
             Event::DeadLettered(id) => {
                 self.pending.finish(|run| run.first == id && run.state == MessageState::DeadLettering);
@@ -206,7 +208,8 @@ impl Delivery {
         let selected = self.policy.select(&mut self.pending, head, capacity, |run| {
             run.attempts == 0 && (run.history == History::Suspect) == is_suspect && self.retry.is_due(run, self.calls, now)
         });
-        let mut request = Request { call: self.new_call(), slices: Vec::with_capacity(selected.len()), attempts, gaps: Vec::new() };
+        let mut request =
+            Request { call: self.new_call(), slices: Vec::with_capacity(selected.len()), attempts, gaps: Vec::new() };
         let mut next_offset = 0;
         for index in selected {
             let run = self.pending.runs_mut().get_mut(index)?;
@@ -298,7 +301,8 @@ impl Delivery {
 
     /// New options may shorten a backoff or unblock a message, but cause no extra attempt otherwise.
     fn reconfigure(&mut self, options: &SubscriptionOptions, now: Instant) {
-        (self.policy, self.max_attempts, self.on_poison) = (OrderingPolicy::new(options), options.max_attempts, options.on_poison);
+        (self.policy, self.max_attempts, self.on_poison) =
+            (OrderingPolicy::new(options), options.max_attempts, options.on_poison);
         self.retry.reconfigure(options);
         for run in self.pending.runs_mut() {
             match &mut run.state {

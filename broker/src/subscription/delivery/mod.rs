@@ -26,9 +26,16 @@ pub enum Event<'a> {
     /// The result of [`Action::Read`].
     Read(Chunk),
     /// The result of [`Action::Reload`].
-    Reloaded { from: MessageId, chunk: Chunk },
+    Reloaded {
+        from: MessageId,
+        chunk: Chunk,
+    },
     /// The result of [`Action::Send`]. `ids` lists the call's messages, except with [`Reply::All`].
-    Completed { call: CallId, reply: Reply, ids: &'a [MessageId] },
+    Completed {
+        call: CallId,
+        reply: Reply,
+        ids: &'a [MessageId],
+    },
     /// The dead letter of this message is stored, or the message no longer exists.
     DeadLettered(MessageId),
     /// The subscription has produced too many dead letters in a row.
@@ -57,7 +64,10 @@ pub enum Reply {
     /// The first message was permanently rejected.
     Rejected,
     /// A failed attempt. `is_outage`: the whole subscription is failing.
-    Failed { unanswered: bool, is_outage: bool },
+    Failed {
+        unanswered: bool,
+        is_outage: bool,
+    },
     /// The call was not made, or its failure cannot be blamed on its messages.
     Inconclusive,
 }
@@ -65,7 +75,11 @@ pub enum Reply {
 /// A consequence of an event that the worker has to carry out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    DeadLetter { id: MessageId, attempts: u32, was_rejected: bool },
+    DeadLetter {
+        id: MessageId,
+        attempts: u32,
+        was_rejected: bool,
+    },
     Blocked(MessageId),
     /// This many pending messages have disappeared from the store.
     Lost(u64),

@@ -45,7 +45,10 @@ pub enum MessageState {
     Ready,
     InFlight(CallId),
     /// `unanswered`: the last call got no reply, so a new endpoint may be tried at once.
-    Backoff { until: Instant, unanswered: bool },
+    Backoff {
+        until: Instant,
+        unanswered: bool,
+    },
     DeadLettering,
     Blocked,
 }
@@ -167,7 +170,8 @@ impl Pending {
                 attempts: 0,
             });
             self.end_offset += u64::from(count);
-            self.end = Position { id: last, number: self.end.number.filter(|_| !chunk.is_filtered).map(|n| n + u64::from(count)) };
+            self.end =
+                Position { id: last, number: self.end.number.filter(|_| !chunk.is_filtered).map(|n| n + u64::from(count)) };
         }
         self.end = Position { id: chunk.end.id.max(self.end.id), ..chunk.end };
     }

@@ -31,7 +31,12 @@ impl Fixture {
         let mut batch = PutBatch::default();
         numbers.clone().for_each(|n| batch.push(b"t", b"v", &[("hq-key", (n % self.keys).to_string().as_bytes())]));
         let slices = batch.seal(0, || id(numbers.next().unwrap())).into_iter().collect();
-        Chunk { slices, end: Position { id: id(last.min(*self.stored.end())), number: None }, is_filtered: false, expired_to: None }
+        Chunk {
+            slices,
+            end: Position { id: id(last.min(*self.stored.end())), number: None },
+            is_filtered: false,
+            expired_to: None,
+        }
     }
 
     fn next_call(&mut self) -> Option<(CallId, Vec<MessageId>)> {
@@ -49,7 +54,10 @@ impl Fixture {
                     Event::Reloaded { from, chunk: self.chunk(from, ids.end().timestamp.min(from.timestamp + 70)) }
                 }
                 Action::Send(request) => {
-                    return Some((request.call, request.slices.iter().flat_map(StoredSlice::messages).map(|m| m.unwrap().id).collect()));
+                    return Some((
+                        request.call,
+                        request.slices.iter().flat_map(StoredSlice::messages).map(|m| m.unwrap().id).collect(),
+                    ));
                 }
             };
             if let Some(Effect::Lost(lost)) = self.delivery.handle(event, self.now) {

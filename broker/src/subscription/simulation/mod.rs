@@ -18,7 +18,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use hqueue_metadata::{Checkpoint, Connections, OnPoison, Ordering as MessageOrder, SubscriptionConfig, SubscriptionOptions, SubscriptionRecord, paths};
+use hqueue_metadata::{
+    Checkpoint, Connections, OnPoison, Ordering as MessageOrder, SubscriptionConfig, SubscriptionOptions, SubscriptionRecord,
+    paths,
+};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::PutBatch;
 use hqueue_storage::memory::MemoryStore;
@@ -30,9 +33,9 @@ use tokio_util::task::TaskTracker;
 
 pub(in crate::subscription) use self::world::SimulatedCaller;
 use self::world::{Failure, Fate, Incarnation, Place, Ticks, Trouble, World};
+use super::budget::DeliveryBudget;
 use super::call_log::Calls;
 use super::checkpoint::CheckpointUpdater;
-use super::budget::DeliveryBudget;
 use super::endpoint::EndpointSpec;
 use super::shared::SubscriptionShared;
 use super::subscription::{Subscription, SubscriptionState};
@@ -41,8 +44,6 @@ use crate::cluster::{Lease, Ownership};
 use crate::explain::state_of;
 use crate::partition::{CommitWaiters, TopicFilter};
 use crate::tasks::TaskScope;
-use hqueue_metadata::paths;
-use hqueue_metadata::{OnPoison, Ordering as MessageOrder, SubscriptionOptions};
 
 const QUEUE: &str = "q";
 const NAME: &str = "s";
@@ -90,7 +91,17 @@ impl Simulation {
         fastrand::seed(seed);
         let world = Arc::new(World::new(seed, options.ordering, calm, options.call_timeout));
         let store = MemoryStore::new(Arc::new(Ticks(Arc::clone(&world))));
-        Self { world, store, options, connections: Some(Connections::Auto), partitions: PARTITIONS, keys: 6, budget: DeliveryBudget::new(1 << 30), lives: 0, broker: None }
+        Self {
+            world,
+            store,
+            options,
+            connections: Some(Connections::Auto),
+            partitions: PARTITIONS,
+            keys: 6,
+            budget: DeliveryBudget::new(1 << 30),
+            lives: 0,
+            broker: None,
+        }
     }
 
     /// Kills the broker, if there is one, and starts another.
@@ -101,11 +112,11 @@ impl Simulation {
             broker.scope.abort.cancel();
             self.store = self.store.restarted();
         }
-for partition in 0..self.partitions {
-let first = Checkpoint::at(MessageId::MIN).to_payload();
-self.world.lock().nodes.entry(paths::checkpoint(QUEUE, partition, NAME)).or_insert((first, 0));
-}
-self.lives += 1;
+        for partition in 0..self.partitions {
+            let first = Checkpoint::at(MessageId::MIN).to_payload();
+            self.world.lock().nodes.entry(paths::checkpoint(QUEUE, partition, NAME)).or_insert((first, 0));
+        }
+        self.lives += 1;
         let incarnation = Incarnation::new(&self.world);
         let scope = TaskScope {
             handle: Handle::current(),
@@ -141,11 +152,13 @@ self.lives += 1;
         ownership: Arc<Ownership>,
         unread: &Arc<Unread>,
     ) -> SubscriptionShared {
+        let mut config = SubscriptionConfig::default();
+        (config.base, config.connections) = (self.options.clone(), self.connections);
         SubscriptionShared::new(
             QUEUE.to_owned(),
             NAME.to_owned(),
             self.partitions,
-SubscriptionConfig { base: self.options.clone(), connections: self.connections },
+            config,
             TopicFilter::default(),
             Arc::new(CheckpointUpdater::new(Arc::new(incarnation.clone()), scope.clone())),
             scope.clone(),
@@ -153,7 +166,8 @@ SubscriptionConfig { base: self.options.clone(), connections: self.connections }
             ownership,
             Arc::new(incarnation.clone()),
             Some(Arc::clone(unread)),
-            Calls::new(&Arc::default()), Arc::clone(&self.budget),
+            Calls::new(&Arc::default()),
+            Arc::clone(&self.budget),
         )
     }
 
@@ -225,18 +239,20 @@ SubscriptionConfig { base: self.options.clone(), connections: self.connections }
     /// Puts messages with these fates.
     fn put(&self, partition: i16, fates: &[Fate]) {
         let mut batch = PutBatch::default();
-let keys: Vec<usize> = fates.iter().map(|_| fastrand::usize(..self.keys)).collect();
-for key in &keys { batch.push(b"t", b"v", &[("hq-key", key.to_string().as_bytes())][..usize::from(*key > 0)]); }
+        let keys: Vec<usize> = fates.iter().map(|_| fastrand::usize(..self.keys)).collect();
+        for key in &keys {
+            batch.push(b"t", b"v", &[("hq-key", key.to_string().as_bytes())][..usize::from(*key > 0)]);
+        }
         let broker = self.broker();
         // Before the commit wakes anybody.
         let append = broker.store.append(partition, batch).unwrap();
         let mut state = self.world.lock();
         state.fates.extend(append.ids.iter().zip(fates).map(|(id, fate)| ((partition, id), *fate)));
-for (id, key) in append.ids.iter().zip(keys).filter(|_| self.world.ordering != MessageOrder::None) {
-let lane = (partition, if self.world.ordering == MessageOrder::Key { key } else { 0 });
-let previous = state.last_in_lane.insert(lane, (partition, id));
-state.lanes.insert((partition, id), (lane, previous));
-}
+        for (id, key) in append.ids.iter().zip(keys).filter(|_| self.world.ordering != MessageOrder::None) {
+            let lane = (partition, if self.world.ordering == MessageOrder::Key { key } else { 0 });
+            let previous = state.last_in_lane.insert(lane, (partition, id));
+            state.lanes.insert((partition, id), (lane, previous));
+        }
         drop(state);
         broker.waiters.committed(partition);
     }
@@ -322,9 +338,9 @@ async fn schedule(seed: u64, ordering: MessageOrder) -> Vec<String> {
     let options = SubscriptionOptions { ordering, ..any_options(&mut random) };
     let blocks = options.on_poison == OnPoison::Block;
     let mut simulation = Simulation::new(seed, options.clone(), false);
-simulation.connections = [None, Some(Connections::Auto), Some(Connections::Fixed(3))][random.usize(0..3)];
-// The small budget forces constant eviction.
-simulation.budget = DeliveryBudget::new(if random.bool() { 1 << 30 } else { 2048 });
+    simulation.connections = [None, Some(Connections::Auto), Some(Connections::Fixed(3))][random.usize(0..3)];
+    // The small budget forces constant eviction.
+    simulation.budget = DeliveryBudget::new(if random.bool() { 1 << 30 } else { 2048 });
     simulation.restart().await;
     for _ in 0..random.usize(20..80) {
         sleep(Duration::from_millis(random.u64(0..4000))).await;
@@ -361,10 +377,11 @@ simulation.budget = DeliveryBudget::new(if random.bool() { 1 << 30 } else { 2048
                     .await;
             }
             11 => {
-// The consumer registers again, while calls to its old registration are in flight.
-let spec = EndpointSpec { registration: random.i64(1..), ..EndpointSpec::fixed(simulation.broker().address.clone()) };
-simulation.broker().subscription.set_endpoints(vec![(spec, None)]);
-}
+                // The consumer registers again, while calls to its old registration are in flight.
+                let spec =
+                    EndpointSpec { registration: random.i64(1..), ..EndpointSpec::fixed(simulation.broker().address.clone()) };
+                simulation.broker().subscription.set_endpoints(vec![(spec, None)]);
+            }
             5..9 => {
                 let troubles = [Trouble::Down, Trouble::Hangs, Trouble::FailsAll, Trouble::Busy];
                 simulation.world.lock().trouble = troubles[random.usize(0..4)];
@@ -396,7 +413,14 @@ simulation.broker().subscription.set_endpoints(vec![(spec, None)]);
         let left: Vec<_> = state.fates.iter().filter(|(place, _)| !state.is_finished(place)).take(3).collect();
         wrong.push(format!("it does not end: {left:?}"));
         wrong.push(format!("{:?} at {:?}", simulation.broker().subscription.state(), Instant::now()));
-        wrong.extend(simulation.broker().subscription.workers().iter().map(|worker| format!("{:?} {:?}", worker.checkpoint(), worker.obstacles())));
+        wrong.extend(
+            simulation
+                .broker()
+                .subscription
+                .workers()
+                .iter()
+                .map(|worker| format!("{:?} {:?}", worker.checkpoint(), worker.obstacles())),
+        );
     }
     if let Some(place) = poison.iter().find(|place| state.accepted.contains_key(*place)) {
         wrong.push(format!("{place:?} is poison, and was accepted"));

@@ -8,8 +8,10 @@ fn everything_is_delivered_or_dead_lettered() {
     let many = std::env::var("HQUEUE_LONG_DELIVERIES").map_or(30, |many| many.parse::<u64>().unwrap());
     let first = one.unwrap_or_else(|| fastrand::u64(..) / 2);
     for seed in first..first + if one.is_some() { 1 } else { many } {
-for ordering in ORDERINGS { let wrong = on_own_clock(schedule(seed, ordering));
-        assert!(wrong.is_empty(), "HQUEUE_SEED={seed}: {wrong:#?}"); }
+        for ordering in ORDERINGS {
+            let wrong = on_own_clock(schedule(seed, ordering));
+            assert!(wrong.is_empty(), "HQUEUE_SEED={seed}: {wrong:#?}");
+        }
     }
 }
 

@@ -107,7 +107,12 @@ impl World {
             nodes: HashMap::new(),
             may_fall: HashMap::new(),
             finished_to: HashMap::new(),
-lanes: HashMap::new(), last_in_lane: HashMap::new(), threads: Arc::new(Semaphore::new(1000)), time_per_message: None, deliveries: 0, calls: 0,
+            lanes: HashMap::new(),
+            last_in_lane: HashMap::new(),
+            threads: Arc::new(Semaphore::new(1000)),
+            time_per_message: None,
+            deliveries: 0,
+            calls: 0,
             empty_calls: 0,
             violations: Vec::new(),
         };
@@ -153,7 +158,8 @@ impl State {
 
     fn accept(&mut self, places: &[Place]) {
         for place in places {
-            if let Some((_, Some(first))) = self.lanes.get(place) && !self.is_finished(first)
+            if let Some((_, Some(first))) = self.lanes.get(place)
+                && !self.is_finished(first)
             {
                 self.note(format!("{place:?} was delivered before {first:?}"));
             }
@@ -242,7 +248,11 @@ impl SimulatedCaller {
         self.thread.is_some()
     }
 
-    pub(in crate::subscription) async fn consume_shared(&mut self, batch: &Weak<Vec<StoredSlice>>, written: &AtomicBool) -> Result<i32, CallError> {
+    pub(in crate::subscription) async fn consume_shared(
+        &mut self,
+        batch: &Weak<Vec<StoredSlice>>,
+        written: &AtomicBool,
+    ) -> Result<i32, CallError> {
         let batch = batch.upgrade().unwrap();
         written.store(true, Ordering::Release);
         self.consume(&batch).await
@@ -255,7 +265,8 @@ impl SimulatedCaller {
             let unserved = CallError::Timeout { address: "simulated:1".to_owned(), after: world.call_timeout };
             self.thread = timeout(world.call_timeout, threads.acquire_owned()).await.map_err(|_| unserved)?.ok();
         }
-        let places: Vec<Place> = batch.iter().flat_map(StoredSlice::messages).map(|m| m.map(|m| (m.partition, m.id)).unwrap()).collect();
+        let places: Vec<Place> =
+            batch.iter().flat_map(StoredSlice::messages).map(|m| m.map(|m| (m.partition, m.id)).unwrap()).collect();
         let lanes: HashSet<Lane> = places.iter().filter_map(|place| Some(world.lock().lanes.get(place)?.0)).collect();
         for lane in lanes.iter().filter(|lane| !self.broker.busy_lanes.lock().unwrap().insert(**lane)) {
             world.lock().note(format!("{lane:?} is in two calls at once"));
@@ -278,9 +289,9 @@ impl SimulatedCaller {
                 state.calls += 1
             }
             state.deliveries += places.len();
-let any_time = Duration::from_millis(state.random.u64(1..60));
-let takes = state.time_per_message.map_or(any_time, |time| time * u32::try_from(places.len()).unwrap());
-(state.trouble, state.away_until > Instant::now(), takes)
+            let any_time = Duration::from_millis(state.random.u64(1..60));
+            let takes = state.time_per_message.map_or(any_time, |time| time * u32::try_from(places.len()).unwrap());
+            (state.trouble, state.away_until > Instant::now(), takes)
         };
         if trouble == Trouble::Down || is_away {
             sleep(Duration::from_millis(1)).await;

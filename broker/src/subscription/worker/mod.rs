@@ -55,7 +55,12 @@ impl Wake for SubscriptionWorker {
 }
 
 impl SubscriptionWorker {
-    pub(super) fn new(shared: Arc<SubscriptionShared>, store: Arc<dyn QueueStore>, partition: i16, checkpoint: Checkpoint) -> Self {
+    pub(super) fn new(
+        shared: Arc<SubscriptionShared>,
+        store: Arc<dyn QueueStore>,
+        partition: i16,
+        checkpoint: Checkpoint,
+    ) -> Self {
         let delivery = Delivery::new(&shared.options, shared.letters.takes(&shared.queue), checkpoint, fastrand::u64(..));
         let state = Mutex::new(WorkerState::new(delivery, checkpoint, shared.filter()));
         Self { partition, shared, store, state, writing: tokio::sync::Mutex::default() }
@@ -183,7 +188,9 @@ impl SubscriptionWorker {
                     dead_letter::spawn(self, id, attempts, error.to_owned());
                 }
                 Some(Effect::DeadLetter { id, .. }) => _ = state.handle(Event::DeadLetterDenied(id)),
-                Some(Effect::Blocked(id)) => shared.note_error(&format!("partition {} is blocked by message {id}: {error}", self.partition)),
+                Some(Effect::Blocked(id)) => {
+                    shared.note_error(&format!("partition {} is blocked by message {id}: {error}", self.partition))
+                }
                 Some(Effect::Lost(_)) | None => {}
             }
         });
@@ -326,7 +333,9 @@ impl SubscriptionWorker {
 
     pub(super) fn is_retrying(&self) -> bool {
         let state = self.state.lock();
-        state.suspended_until.is_some() || state.checkpoint.current().attempts > 0 || state.delivery.obstacles(Instant::now()).next().is_some()
+        state.suspended_until.is_some()
+            || state.checkpoint.current().attempts > 0
+            || state.delivery.obstacles(Instant::now()).next().is_some()
     }
 
     #[must_use]

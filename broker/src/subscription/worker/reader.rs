@@ -63,7 +63,8 @@ impl<'a> BatchReader<'a> {
                     shared.note_error(&format!("partition {partition} cannot be read: {error}"));
                 }
                 let mut state = self.worker.state.lock();
-                (state.buffer, state.has_unread, state.suspended_until) = (None, true, Some(Instant::now() + STORE_ERROR_BACKOFF));
+                (state.buffer, state.has_unread, state.suspended_until) =
+                    (None, true, Some(Instant::now() + STORE_ERROR_BACKOFF));
                 return None;
             }
         }

@@ -131,7 +131,12 @@ impl WorkerState {
         self.start_call(request, endpoint, Some(requester))
     }
 
-    pub(super) fn start_call(&mut self, request: Request, endpoint: &Arc<str>, requester: Option<oneshot::Sender<Redelivered>>) -> Option<Batch> {
+    pub(super) fn start_call(
+        &mut self,
+        request: Request,
+        endpoint: &Arc<str>,
+        requester: Option<oneshot::Sender<Redelivered>>,
+    ) -> Option<Batch> {
         let Request { call, slices, attempts, gaps } = request;
         let (first, last, is_redelivery) = (slices.first()?.first, slices.last()?.last, requester.is_some());
         let batch = Batch::new(call, slices, requester);
