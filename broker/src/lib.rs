@@ -35,7 +35,7 @@ mod wire;
 
 pub use broker::Broker;
 pub use hqueue_hbase::store::HBaseOptions;
+pub use hqueue_metadata::{OptionError, SubscriptionConfig, SubscriptionOptions};
 pub use hqueue_storage::store::Durability;
 pub use options::{Coordination, MESSAGE_BYTES_LIMIT, Options, OptionsError, SMALLEST_TAIL_CACHE, Store};
 pub use start_error::StartError;
-pub use subscription::{OptionError, SubscriptionOptions};

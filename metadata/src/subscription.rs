@@ -5,7 +5,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
 use crate::record::{Record, from_json};
-use crate::{OptionError, SubscriptionConfig};
+use crate::{OptionError, SubscriptionConfig, TopicsRecord};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -17,6 +17,9 @@ pub struct SubscriptionRecord {
     /// Empty means all. For a subscriber that registers, these are the last known topics.
     #[serde(with = "crate::topics")]
     pub topics: Vec<Vec<u8>>,
+    /// Topics that keep being delivered while the members that asked for them are down.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retained_topics: Option<TopicsRecord>,
     /// Sorted. Empty means all.
     pub partitions: Vec<i16>,
     #[serde(deserialize_with = "options")]

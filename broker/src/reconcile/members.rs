@@ -68,6 +68,6 @@ fn endpoint(node: &Node) -> Result<EndpointSpec, String> {
     let mut spec = EndpointSpec::fixed(record.address.clone());
     spec.registration = record.registration.or(node.owner_session).unwrap_or_default();
     (spec.transport, spec.protocol) = record.dialect()?;
-    spec.connections = record.connections.unwrap_or(spec.connections);
+    spec.connections = record.connections;
     Ok(spec)
 }

@@ -15,7 +15,7 @@ use super::members::Members;
 use crate::catalog::{Change, Queue};
 use crate::refusal::Refusal;
 use crate::subscription::{
-    CallLog, Calls, CheckpointUpdater, EndpointSpec, SharedDeadLetterBox, Subscription, SubscriptionShared,
+    CallLog, Calls, CheckpointUpdater, DeliveryBudget, EndpointSpec, SharedDeadLetterBox, Subscription, SubscriptionShared,
 };
 use crate::tasks::TaskScope;
 
@@ -34,13 +34,14 @@ pub async fn drain(subscription: Arc<Subscription>) {
 pub struct SubscriptionFactory {
     checkpoints: Arc<CheckpointUpdater>,
     dead_letters: SharedDeadLetterBox,
+    budget: Arc<DeliveryBudget>,
     calls: Arc<CallLog>,
     scope: TaskScope,
 }
 
 impl SubscriptionFactory {
     pub fn new(checkpoints: Arc<CheckpointUpdater>, dead_letters: SharedDeadLetterBox, scope: TaskScope) -> Self {
-        Self { checkpoints, dead_letters, calls: Arc::default(), scope }
+        Self { checkpoints, dead_letters, budget: DeliveryBudget::new(256 << 20), calls: Arc::default(), scope }
     }
 
     pub(super) const fn checkpoints(&self) -> &Arc<CheckpointUpdater> {
@@ -61,6 +62,7 @@ impl SubscriptionFactory {
             Arc::clone(&self.dead_letters),
             queue.unread.clone(),
             Calls::new(&self.calls),
+            Arc::clone(&self.budget),
         )
     }
 }
@@ -185,7 +187,7 @@ impl<'a> Subscriber<'a> {
                 current
             }
             Ok(old) if old.retire() => {
-                tracing::info!(queue = %queue.name, subscriber = name, "subscription reconfigured");
+                tracing::info!(queue = %queue.name, subscriber = name, "subscription reconfigured: it has other options now");
                 old.replaced(shared(), record.clone()).await
             }
             Ok(old) => {

@@ -35,7 +35,6 @@ impl DeliveryBudget {
     }
 
     /// Bytes currently reserved.
-    #[cfg(test)]
     #[must_use]
     pub fn used(&self) -> usize {
         self.half - self.transit.available_permits() * UNIT + self.cached.load(Relaxed)

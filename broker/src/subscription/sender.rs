@@ -15,7 +15,8 @@ use super::outcome::Outcome;
 use super::pool::{Connection, Job, Ticket};
 use super::window::Room;
 use super::worker::{BatchReader, SubscriptionWorker};
-use crate::{backoff, trace};
+use crate::backoff;
+use crate::trace;
 
 /// How often an endpoint is pinged while others serve its partitions.
 const STANDBY_INTERVAL: Duration = Duration::from_secs(30);
@@ -153,11 +154,12 @@ impl MessageSender {
     fn end_call(&self, ticket: &Ticket, outcome: &Outcome) -> bool {
         let Endpoint { shared, address, .. } = &*self.endpoint;
         let mut pool = self.endpoint.pool();
+        let is_attempt = pool.end_call(ticket, outcome, self.endpoint.hosts());
         pool.end_job();
         if !matches!(outcome, Outcome::NoAnswer { .. }) && pool.health.report(false) {
             tracing::info!(queue = shared.queue, subscriber = shared.name, endpoint = &**address, "back: it answers again");
         }
-        pool.end_call(ticket, outcome, self.endpoint.hosts()) && *outcome != Outcome::Busy
+        is_attempt && *outcome != Outcome::Busy
     }
 
     /// The endpoint is unhealthy, and others serve its partitions.

@@ -61,6 +61,7 @@ pub struct Subscription {
     record: Mutex<SubscriptionRecord>,
     /// Invalid znodes, by path.
     faults: Mutex<BTreeMap<String, String>>,
+    warnings: Mutex<Vec<String>>,
     /// Removed endpoints that still had a call in flight.
     draining: Mutex<Vec<Arc<Endpoint>>>,
     /// The endpoints from before the options changed, whose health carries over.
@@ -85,6 +86,7 @@ impl Subscription {
             workers: RwLock::default(),
             record: Mutex::new(record),
             faults: Mutex::default(),
+            warnings: Mutex::default(),
             draining: Mutex::default(),
             retired: Mutex::default(),
             is_near_expiry: false.into(),
@@ -302,6 +304,16 @@ impl Subscription {
             self.shared.note_error(&format!("{path}: {reason}"));
         }
         *known = faults;
+    }
+
+    /// Sets the conditions that `status` reports although delivery continues.
+    pub fn set_warnings(&self, warnings: Vec<String>) {
+        *self.warnings.lock() = warnings;
+    }
+
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        self.warnings.lock().clone()
     }
 
     /// Records whether messages are about to expire unread. Returns true when that starts.

@@ -88,7 +88,8 @@ impl Delivery {
         }
         let head = self.next_head(now);
         if let Some((_, run)) = head.filter(|(_, run)| run.body.is_none()) {
-            return Some(Action::Reload(run.first..=if run.attempts > 0 { run.last } else { self.pending.end().id }));
+            let messages = capacity.messages.min(self.retry.batch_limit(run));
+            return Some(Action::Reload(run.first..=self.policy.reach(self.pending.runs(), run, messages)));
         }
         match if can_read { self.policy.wanted(&self.pending, head.map(|(_, run)| run), capacity) } else { 0 } {
             0 => self.start_call(head?.0, capacity, now).map(Action::Send),

@@ -10,6 +10,7 @@ use std::collections::HashSet;
 use std::hash::{BuildHasherDefault, DefaultHasher, Hasher};
 
 use hqueue_metadata::{Ordering, SubscriptionOptions};
+use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{StoredMessage, StoredSlice};
 
 use super::Capacity;
@@ -112,6 +113,14 @@ impl OrderingPolicy {
             (_, Some(_)) => 0,
         };
         wanted.min(self.span_left(pending))
+    }
+
+    /// The last id worth loading for a call of this many messages that starts with `head`.
+    pub fn reach(self, runs: &[Run], head: &Run, messages: u32) -> MessageId {
+        // The messages of a key are scattered over the span.
+        let distance = if self.ordering == Ordering::Key && messages > 1 { self.max_span } else { messages };
+        let within = runs.partition_point(|run| run.offset < head.offset + u64::from(distance));
+        runs.get(within.saturating_sub(1)).unwrap_or(head).last
     }
 
     /// Chooses the runs of a call that starts at index `head`, splitting the last one to fit.

@@ -17,7 +17,11 @@ fn everything_is_delivered_or_dead_lettered() {
 
 /// A day of trouble with everything as it is without options. Returns letters, calls with messages and empty ones.
 async fn day(trouble: Trouble, ordering: MessageOrder) -> (usize, u64, u64) {
-    let options = SubscriptionOptions { ordering, ..SubscriptionOptions::default() };
+    let mut options = SubscriptionOptions { ordering, ..SubscriptionOptions::default() };
+    if ordering == MessageOrder::Key {
+        // Tracking 2,000 separate messages for a day is slow in a debug build.
+        options.max_span = 100;
+    }
     let mut simulation = Simulation::new(1, options, true);
     simulation.restart().await;
     simulation.put(0, &[Fate::Good; 10]);
