@@ -24,15 +24,15 @@ fn one_partition_waits_and_the_others_go_on() {
     broker.subscribe("q", "s", &consumer.address(), &blocking());
     wait_for_block(&broker, "q", "s");
     let status = broker.subscription("q", "s");
-    assert_eq!((status.lag(), status.attempts(), status.0.dead_lettered), (2, 3, Some(0)));
+    assert_eq!((status.lag(), status.attempts(), status.0.dead_lettered), (2, 2, Some(0)));
     assert!(status.last_error().contains(&format!("partition 0 is blocked by message {}", ids[1])), "{}", status.last_error());
     assert!(status.last_error().contains("-1"), "{}", status.last_error());
     assert_eq!(broker.metrics().sum("hqueue_subscription_state", &["subscriber=\"s\"", "state=\"blocked\""]), 1.0);
     let text = broker.run(&["status", "q"]);
-    let line = "\nin trouble:\n  subscriber s: blocked by a message after 3 attempts, 2 messages wait; resume tries it again; last error ";
+    let line = "\nin trouble:\n  subscriber s: blocked by a message after 2 attempts, 2 messages wait; resume tries it again; last error ";
     assert!(text.text().contains(line), "{text}");
     let text = broker.run(&["status"]);
-    assert!(text.text().contains("\n  subscriber s of queue q: blocked by a message after 3 attempts"), "{text}");
+    assert!(text.text().contains("\n  subscriber s of queue q: blocked by a message after 2 attempts"), "{text}");
     let calls = consumer.call_count();
     broker.put("q", 0, &["c"]);
     broker.put("q", 1, &["other"]);
@@ -43,12 +43,12 @@ fn one_partition_waits_and_the_others_go_on() {
 
     // It fails again: from 0 attempts on, and blocks again.
     broker.run(&["resume", "q", "s"]).text();
-    wait("it is tried again", PATIENCE, || consumer.call_count() >= calls + 5);
+    wait("it is tried again", PATIENCE, || consumer.call_count() >= calls + 3);
     wait_for_block(&broker, "q", "s");
     assert_eq!(
         (broker.subscription("q", "s").attempts(), consumer.call_count()),
-        (4, calls + 5),
-        "two attempts of all that waits, one of two, one of the message alone"
+        (2, calls + 3),
+        "one attempt of the batch, one of the message alone"
     );
     consumer.answer_all();
     broker.run(&["resume", "q", "s"]).text();

@@ -23,7 +23,7 @@ fn partitions_take_turns() {
         broker.put("q", partition, &numbers(if partition == 3 { 3000 } else { 200 }));
     }
     let consumer = Consumer::answering(|_| Answer::Slow(Duration::from_millis(1), 0));
-    broker.subscribe("q", "s", &consumer.address(), &[("batch-messages", "10")]);
+    broker.subscribe("q", "s", &consumer.address(), &[("batch-messages", "10"), ("connections", "1")]);
     wait("all but one are done", PATIENCE, || consumer.count() >= 8 * 200);
     let mut turns: BTreeMap<i16, usize> = (0..PARTITIONS).map(|p| (p, 0)).collect();
     for call in consumer.calls().iter().filter(|call| !call.messages.is_empty()).take(8 * 20) {

@@ -67,14 +67,15 @@ fn a_late_answer_counts_for_nothing() {
     let calls = push(vec![Answer::Late(Duration::from_millis(1500), 0)]);
     assert_eq!(numbers(&calls[1])[0], 0, "nothing is known of what was consumed");
     assert_eq!(calls[1].messages.len(), 5, "after a timeout the next call carries half");
-    assert_eq!(calls[2].messages.len(), 10, "and grows back with success");
+    assert_eq!(calls[2].messages.len(), 6, "and grows back slowly");
 }
 
 #[test]
 fn partly_consumed_and_then_failed() {
-    let calls = push(vec![Answer::Value(4), Answer::Value(-1), Answer::Value(3), Answer::Exception("no".to_owned())]);
+    let calls = push(vec![Answer::Value(4), Answer::Value(-1), Answer::Value(1), Answer::Exception("no".to_owned())]);
     let begins: Vec<usize> = calls.iter().map(|c| numbers(c)[0]).collect();
-    assert_eq!(begins[..5], [0, 4, 4, 7, 7]);
+    assert_eq!(begins[..5], [0, 4, 4, 5, 5]);
+    assert_eq!(calls[2].messages.len(), 1, "the first message of a failed call is retried alone");
 }
 
 #[test]

@@ -128,7 +128,7 @@ fn a_closed_idle_connection_costs_nothing() {
     assert_eq!((status.attempts(), status.0.failed), (0, Some(0)));
 }
 
-/// A consumer that needs its time for each message must not meet all of them again after a timeout.
+/// A consumer that needs its time for each message gets batches that fit in the timeout.
 #[test]
 fn a_consumer_that_is_slow_with_each_message_gets_along() {
     let broker = broker_with_queue();
@@ -144,5 +144,5 @@ fn a_consumer_that_is_slow_with_each_message_gets_along() {
     broker.wait_for_no_lag("q", "s");
     check_order(&consumer.accepted());
     let sizes: Vec<usize> = consumer.calls().iter().map(|c| c.messages.len()).collect();
-    assert_eq!(sizes[..3], [60, 30, 15], "halved by each timeout");
+    assert_eq!(sizes.iter().sum::<usize>(), 60, "no call times out: {sizes:?}");
 }

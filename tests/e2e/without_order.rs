@@ -59,12 +59,12 @@ fn a_batch_that_fails_is_in_nobodys_way() {
     let ids = broker.put("q", 0, &texts);
     let consumer = Consumer::answering(failing_whole(is_bad, Answer::Value(-1)));
     broker.subscribe("q", "s", &consumer.address(), &unordered(&[("max-span", "40"), ("max-attempts", "1000000")]));
-    // 0 to 4 are behind the checkpoint, 5 to 9 fail, and the span counts from there.
-    wait("others go on", PATIENCE, || consumer.count() == 40);
+    // Message 7 is isolated, and the span counts from there.
+    wait("others go on", PATIENCE, || consumer.count() == 46);
     std::thread::sleep(Duration::from_millis(300));
-    assert_eq!(consumer.count(), 40, "no further than the span");
+    assert_eq!(consumer.count(), 46, "no further than the span");
     let status = broker.subscription("q", "s");
-    assert_eq!((status.checkpoint(0), status.lag()), (Some(ids[4]), 95), "the end of the unbroken prefix");
+    assert_eq!((status.checkpoint(0), status.lag()), (Some(ids[6]), 93), "the end of the unbroken prefix");
     assert!(status.attempts() > 0 && status.state() == "retrying");
     broker.kill();
     broker.restart();
