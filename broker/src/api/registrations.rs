@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_metadata::{AddressRecord, MetadataStore, RegistrationWriter, SubscriptionRecord, TopicsRecord, check_topics};
+use hqueue_metadata::{
+    AddressRecord, MetadataStore, RegistrationWriter, SubscriptionConfig, SubscriptionRecord, TopicsRecord, check_topics,
+};
 use hqueue_protocol::generated::{TErrorCode, TRegistered};
 use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc;
@@ -95,8 +97,12 @@ impl Registrations {
             overrides.insert(partition, parse_position(Some(&text))?);
         }
         let topics = check_topics(request.topics.unwrap_or_default()).map_err(Refusal::invalid)?;
-        let wanted =
-            SubscriptionRecord { topics, partitions: check_partitions(&queue, request.partitions)?, ..Default::default() };
+        let wanted = SubscriptionRecord {
+            topics,
+            partitions: check_partitions(&queue, request.partitions)?,
+            options: SubscriptionConfig::for_new_subscription(),
+            ..Default::default()
+        };
         if self.leases.count() >= MAX_REGISTRATIONS {
             return Err(Refusal::new(TErrorCode::TOO_LARGE, format!("a broker has at most {MAX_REGISTRATIONS} registrations")));
         }

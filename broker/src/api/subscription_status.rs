@@ -55,9 +55,9 @@ pub(super) fn with_lag(subscription: &Subscription, lag: &Lag) -> TSubscriptionS
         last_error: last_error.as_ref().map(|e| e.text.clone()),
         last_error_time: last_error.map(|e| e.at.to_string()),
         checkpoints: Some(checkpoints),
-        warnings: None,
-        blocked_keys: None,
-        connections: None,
+        warnings: Some(subscription.warnings()),
+        blocked_keys: Some(subscription.blocked_keys()),
+        connections: subscription.connections().try_into().ok(),
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_metadata::{OPTION_NAMES, OptionError, SubscriptionRecord, check_address, check_topics};
+use hqueue_metadata::{OPTION_NAMES, OptionError, SubscriptionConfig, SubscriptionRecord, check_address, check_topics};
 use hqueue_protocol::rpc;
 
 use super::RequestContext;
@@ -52,6 +52,7 @@ impl SubscriptionAdmin {
             addresses: spec.addresses.unwrap_or_default(),
             topics: check_topics(spec.topics.unwrap_or_default()).map_err(Refusal::invalid)?,
             partitions: check_partitions(&queue, spec.partitions)?,
+            options: SubscriptionConfig::for_new_subscription(),
             ..Default::default()
         };
         record.addresses.iter().try_for_each(|address| check_address(address)).map_err(Refusal::invalid)?;

@@ -72,7 +72,7 @@ impl SubscriberZooKeeper {
             transport: Some("framed".to_owned()),
             protocol: Some("binary".to_owned()),
             registration: Some(registration),
-            connections,
+            connections: connections.map(hqueue_metadata::Connections::Fixed),
             ..AddressRecord::default()
         };
         let topics = TopicsRecord(subscription.topics.iter().map(|topic| topic.to_vec()).collect());
