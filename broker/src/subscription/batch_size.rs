@@ -38,7 +38,9 @@ impl BatchSizer {
         };
         // Round up to grow and down to shrink, so that small sizes can move in both directions.
         let size = fitting(target).saturating_sub((took > target).into());
-        let size = size.min(fitting(self.timeout * 3 / 4).saturating_sub(1));
+        // Small batches are noisy, so go below the initial size only when the timeout is at risk.
+        let safe = fitting(self.timeout * 3 / 4).saturating_sub(1);
+        let size = size.max(INITIAL.min(safe / 2)).min(safe);
         self.ceiling = self.ceiling.saturating_add(self.ceiling / 8 + 1);
         self.size = size.min(self.size.max(messages.saturating_mul(MAX_GROWTH))).clamp(1, self.ceiling);
         self.short_size = fitting(SHORT_CALL).max(INITIAL);
@@ -79,7 +81,7 @@ mod tests {
     #[test]
     fn a_slow_handler_stays_well_inside_the_timeout() {
         assert!(sizes(0, 50_000)[1..].iter().all(|size| *size == 60));
-        assert!(sizes(0, 2_000_000)[1..].iter().all(|size| *size <= 3));
+        assert!(sizes(0, 2_000_000)[1..].iter().all(|size| *size == 5));
     }
 
     #[test]

@@ -213,7 +213,10 @@ impl Pool {
                 let sample =
                     Sample { started, messages, in_flight: self.health.calls(), work_is_waiting: self.is_work_waiting() };
                 self.concurrency.record(sample, now);
-                self.sizer.on_success(messages, now - started);
+                // A partial reply does not tell how many messages the handler spent its time on.
+                if messages == ticket.messages {
+                    self.sizer.on_success(messages, now - started);
+                }
                 self.last_call_time = Some(now - started);
                 self.write_grace = self.write_grace.min(INITIAL_WRITE_GRACE.max((now - started) * 2));
             }
