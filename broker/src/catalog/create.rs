@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_coordination::{Observed, delete_tree};
-use hqueue_metadata::{MetadataError, MetadataStore, QueueRecord, QueueState, paths};
+use hqueue_metadata::{MetadataStore, QueueRecord, paths};
 use hqueue_protocol::generated::TErrorCode;
 
 use super::{Queue, QueueRegistry};
@@ -29,7 +29,8 @@ pub async fn create_queue(
     }
     let served = wait_until_served(registry, metadata, placement, name, &record).await;
     if served.is_err() && registry.get_opening(name.as_bytes()).is_none() && registry.error(name).is_some() {
-        roll_back(metadata, placement, name).await?;
+        // Only the metadata: the queue may have taken over an existing HBase table.
+        delete_tree(&**metadata.coordinator(), &paths::queue(name)).await?;
     }
     served
 }
@@ -67,18 +68,6 @@ pub async fn wait_until_served(
     registry.wait_until(timeout, || registry.get(name.as_bytes()).is_some()).await;
     tracing::info!(queue = %queue.name, partitions = queue.partitions(), "created");
     Ok(queue)
-}
-
-async fn roll_back(metadata: &MetadataStore, placement: &Placement, name: &str) -> Result<(), MetadataError> {
-    if !placement.partitions_move() {
-        return Ok(delete_tree(&**metadata.coordinator(), &paths::queue(name)).await?);
-    }
-    // Another broker may have created the table by now.
-    let drop_queue = |record: &mut QueueRecord| {
-        record.state = QueueState::Dropping;
-        Ok(())
-    };
-    metadata.update(&paths::queue(name), drop_queue).await.map(drop)
 }
 
 /// Waits for as long as the claims make progress.
