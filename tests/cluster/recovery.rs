@@ -148,7 +148,7 @@ fn decommission_brings_partitions_back_empty_and_keeps_the_broker_out() {
     broker.run(&["decommission", &name]).refused(2, &[&format!("q (partitions {partition}-{})", partition + 1), "--yes"]);
     broker.run(&["decommission", &name, "--dry-run"]).text();
     assert!(cluster.assigned("q").contains(&1));
-    broker.run(&["shell", "-e", &format!("decommission {name} --yes")]).text();
+    broker.run(&["shell", "-e", &format!("decommission {name}")]).text();
     assert!(broker.put("q", partition, &["after"]) > before);
     assert_eq!(values(broker, "q", partition), ["after"]);
     wait("delivery resumes", PATIENCE, || consumer.has("after"));
@@ -214,6 +214,20 @@ fn status_shows_hand_written_topics_and_names_a_broker_that_does_not_answer() {
     assert_eq!(status.partitions.unwrap().iter().filter(|p| p.reason.as_ref().is_some_and(|r| r.contains(&name))).count(), 2);
     assert_eq!(status.subscriptions.unwrap()[0].lag_exact, Some(false));
     assert_eq!(cluster.brokers[0].admin().cluster_status().unwrap().queues.unwrap()[0].offline, Some(2));
+}
+
+#[test]
+fn status_shows_the_failed_log_of_another_broker() {
+    let cluster = Cluster::start(2);
+    let broker = &cluster.brokers[0];
+    broker.run(&CREATE).text();
+    let partition = cluster.partition_of("q", 1);
+    fs::create_dir_all(cluster.brokers[1].data().join("queues/q/0000000000000001.segment")).unwrap();
+    broker.run(&["put", "q", "--topic", "t", "--partition", &partition.to_string(), "x"]).refused(1, &[]);
+    wait_for_warning(broker, &format!("queue q rejects puts on {}", cluster.name(1)));
+    let failed = broker.status("q").partitions.unwrap().remove(partition.try_into().unwrap());
+    assert!(failed.state.unwrap() == "offline" && failed.reason.unwrap().contains("segment"));
+    assert_eq!(broker.admin().cluster_status().unwrap().queues.unwrap()[0].offline, Some(2));
 }
 
 #[test]

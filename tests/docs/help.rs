@@ -7,8 +7,8 @@ use crate::session::Session;
 /// They serve until they are told to stop.
 const GO_ON: [&str; 3] = ["subscribe", "standalone", "broker"];
 
-/// They are for several brokers with messages in HBase, and a broker that is alone says so.
-const FOR_SEVERAL: [&str; 2] = ["move", "balancer"];
+/// Cluster commands, which a standalone broker rejects.
+const FOR_SEVERAL: [&str; 3] = ["move", "balancer", "decommission"];
 
 /// The shell carries them out itself.
 const OF_THE_SHELL: [&str; 2] = ["help create", "exit"];
@@ -37,7 +37,7 @@ fn every_example_of_the_help_works() {
             let (code, printed) = session.run(&on_command_line);
             assert_eq!(code, Some(0), "{on_command_line}: {printed}");
         }
-        if let Some(line) = in_shell {
+        if let Some(line) = in_shell.filter(|_| !FOR_SEVERAL.contains(&name.as_str())) {
             prepare(&mut session, name);
             let (code, printed) = session.shell(&line);
             assert_eq!(code, Some(0), "in the shell, {line}: {printed}");

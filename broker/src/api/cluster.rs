@@ -121,7 +121,7 @@ impl ClusterAdmin {
 
     async fn check_down(&self, broker: &str) -> Result<(), Refusal> {
         let why = match self.placement {
-            Placement::Standalone => "a standalone broker has no cluster",
+            Placement::Standalone => "this broker is the only one",
             Placement::Shared(_) => "with HBase, the partitions of a broker that is down move automatically",
             _ if self.metadata.exists(&paths::broker(broker)).await? => "it is running, or its session has not expired yet",
             _ => return Ok(()),

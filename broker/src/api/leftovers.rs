@@ -150,7 +150,7 @@ impl Leftovers {
             quarantined: leftover.stored.quarantined,
             messages: leftover.messages,
             min_partitions: leftover.min_partitions,
-            partitions: (0..leftover.min_partitions).collect(),
+            partitions: leftover.partitions,
             oldest_ms: leftover.oldest_ms,
         }))
     }

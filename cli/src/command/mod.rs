@@ -6,6 +6,7 @@ mod broker;
 mod check;
 mod completions;
 mod create;
+mod decommission;
 mod delete_subscriber;
 mod demo;
 mod describe;
@@ -92,6 +93,7 @@ pub(crate) enum Command {
     Locations(locations::Locations),
     Move(move_partition::Move),
     Balancer(balancer::Balancer),
+    Decommission(decommission::Decommission),
     Verify(verify::Verify),
     Shell(Shell),
     Completions(completions::Completions),
@@ -147,6 +149,7 @@ impl Command {
             Self::Locations(command) => command.run().await,
             Self::Move(command) => command.run().await,
             Self::Balancer(command) => command.run().await,
+            Self::Decommission(command) => command.run().await,
             Self::Verify(command) => command.run(),
             Self::Shell(command) => command.run().await,
             Self::Completions(command) => command.run(),

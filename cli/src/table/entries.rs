@@ -150,6 +150,7 @@ pub(crate) const ENTRIES: &[Entry] = &[
     of_queue("locations", Group::Brokers, "locations 'q1'", "locations q1"),
     plain("move", Group::Brokers, Scope::Everywhere, "move q1 3 127.0.0.1:9190"),
     plain("balancer", Group::Brokers, Scope::Everywhere, "balancer status"),
+    Entry { destroys: true, ..plain("decommission", Group::Brokers, Scope::Everywhere, "decommission broker-7d9f2c1e") },
     plain("demo", Group::Brokers, Scope::CommandLine, "demo README.md"),
     plain("standalone", Group::Brokers, Scope::CommandLine, "standalone --data ./hqueue-data"),
     plain("broker", Group::Brokers, Scope::CommandLine, "broker --zookeeper zk1:2181,zk2:2181,zk3:2181/hqueue"),
