@@ -51,16 +51,6 @@ pub struct Key {
     pub id: MessageId,
 }
 
-/// What a message of a dead-letter queue is.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Content {
-    Letter(Key),
-    /// This letter is removed.
-    Removal(MessageId),
-    /// Neither, whoever put it there.
-    Other,
-}
-
 /// All of a stored message. What the generated code does not know goes into a header.
 pub fn decode(message: &StoredMessage<'_>) -> Result<TMessage, String> {
     let read = TMessage::read_from_in_protocol(&mut TBinaryInputProtocol::new(message.raw, true));
@@ -89,22 +79,27 @@ pub fn encode(message: &TMessage, batch: &mut PutBatch) -> Result<(), String> {
     Ok(())
 }
 
-/// What a message of a dead-letter queue is.
+/// The key of a dead letter. `None` for a tombstone or any other message.
 #[must_use]
-pub fn content(message: &TMessage) -> Content {
-    let header = |name: &str| {
-        let value = message.headers.as_ref().and_then(|headers| headers.get(name))?;
-        std::str::from_utf8(value).ok()
-    };
-    if let Some(id) = header(REMOVED).and_then(|id| id.parse().ok()) {
-        return Content::Removal(id);
-    }
-    let partition = header(PARTITION).and_then(|p| p.parse().ok());
-    let id = header(ID).and_then(|id| id.parse().ok());
-    match (partition, id, &message.topic) {
-        (Some(partition), Some(id), Some(subscriber)) => Content::Letter(Key { subscriber: subscriber.clone(), partition, id }),
-        _ => Content::Other,
-    }
+pub fn key(message: &TMessage) -> Option<Key> {
+    let headers = message.headers.as_ref().filter(|headers| !headers.contains_key(REMOVED))?;
+    let (partition, id) = origin(|name| headers.get(name).map(Vec::as_slice))?;
+    Some(Key { subscriber: message.topic.clone()?, partition, id })
+}
+
+/// The original partition and id, from a dead letter's headers.
+pub fn origin<'a>(header: impl Fn(&str) -> Option<&'a [u8]>) -> Option<(i16, MessageId)> {
+    Some((parse(header(PARTITION)?)?, parse(header(ID)?)?))
+}
+
+/// The letter that this message removes, if it is a tombstone.
+#[must_use]
+pub fn removed_by(message: &StoredMessage<'_>) -> Option<MessageId> {
+    if message.value.is_empty() { parse(message.header(REMOVED)?) } else { None }
+}
+
+fn parse<T: std::str::FromStr>(header: &[u8]) -> Option<T> {
+    std::str::from_utf8(header).ok()?.parse().ok()
 }
 
 /// How often the message of a letter was tried, and why it could not be consumed.
@@ -219,7 +214,7 @@ mod tests {
         let message = batch.seal(3, || id).unwrap();
         let made = letter(&dead(message)).unwrap();
         let key = Key { subscriber: b"s".to_vec(), partition: 3, id };
-        assert_eq!(content(&made), Content::Letter(key.clone()));
+        assert_eq!(super::key(&made), Some(key.clone()));
         let headers = made.headers.clone().unwrap();
         assert_eq!((headers[ATTEMPTS].as_slice(), headers[ERROR].len()), (&b"17"[..], 1024));
         let again = original(made, &key);
@@ -228,6 +223,9 @@ mod tests {
             again.headers.unwrap().into_iter().collect::<Vec<_>>(),
             [("hq-own".to_owned(), b"v".to_vec()), ("kind".to_owned(), b"v".to_vec())]
         );
-        assert_eq!(content(&removal(b"s", id)), Content::Removal(id));
+        let (tombstone, mut batch) = (removal(b"s", id), PutBatch::default());
+        encode(&tombstone, &mut batch).unwrap();
+        let stored = batch.seal(0, || MessageId::MAX).unwrap();
+        assert_eq!((super::key(&tombstone), removed_by(&stored.messages().next().unwrap().unwrap())), (None, Some(id)));
     }
 }

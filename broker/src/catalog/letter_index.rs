@@ -1,154 +1,159 @@
-//! What is known of the letters in a dead-letter queue: which there are, and which are removed.
+//! The in-memory index of a dead-letter queue: which letters exist, and which messages readers must not see.
 
-use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::names::SubscriberName;
 use hqueue_protocol::stored::StoredMessage;
 use hqueue_storage::store::{QueueStore, StoreError};
+use parking_lot::Mutex;
 
-use super::letter_format::{self, Content, Key};
+use super::letter_format::{self, Key};
 use crate::partition::{HiddenMessages, MessageScanner, TopicFilter};
 
-/// So much is read at once when the index is made.
-const READ_MESSAGES: u32 = 10_000;
 const READ_BYTES: usize = 4 << 20;
 
-/// Kept in memory, and made from the queue's messages when it is opened.
+/// The partition and id that a message had before it was dead-lettered.
+type Origin = (i16, MessageId);
+
+/// Rebuilt from the queue's messages when it is opened.
 #[derive(Debug, Default)]
 pub struct LetterIndex {
-    known: Mutex<Known>,
-    /// Held while letters are written: one at a time, so that none is written twice.
+    state: Mutex<State>,
+    /// Held while letters are written, so that none is written twice.
     pub writing: tokio::sync::Mutex<()>,
 }
 
-#[derive(Debug)]
-struct Known {
-    /// Letters that are there, with their ids in the dead-letter queue.
-    letters: HashMap<Key, MessageId>,
-    /// Removed letters and the messages that say so: readers do not see them.
-    hidden: HashSet<MessageId>,
-    /// Below it nothing is known, since nothing is there.
-    forgotten_to: MessageId,
+#[derive(Debug, Default)]
+struct State {
+    subscribers: BTreeMap<Vec<u8>, Letters>,
+    /// Letters that have a tombstone.
+    removed: BTreeSet<MessageId>,
 }
 
-impl Default for Known {
-    fn default() -> Self {
-        Self { letters: HashMap::new(), hidden: HashSet::new(), forgotten_to: MessageId::MIN }
-    }
+/// One subscriber's letters. Ids are those in the dead-letter queue.
+#[derive(Debug, Default)]
+struct Letters {
+    by_origin: HashMap<Origin, MessageId>,
+    by_id: BTreeMap<MessageId, Origin>,
+    expired: u64,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct LetterSummary {
+    pub subscriber: String,
+    pub stored: usize,
+    pub oldest: Option<MessageId>,
+    /// Letters that expired since the index was loaded.
+    pub expired: u64,
 }
 
 impl LetterIndex {
-    /// Rebuilds the index by reading the whole queue.
+    /// Rebuilds the index in one pass over the queue, reading only headers.
     pub async fn reload(&self, store: &Arc<dyn QueueStore>) -> Result<(), StoreError> {
-        let mut known = Known::default();
-        let filter = TopicFilter::default();
-        let mut scanner = MessageScanner::new(Arc::clone(store), 0, filter, MessageId::MIN, MessageId::MAX);
+        let mut found: BTreeMap<Vec<u8>, Vec<(MessageId, Origin)>> = BTreeMap::new();
+        let mut removed = Vec::new();
+        let mut scanner = MessageScanner::new(Arc::clone(store), 0, TopicFilter::default(), MessageId::MIN, MessageId::MAX);
         loop {
-            scanner.fill_cold(READ_MESSAGES, READ_BYTES).await?;
-            let slices = scanner.take(READ_MESSAGES, READ_BYTES)?;
+            scanner.fill_cold(u32::MAX, READ_BYTES).await?;
+            let slices = scanner.take(u32::MAX, usize::MAX)?;
             if slices.is_empty() {
-                *self.lock() = known;
-                return Ok(());
+                break;
             }
             for message in slices.iter().flat_map(|slice| slice.messages()).flatten() {
-                known.note(&message);
+                if let Some(letter) = letter_format::removed_by(&message) {
+                    removed.push(letter);
+                } else if let Some(origin) = letter_format::origin(|name| message.header(name)) {
+                    found.entry(message.topic.to_vec()).or_default().push((message.id, origin));
+                }
             }
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub fn contains(&self, key: &Key) -> bool {
-        self.lock().letters.contains_key(key)
-    }
-
-    pub fn id_of(&self, key: &Key) -> Option<MessageId> {
-        self.lock().letters.get(key).copied()
-    }
-
-    /// Whose letters there are of one message, and their ids, in the order of the subscribers' names.
-    pub fn of_message(&self, partition: i16, id: MessageId) -> Vec<(Vec<u8>, MessageId)> {
-        let known = self.lock();
-        let its = known.letters.iter().filter(|(key, _)| key.partition == partition && key.id == id);
-        let mut its: Vec<_> = its.map(|(key, letter)| (key.subscriber.clone(), *letter)).collect();
-        drop(known);
-        its.sort_unstable();
-        its
-    }
-
-    pub fn add(&self, key: Key, id: MessageId) {
-        self.lock().letters.insert(key, id);
-    }
-
-    pub fn hide(&self, ids: impl IntoIterator<Item = MessageId>) {
-        self.lock().hidden.extend(ids);
-    }
-
-    pub fn removed(&self, keys: &[Key]) {
-        let mut known = self.lock();
-        for key in keys {
-            if let Some(id) = known.letters.remove(key) {
-                known.hidden.insert(id);
-            }
-        }
-    }
-
-    /// Lets go of what the store has no more: letters that have expired, and what was said of them.
-    pub async fn forget_gone(&self, store: &Arc<dyn QueueStore>) -> Result<(), StoreError> {
-        if self.lock().is_empty() {
-            return Ok(());
-        }
-        // In this order: what comes in between lies above.
-        let end = store.committed(0)?.last.map_or(MessageId::MIN, MessageId::successor);
-        let first = store.statistics(0).await?.first.unwrap_or(end);
-        self.lock().forget_below(first);
+        let removed = BTreeSet::from_iter(removed);
+        let subscribers = found.into_iter().map(|(subscriber, mut letters)| {
+            letters.retain(|(id, _)| !removed.contains(id));
+            let by_origin = letters.iter().map(|&(id, origin)| (origin, id)).collect();
+            (subscriber, Letters { by_origin, by_id: letters.into_iter().collect(), expired: 0 })
+        });
+        *self.state.lock() = State { subscribers: subscribers.collect(), removed };
         Ok(())
     }
 
-    /// Everything is gone.
+    pub fn id_of(&self, key: &Key) -> Option<MessageId> {
+        self.state.lock().subscribers.get(&key.subscriber)?.by_origin.get(&(key.partition, key.id)).copied()
+    }
+
+    /// The letters of one message, sorted by subscriber.
+    pub fn of_message(&self, partition: i16, id: MessageId) -> Vec<(Vec<u8>, MessageId)> {
+        let state = self.state.lock();
+        let subscribers = state.subscribers.iter();
+        subscribers.filter_map(|(name, letters)| letters.by_origin.get(&(partition, id)).map(|id| (name.clone(), *id))).collect()
+    }
+
+    pub fn oldest(&self, subscriber: &str) -> Option<MessageId> {
+        self.state.lock().subscribers.get(subscriber.as_bytes())?.by_id.keys().next().copied()
+    }
+
+    pub fn summaries(&self) -> Vec<LetterSummary> {
+        let summary = |(name, letters): (&Vec<u8>, &Letters)| {
+            // The name becomes a metric label, and a topic can be any bytes.
+            let subscriber = SubscriberName::from_bytes(name).ok()?.to_string();
+            let oldest = letters.by_id.keys().next().copied();
+            Some(LetterSummary { subscriber, stored: letters.by_id.len(), oldest, expired: letters.expired })
+        };
+        self.state.lock().subscribers.iter().filter_map(summary).collect()
+    }
+
+    pub fn add(&self, key: Key, id: MessageId) {
+        let mut state = self.state.lock();
+        let letters = state.subscribers.entry(key.subscriber).or_default();
+        letters.by_origin.insert((key.partition, key.id), id);
+        letters.by_id.insert(id, (key.partition, key.id));
+    }
+
+    /// Records that the tombstones of these letters have been written.
+    pub fn remove(&self, keys: &[Key]) {
+        let state = &mut *self.state.lock();
+        for key in keys {
+            if let Some(letters) = state.subscribers.get_mut(&key.subscriber)
+                && let Some(id) = letters.by_origin.remove(&(key.partition, key.id))
+            {
+                letters.by_id.remove(&id);
+                state.removed.insert(id);
+            }
+        }
+    }
+
+    /// Drops the entries of messages that the store no longer has, and counts the letters among them as expired.
+    pub async fn forget_expired(&self, store: &Arc<dyn QueueStore>) -> Result<(), StoreError> {
+        // Read first, so that a letter added in between is after `end`.
+        let end = store.committed(0)?.last.map_or(MessageId::MIN, MessageId::successor);
+        let first = store.statistics(0).await?.first.unwrap_or(end);
+        let state = &mut *self.state.lock();
+        state.removed = state.removed.split_off(&first);
+        for letters in state.subscribers.values_mut() {
+            while let Some(oldest) = letters.by_id.first_entry().filter(|oldest| *oldest.key() < first) {
+                let (id, origin) = oldest.remove_entry();
+                // A retried write can leave a second, later letter for the same message.
+                if letters.by_origin.get(&origin) == Some(&id) {
+                    letters.by_origin.remove(&origin);
+                    letters.expired += 1;
+                }
+            }
+            letters.by_origin.shrink_to(2 * letters.by_id.len());
+        }
+        Ok(())
+    }
+
+    /// Forgets everything after a truncation, without counting it as expired.
     pub fn clear(&self) {
-        *self.lock() = Known::default();
+        *self.state.lock() = State::default();
     }
 }
 
 impl HiddenMessages for LetterIndex {
     fn hides(&self, message: &StoredMessage<'_>) -> bool {
-        // A removal may be seen before it is noted; its value is empty, letters of empty messages are rare.
-        self.lock().hidden.contains(&message.id)
-            || (message.value.is_empty()
-                && letter_format::decode(message).is_ok_and(|m| matches!(letter_format::content(&m), Content::Removal(_))))
-    }
-}
-
-impl Known {
-    fn is_empty(&self) -> bool {
-        self.letters.is_empty() && self.hidden.is_empty()
-    }
-
-    fn forget_below(&mut self, first: MessageId) {
-        if first <= self.forgotten_to {
-            return;
-        }
-        self.forgotten_to = first;
-        self.letters.retain(|_, id| *id >= first);
-        self.hidden.retain(|id| *id >= first);
-        self.letters.shrink_to_fit();
-        self.hidden.shrink_to_fit();
-    }
-
-    fn note(&mut self, message: &StoredMessage<'_>) {
-        let Ok(decoded) = letter_format::decode(message) else { return };
-        match letter_format::content(&decoded) {
-            Content::Letter(key) => drop(self.letters.insert(key, message.id)),
-            Content::Removal(letter) => {
-                self.hidden.extend([message.id, letter]);
-                self.letters.retain(|_, id| *id != letter);
-            }
-            Content::Other => {}
-        }
+        letter_format::removed_by(message).is_some() || self.state.lock().removed.contains(&message.id)
     }
 }
 
@@ -194,21 +199,22 @@ mod tests {
         let memory = MemoryStore::default();
         let store = memory.open_queue(spec, Arc::new(Nobody)).await.unwrap();
         let index = LetterIndex::default();
-        index.forget_gone(&store).await.unwrap();
+        index.forget_expired(&store).await.unwrap();
         index.add(key(1), put(&store).await);
         index.add(key(2), put(&store).await);
-        index.hide([put(&store).await]);
-        index.removed(&[key(2)]);
-        index.forget_gone(&store).await.unwrap();
-        assert_eq!((index.contains(&key(1)), index.lock().hidden.len()), (true, 2), "all of it is there still");
+        index.remove(&[key(2)]);
+        index.forget_expired(&store).await.unwrap();
+        assert_eq!((index.id_of(&key(1)).is_some(), index.state.lock().removed.len()), (true, 1), "all of it is there still");
         let deadline = std::time::Instant::now() + Duration::from_secs(20);
-        while !index.lock().is_empty() {
+        while !index.state.lock().removed.is_empty() {
             assert!(std::time::Instant::now() < deadline, "it is never forgotten");
-            index.forget_gone(&store).await.unwrap();
+            index.forget_expired(&store).await.unwrap();
             tokio::task::yield_now().await;
         }
+        let only_the_unhandled_one = LetterSummary { subscriber: "s".to_owned(), stored: 0, oldest: None, expired: 1 };
+        assert_eq!(index.summaries(), [only_the_unhandled_one]);
         index.add(key(1), put(&store).await);
-        index.forget_gone(&store).await.unwrap();
-        assert!(index.contains(&key(1)), "a new one is not forgotten");
+        index.forget_expired(&store).await.unwrap();
+        assert!(index.id_of(&key(1)).is_some(), "a new one is not forgotten");
     }
 }

@@ -11,7 +11,7 @@ use hqueue_protocol::stored::PutBatch;
 
 use super::store;
 use crate::catalog::Queue;
-use crate::catalog::letter_format::{self, Content, Key};
+use crate::catalog::letter_format::{self, Key};
 use crate::partition::MessageScanner;
 use crate::refusal::Refusal;
 use crate::routing::{Access, Origin, Router};
@@ -24,13 +24,13 @@ const BATCH: usize = 100;
 const BATCH_BYTES: usize = 1 << 20;
 /// After so many in a row that fail alone a redrive ends: it is not the messages' fault.
 const MAX_FAILED_IN_A_ROW: u32 = 10;
-/// So many are read at once.
-const READ_MESSAGES: u32 = 1_000;
+/// How many letters are read and grouped by partition at a time.
+const READ_MESSAGES: u32 = 5_000;
 const READ_BYTES: usize = 4 << 20;
 
 type Letter = (Key, TMessage);
 
-/// Pushes letters of a dead-letter queue that is ours to their subscriber, oldest first, and removes those that it accepts.
+/// Pushes letters of a dead-letter queue that is ours to their subscriber, oldest first within each partition, and removes those that it accepts.
 pub async fn redrive(
     router: &Router,
     letters: &Queue,
@@ -43,10 +43,12 @@ pub async fn redrive(
     let mut run = Run::default();
     let mut scanner = letters_of(letters, subscriber);
     loop {
-        let found = next_letters(&mut scanner, subscriber, wanted.as_ref()).await?;
+        let mut found = next_letters(&mut scanner, subscriber, wanted.as_ref()).await?;
         if found.is_empty() {
             return Ok(run.end(false));
         }
+        // A call carries one partition, but partitions are interleaved in the dead-letter queue. The sort is stable.
+        found.sort_by_key(|(key, _)| key.partition);
         let mut rest = found.as_slice();
         while !rest.is_empty() {
             if began.elapsed() > TIME_LIMIT {
@@ -121,7 +123,9 @@ fn letters_of(letters: &Queue, subscriber: &str) -> MessageScanner {
     let filter = letters.filter(vec![subscriber.as_bytes().to_vec()]);
     // What is dead-lettered meanwhile has its own turn later.
     let end = letters.store.committed(0).ok().and_then(|c| c.last).map_or(MessageId::MIN, MessageId::successor);
-    MessageScanner::new(Arc::clone(&letters.store), 0, filter, MessageId::MIN, end)
+    // Skips what earlier calls of a long redrive have removed.
+    let start = letters.letters.as_ref().and_then(|index| index.oldest(subscriber)).unwrap_or(end);
+    MessageScanner::new(Arc::clone(&letters.store), 0, filter, start, end)
 }
 
 /// A redrive under way. Letters go in batches; when one fails its letters go one by one, so that one that is still poison is not in the
@@ -218,10 +222,7 @@ async fn next_letters(
         let letters: Vec<Letter> = messages
             .filter_map(|message| {
                 let decoded = letter_format::decode(&message).ok()?;
-                match letter_format::content(&decoded) {
-                    Content::Letter(key) if key.subscriber == subscriber.as_bytes() => Some((key, decoded)),
-                    _ => None,
-                }
+                letter_format::key(&decoded).filter(|key| key.subscriber == subscriber.as_bytes()).map(|key| (key, decoded))
             })
             .filter(|(key, _)| wanted.is_none_or(|wanted| wanted.contains(&(key.partition, key.id))))
             .collect();

@@ -7,7 +7,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::PutBatch;
 use hqueue_storage::store::StoreError;
 
-use crate::catalog::letter_format::{self, Content, Key};
+use crate::catalog::letter_format::{self, Key};
 use crate::catalog::{LetterIndex, Queue};
 use crate::partition::{MessageScanner, TopicFilter};
 use crate::refusal::Refusal;
@@ -16,11 +16,11 @@ use crate::wire::{to_i32, wire_id};
 /// Stores a dead letter durably, unless it is already there.
 pub async fn add_local(queue: &Queue, letter: TMessage) -> Result<(), Refusal> {
     let index = index_of(queue)?;
-    let Content::Letter(key) = letter_format::content(&letter) else {
+    let Some(key) = letter_format::key(&letter) else {
         return Err(Refusal::invalid("invalid dead letter: its headers do not name a partition and an id"));
     };
     let _writing = index.writing.lock().await;
-    if !index.contains(&key)
+    if index.id_of(&key).is_none()
         && let Some(id) = append(queue, &[letter]).await?.pop()
     {
         index.add(key, id);
@@ -35,8 +35,8 @@ pub(super) async fn remove(queue: &Queue, keys: &[Key]) -> Result<(), Refusal> {
     let tombstone = |key: &Key| Some(letter_format::removal(&key.subscriber, index.id_of(key)?));
     let tombstones: Vec<TMessage> = keys.iter().filter_map(tombstone).collect();
     if !tombstones.is_empty() {
-        index.hide(append(queue, &tombstones).await?);
-        index.removed(keys);
+        append(queue, &tombstones).await?;
+        index.remove(keys);
     }
     Ok(())
 }

@@ -12,6 +12,7 @@
 
 mod checkpoint;
 mod exclusive;
+mod letter_expiry;
 mod members;
 mod partitions;
 mod queue;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::letter_expiry::LetterExpiry;
 use crate::catalog::{Queue, QueueRegistry};
 use crate::subscription::{Subscription, SubscriptionWorker};
 use crate::time::Moment;
@@ -13,14 +14,12 @@ const INTERVAL: Duration = Duration::from_secs(30);
 const WARN_AT_PERCENT: i64 = 80;
 
 pub(super) async fn run(registry: Arc<QueueRegistry>) {
+    let mut letters = LetterExpiry::default();
     loop {
         tokio::time::sleep(INTERVAL).await;
-        for queue in registry.queues() {
-            if let Some(letters) = &queue.letters
-                && let Err(error) = letters.forget_gone(&queue.store).await
-            {
-                tracing::warn!(queue = %queue.name, "expired dead letters could not be removed from the index: {error}");
-            }
+        let queues = registry.queues();
+        letters.check(&queues).await;
+        for queue in queues {
             for subscription in queue.subscriptions() {
                 check(&queue, &subscription).await;
             }

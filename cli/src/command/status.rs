@@ -50,10 +50,11 @@ async fn letters(hqueue: &HQueue, status: &QueueReport) -> Vec<OldestLetter> {
     if letters.partitions().await.is_err_and(|error| error.code() == Some(ErrorCode::NotFound)) {
         return Vec::new();
     }
+    let ttl_seconds = hqueue.admin().describe_queue(&status.name).await.ok().map(|queue| queue.ttl_seconds);
     let asked = status.subscriptions.iter().map(|report| &report.status).map(|subscriber| async move {
         let oldest = async { hqueue.queue(&status.name)?.dead_letters(&subscriber.name).await?.next_batch(1).await };
         match oldest.await {
-            Ok(batch) => batch.into_iter().next().map(|letter| (subscriber.name.clone(), Ok(letter))),
+            Ok(batch) => batch.into_iter().next().map(|letter| (subscriber.name.clone(), Ok((letter, ttl_seconds)))),
             Err(error) => Some((subscriber.name.clone(), Err(error))),
         }
     });

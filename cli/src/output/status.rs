@@ -50,8 +50,8 @@ pub(crate) fn print_description(format: Format, queue: &QueueDescription) -> Res
 /// The subscribers of a queue, or why they are not known.
 pub(crate) type Subscribers = (String, Result<Vec<SubscriptionReport>, Error>);
 
-/// A subscriber with dead letters, and the oldest of these, or why it is not known.
-pub(crate) type OldestLetter = (String, Result<DeadLetter, Error>);
+/// A subscriber with dead letters, and the oldest of these with its TTL in seconds, or why it is not known.
+pub(crate) type OldestLetter = (String, Result<(DeadLetter, Option<i64>), Error>);
 
 /// `status --format json` without a queue.
 pub(crate) fn print_cluster_json(status: &ClusterReport) -> Result<(), Failure> {

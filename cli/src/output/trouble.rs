@@ -66,9 +66,11 @@ fn problems(report: &SubscriptionReport) -> impl Iterator<Item = String> {
 /// Dead letters, which wait for somebody to redrive or to drop them.
 pub(super) fn of_letters(queue: &str, letters: &[OldestLetter]) -> Vec<String> {
     let line = |(name, oldest): &OldestLetter| match oldest {
-        Ok(letter) => {
+        Ok((letter, ttl_seconds)) => {
+            let expiry = ttl_seconds.map(|ttl| rfc3339(letter.since_ms.saturating_add(ttl.saturating_mul(1000))));
+            let expiry = expiry.map(|time| format!(" (expires {time})")).unwrap_or_default();
             let (since, error) = (rfc3339(letter.since_ms), escaped(letter.last_error.as_bytes()));
-            format!("subscriber {name}: has dead letters, see dlq list {queue} {name}; the oldest since {since}: {error}")
+            format!("subscriber {name}: has dead letters, see dlq list {queue} {name}; the oldest since {since}{expiry}: {error}")
         }
         Err(error) => format!("subscriber {name}: its dead letters are not known: {}", escaped(error.to_string().as_bytes())),
     };
