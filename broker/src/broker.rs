@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use hqueue_coordination::embedded::{EmbeddedCoordinator, JOURNAL_NAME};
@@ -22,7 +23,8 @@ use crate::data_folder::{DataFolder, SessionBook};
 use crate::gateway::ThriftGateway;
 use crate::http::{self, MetricsSource};
 use crate::identity;
-use crate::options::{Coordination, Options};
+use crate::memory::MemoryBudgets;
+use crate::options::{Coordination, Options, ProcessOptions};
 use crate::placement::Placement;
 use crate::services::Services;
 use crate::start_error::StartError;
@@ -54,7 +56,13 @@ impl Broker {
     /// Starts a broker. Each queue is served as soon as it is open, and this returns once every queue is open or has failed to open.
     /// A cluster member waits for ZooKeeper indefinitely.
     pub async fn start(options: Options) -> Result<Self, StartError> {
+        Self::start_with(options, ProcessOptions::default()).await
+    }
+
+    /// Like [`start`](Self::start), with a memory limit and other settings of the hosting process.
+    pub async fn start_with(options: Options, process: ProcessOptions) -> Result<Self, StartError> {
         options.check()?;
+        let memory = MemoryBudgets::new(process.memory_limit, &options);
         crate::descriptors::raise_limit();
         let folder = DataFolder::open(&options.data)?;
         let name = folder.broker_name()?;
@@ -63,7 +71,7 @@ impl Broker {
         let own = matches!(options.coordination, Coordination::Embedded);
         let (metadata, scope) = (MetadataStore::new(Arc::clone(&coordinator)), TaskScope::current());
         identity::check(&metadata, &folder, own).await?;
-        let store = open_store(&options, &folder, &metadata, &name, disk).await?;
+        let store = open_store(&options, &memory.plan, &folder, &metadata, &name, disk).await?;
         // Bound early to learn the port, which is advertised before it accepts connections.
         let socket = bind(options.listen)?;
         let address = socket.local_addr().map_err(|error| StartError::Listen { address: options.listen, error })?;
@@ -75,7 +83,7 @@ impl Broker {
         } else {
             join(&coordinator, &folder, &name, &identity.address, store.is_remote(), &scope).await
         };
-        let services = Services::start(identity, metadata, Arc::clone(&store), placement, &scope).await?;
+        let services = Services::start(identity, metadata, Arc::clone(&store), placement, &memory, &scope).await?;
         services.reconciler.loaded(LISTEN_DELAY).await;
         for path in folder.unknown_queues(|name| services.registry.contains(name)) {
             tracing::warn!(
@@ -84,13 +92,21 @@ impl Broker {
             );
         }
         let gateway = ThriftGateway::new(Arc::clone(&services.api), options.max_message_bytes);
-        let server = Server::new(ServerOptions::default(), Arc::new(gateway))?;
-        let (registry, router) = (Arc::clone(&services.registry), Arc::clone(&services.router));
-        let source = MetricsSource { registry, router, store: Arc::clone(&store) as _, server: server.counters() };
+        let limits = ServerOptions { max_buffered_bytes: memory.plan.connection_buffers(), ..ServerOptions::default() };
+        let server = Server::with_throttle(limits, Arc::new(gateway), Arc::clone(&memory.requests))?;
+        let source = Arc::new(MetricsSource {
+            registry: Arc::clone(&services.registry),
+            router: Arc::clone(&services.router),
+            store: Arc::clone(&store) as _,
+            server: server.counters(),
+            memory,
+            dropped_log_lines: process.dropped_log_lines,
+            started: false.into(),
+        });
         // Both ports are opened before any client is served, so that a port in use fails the start.
         let listener = socket.listen(BACKLOG).map_err(|error| StartError::Listen { address, error })?;
         let close_listeners = CancellationToken::new();
-        let (http, http_address) = serve_http(options.http, source, &close_listeners)?;
+        let (http, http_address) = serve_http(options.http, Arc::clone(&source), &close_listeners)?;
         let closed = close_listeners.clone().cancelled_owned();
         let server = tokio::spawn(async move {
             server.run(listener, closed).await;
@@ -99,6 +115,7 @@ impl Broker {
         let abandoned = close_listeners.drop_guard();
         services.reconciler.loaded(Duration::MAX).await;
         let close_listeners = abandoned.disarm();
+        source.started.store(true, Ordering::Relaxed);
         if let Some(cluster) = services.router.placement().cluster() {
             cluster.members.serve();
         }
@@ -112,7 +129,7 @@ impl Broker {
         self.address
     }
 
-    /// Where `/metrics` and `/healthz` are.
+    /// Where `/metrics`, `/healthz` and `/readyz` are.
     #[must_use]
     pub fn http_address(&self) -> Option<SocketAddr> {
         self.http_address
@@ -224,10 +241,10 @@ fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), StartError> 
 
 fn serve_http(
     address: Option<SocketAddr>,
-    source: MetricsSource,
+    source: Arc<MetricsSource>,
     stop: &CancellationToken,
 ) -> Result<(Option<JoinHandle<()>>, Option<SocketAddr>), StartError> {
     let Some(address) = address else { return Ok((None, None)) };
     let (listener, bound) = listen(address)?;
-    Ok((Some(tokio::spawn(http::serve(listener, Arc::new(source), stop.clone()))), Some(bound)))
+    Ok((Some(tokio::spawn(http::serve(listener, source, stop.clone()))), Some(bound)))
 }

@@ -49,7 +49,8 @@ pub struct Options {
     /// The largest value of a message, in bytes. Default 4 MiB (4,194,304); 1 to 16,000,000, so that a push with one message stays
     /// below what stock Thrift libraries take.
     pub max_message_bytes: usize,
-    /// Recent messages that are kept in memory for all subscribers, in bytes. Default 192 MiB; 1 MiB or more.
+    /// Recent messages that are kept in memory for all subscribers, in bytes. 1 MiB or more, and at most half of a given memory
+    /// limit. The default, 192 MiB, shrinks to an eighth of the memory limit.
     pub tail_cache_bytes: usize,
 }
 
@@ -64,11 +65,23 @@ impl Default for Options {
             http: Some(SocketAddr::from(([127, 0, 0, 1], 9191))),
             durability: Durability::default(),
             max_message_bytes: limits::DEFAULT_MAX_MESSAGE_BYTES,
-            tail_cache_bytes: 192 << 20,
+            tail_cache_bytes: DEFAULT_TAIL_CACHE,
         }
     }
 }
 
+/// Settings of the process that hosts a broker.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ProcessOptions {
+    /// Bytes for caches, requests, replies and deliveries together; less than 64 MiB is raised to that. Default: 75% of the cgroup limit
+    /// or of physical memory, at most 2 GiB.
+    pub memory_limit: Option<usize>,
+    /// Returns how many log lines the process has dropped, for `/metrics`.
+    pub dropped_log_lines: Option<fn() -> u64>,
+}
+
+pub const DEFAULT_TAIL_CACHE: usize = 192 << 20;
 /// The largest `max_message_bytes`.
 pub const MESSAGE_BYTES_LIMIT: usize = 16_000_000;
 /// The smallest `tail_cache_bytes`.

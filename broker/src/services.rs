@@ -10,6 +10,7 @@ use crate::api::{Api, BrokerIdentity};
 use crate::catalog::QueueRegistry;
 use crate::cluster::{Lease, retry_startup};
 use crate::dead_letters::DeadLetters;
+use crate::memory::MemoryBudgets;
 use crate::placement::Placement;
 use crate::reconcile::{Reconciler, SubscriptionFactory};
 use crate::routing::Router;
@@ -32,6 +33,7 @@ impl Services {
         metadata: MetadataStore,
         store: Arc<dyn StoreAdmin>,
         placement: Placement,
+        memory: &MemoryBudgets,
         scope: &TaskScope,
     ) -> Result<Self, CoordinationError> {
         retry_startup(|| metadata.create_node(paths::QUEUES, &[])).await?;
@@ -39,8 +41,9 @@ impl Services {
         let router = Arc::new(Router::new(Arc::clone(&registry), placement.clone(), Lease::new(&**metadata.coordinator())));
         let checkpoints = Arc::new(CheckpointUpdater::new(Arc::clone(metadata.coordinator()), scope.clone()));
         let dead_letters = Arc::new(DeadLetters::new(Arc::clone(&registry), Arc::clone(&router), metadata.clone()));
-        let subscriptions = SubscriptionFactory::new(Arc::clone(&checkpoints), dead_letters, scope.clone());
-        let api = Arc::new(Api::new(identity, &metadata, &registry, &router, &store, &checkpoints, scope));
+        let subscriptions =
+            SubscriptionFactory::new(Arc::clone(&checkpoints), dead_letters, Arc::clone(&memory.deliveries), scope.clone());
+        let api = Arc::new(Api::new(identity, &metadata, &registry, &router, &store, &checkpoints, &memory.replies, scope));
         let reconciler = Reconciler::start(metadata, Arc::clone(&registry), store, placement, subscriptions, scope.clone());
         Ok(Self { api, reconciler, registry, router, checkpoints })
     }

@@ -13,6 +13,7 @@ use hqueue_storage::store::StoreError;
 
 use crate::cluster::BrokerMarks;
 use crate::data_folder::DataFolder;
+use crate::memory::MemoryPlan;
 use crate::options::{Coordination, Options, Store};
 use crate::start_error::StartError;
 use crate::store_kind;
@@ -26,6 +27,7 @@ pub const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Opens the store. HBase is waited for as long as it takes, unless what answers there is something else.
 pub async fn open_store(
     options: &Options,
+    memory: &MemoryPlan,
     folder: &DataFolder,
     metadata: &MetadataStore,
     name: &str,
@@ -33,13 +35,13 @@ pub async fn open_store(
 ) -> Result<Arc<dyn StoreAdmin>, StartError> {
     let Store::HBase(hbase) = &options.store else {
         store_kind::check(metadata, &StoreKind::Log).await?;
-        return Ok(open_log(options, folder, disk)?);
+        return Ok(open_log(options, memory, folder, disk)?);
     };
     if folder.has_queues() {
         return Err(StartError::HasLog { data: folder.path().display().to_string() });
     }
     let hbase = HBaseOptions {
-        tail_bytes: options.tail_cache_bytes,
+        tail_bytes: memory.tail_cache,
         owns_everything: matches!(options.coordination, Coordination::Embedded),
         ..(**hbase).clone()
     };
@@ -68,10 +70,17 @@ pub async fn open_store(
     Ok(Arc::new(store))
 }
 
-fn open_log(options: &Options, folder: &DataFolder, disk: Arc<dyn Disk>) -> Result<Arc<dyn StoreAdmin>, StoreError> {
+fn open_log(
+    options: &Options,
+    memory: &MemoryPlan,
+    folder: &DataFolder,
+    disk: Arc<dyn Disk>,
+) -> Result<Arc<dyn StoreAdmin>, StoreError> {
     let log = StoreOptions {
         durability: options.durability,
-        tail_cache_bytes: options.tail_cache_bytes,
+        tail_cache_bytes: memory.tail_cache,
+        window_cache_bytes: memory.read_cache,
+        index_cache_bytes: memory.index_cache as u64,
         ..StoreOptions::new(folder.path())
     };
     Ok(Arc::new(SegmentStore::open(log, Arc::new(SystemClock::default()), disk)?))

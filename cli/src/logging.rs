@@ -49,6 +49,11 @@ pub(crate) fn stderr() -> impl Write {
     QUEUE.get().map_or_else(|| EitherWriter::A(io::stderr()), |queue| EitherWriter::B(queue.clone()))
 }
 
+/// Lines that were dropped because the queue was full.
+pub(crate) fn dropped_lines() -> u64 {
+    QUEUE.get().map_or(0, |queue| queue.error_counter().dropped_lines() as u64)
+}
+
 /// Installs the log subscriber. `default` applies unless the environment has a filter.
 pub(crate) fn start(default: &str) -> Result<(), Failure> {
     let filter = filter(&variable(FILTER, default))?;

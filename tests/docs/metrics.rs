@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use hqueue_tests::{Broker, Cluster, Consumer, PATIENCE, wait};
+use hqueue_tests::{Answer, Broker, Cluster, Consumer, PATIENCE, wait};
 
 use crate::document::Document;
 
@@ -35,6 +35,9 @@ fn exported(broker: &Broker) -> Families {
     broker.subscribe("q", "s", &consumer.address(), &[]);
     broker.put("q", 0, &["hello"]);
     wait("it is pushed", PATIENCE, || consumer.count() == 1);
+    consumer.answer_with(|_| Answer::Value(-3));
+    broker.put("q", 0, &["a dead letter"]);
+    broker.wait_for_no_lag("q", "s");
     let metrics = broker.metrics();
     let mut families = Families::new();
     for (name, kind) in &metrics.types {

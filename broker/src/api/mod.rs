@@ -46,12 +46,11 @@ pub use self::subscription_status::subscription_status;
 use self::subscriptions::SubscriptionAdmin;
 use crate::catalog::QueueRegistry;
 use crate::dead_letters::DeadLetters;
+use crate::memory::ReplyBudget;
 use crate::routing::{Origin, Router};
 use crate::subscription::CheckpointUpdater;
 use crate::tasks::TaskScope;
 
-/// The size limit of a reply with messages, unless a single message is larger.
-const MAX_REPLY_BYTES: usize = 8 * 1024 * 1024;
 /// How many metadata requests one command keeps in flight.
 const CONCURRENT_REQUESTS: usize = 32;
 
@@ -87,6 +86,7 @@ pub struct Api {
 }
 
 impl Api {
+    #[expect(clippy::too_many_arguments, reason = "hands each service only the collaborators that it uses")]
     pub fn new(
         identity: BrokerIdentity,
         metadata: &MetadataStore,
@@ -94,6 +94,7 @@ impl Api {
         router: &Arc<Router>,
         store: &Arc<dyn StoreAdmin>,
         checkpoints: &Arc<CheckpointUpdater>,
+        replies: &Arc<ReplyBudget>,
         scope: &TaskScope,
     ) -> Self {
         let placement = router.placement();
@@ -107,8 +108,8 @@ impl Api {
         let leftovers = Arc::new(Leftovers::new(metadata(), router(), store()));
         Self {
             producer: Producer::new(registry(), router(), scope.stop.clone()),
-            reader: Reader::new(metadata(), registry(), router(), checkpoints()),
-            scanners: Scanners::new(registry(), router(), scope),
+            reader: Reader::new(metadata(), registry(), router(), checkpoints(), Arc::clone(replies)),
+            scanners: Scanners::new(registry(), router(), Arc::clone(replies), scope),
             queues: QueueAdmin::new(metadata(), registry(), router(), store(), Arc::clone(&leftovers)),
             leftovers,
             subscriptions: SubscriptionAdmin::new(

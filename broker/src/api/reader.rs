@@ -18,8 +18,9 @@ use hqueue_protocol::stored::StoredSlice;
 use hqueue_protocol::wire::Protocol;
 use tokio::time::{Instant, sleep_until};
 
-use super::{MAX_REPLY_BYTES, Messages, RequestContext};
+use super::{Messages, RequestContext};
 use crate::catalog::{Queue, QueueRegistry};
+use crate::memory::ReplyBudget;
 use crate::partition::{Fill, MessageScanner};
 use crate::refusal::Refusal;
 use crate::routing::{Access, Peer, Router};
@@ -51,6 +52,7 @@ pub struct Reader {
     registry: Arc<QueueRegistry>,
     router: Arc<Router>,
     checkpoints: Arc<CheckpointUpdater>,
+    budget: Arc<ReplyBudget>,
 }
 
 impl Reader {
@@ -59,8 +61,9 @@ impl Reader {
         registry: Arc<QueueRegistry>,
         router: Arc<Router>,
         checkpoints: Arc<CheckpointUpdater>,
+        budget: Arc<ReplyBudget>,
     ) -> Self {
-        Self { metadata, registry, router, checkpoints }
+        Self { metadata, registry, router, checkpoints, budget }
     }
 
     pub async fn fetch(
@@ -151,10 +154,11 @@ impl Reader {
         if let Some(checkpoint) = checkpoint {
             scanner.reset(from, checkpoint.number);
         }
+        let (reservation, max_bytes) = (self.budget.reserve().await?, self.budget.reply_bytes());
         let deadline = deadline.max(Instant::now() + SEARCH_TIME);
-        while scanner.fill(count, MAX_REPLY_BYTES)? == Fill::Cold {
+        while scanner.fill(count, max_bytes)? == Fill::Cold {
             let (store, cursor) = scanner.where_to_read();
-            let at_end = scanner.accept(store.read_topics(partition, cursor, MAX_REPLY_BYTES, Arc::clone(&topics)).await?)?;
+            let at_end = scanner.accept(store.read_topics(partition, cursor, max_bytes, Arc::clone(&topics)).await?)?;
             if at_end || interrupt.is_told() || Instant::now() >= deadline {
                 break;
             }
@@ -162,7 +166,8 @@ impl Reader {
         if let (Some(worker), Some(checkpoint)) = (&worker, checkpoint) {
             worker.count_unread(checkpoint, scanner.take_missing());
         }
-        let slices = scanner.take(count, MAX_REPLY_BYTES)?;
+        let mut slices = scanner.take(count, max_bytes)?;
+        reservation.attach(&mut slices);
         let next = match slices.last() {
             Some(last) if !scanner.is_hand_empty() => last.last.successor(),
             _ => scanner.scanned_to(),

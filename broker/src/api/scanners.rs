@@ -9,8 +9,9 @@ use hqueue_protocol::rpc;
 use hqueue_protocol::stored::StoredSlice;
 
 use super::leases::Leases;
-use super::{MAX_REPLY_BYTES, Messages, RequestContext};
+use super::{Messages, RequestContext};
 use crate::catalog::QueueRegistry;
+use crate::memory::{ReplyBudget, Reservation};
 use crate::partition::MessageScanner;
 use crate::refusal::Refusal;
 use crate::routing::{Access, Peer, Router};
@@ -19,10 +20,11 @@ use crate::wire::{read_id, to_i64};
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_SCANNERS: usize = 10_000;
+const MIN_READ_BYTES: usize = 64 << 10;
 
 #[derive(Clone, Debug)]
 enum Scanner {
-    Local(Arc<tokio::sync::Mutex<MessageScanner>>),
+    Local(Arc<tokio::sync::Mutex<LocalScanner>>),
     /// A scanner on another broker, with its id there.
     Remote(Peer, i32),
 }
@@ -31,12 +33,13 @@ enum Scanner {
 pub struct Scanners {
     registry: Arc<QueueRegistry>,
     router: Arc<Router>,
+    budget: Arc<ReplyBudget>,
     open: Arc<Leases<i32, Scanner>>,
 }
 
 impl Scanners {
-    pub(super) fn new(registry: Arc<QueueRegistry>, router: Arc<Router>, scope: &TaskScope) -> Self {
-        Self { registry, router, open: Leases::start(IDLE_TIMEOUT, scope, |_| async {}) }
+    pub(super) fn new(registry: Arc<QueueRegistry>, router: Arc<Router>, budget: Arc<ReplyBudget>, scope: &TaskScope) -> Self {
+        Self { registry, router, budget, open: Leases::start(IDLE_TIMEOUT, scope, |_| async {}) }
     }
 
     pub async fn open(&self, context: RequestContext, args: rpc::MessageScannerOpenArgs) -> Result<i32, Refusal> {
@@ -48,7 +51,8 @@ impl Scanners {
             let filter = queue.filter(args.scan.topics.unwrap_or_default());
             let from = args.scan.start_i_d.map_or(Ok(MessageId::MIN), |id| read_id(&id))?;
             let stop = args.scan.stop_i_d.map_or(Ok(MessageId::MAX), |id| read_id(&id))?;
-            Scanner::Local(Arc::new(MessageScanner::new(Arc::clone(&queue.store), args.partition, filter, from, stop).into()))
+            let scanner = MessageScanner::new(Arc::clone(&queue.store), args.partition, filter, from, stop);
+            Scanner::Local(Arc::new(LocalScanner { scanner, read_bytes: self.budget.reply_bytes(), read_ahead: None }.into()))
         };
         if self.open.count() >= MAX_SCANNERS {
             return Err(Refusal::new(TErrorCode::TOO_LARGE, format!("{MAX_SCANNERS} open scanners are the limit of a broker")));
@@ -64,7 +68,7 @@ impl Scanners {
     /// Returns the next message, if there is one.
     pub async fn next(&self, _: RequestContext, args: rpc::MessageScannerGetArgs) -> Result<Messages, Refusal> {
         Ok(match self.get(args.id)? {
-            Scanner::Local(scanner) => Messages::Local(read(&mut *scanner.lock().await, 1).await?),
+            Scanner::Local(scanner) => Messages::Local(scanner.lock().await.read(&self.budget, 1).await?),
             Scanner::Remote(owner, id) => {
                 Messages::Relayed(owner.relay::<rpc::MessageScannerGet>(&rpc::MessageScannerGetArgs { id }).await?)
             }
@@ -74,7 +78,7 @@ impl Scanners {
     /// Returns the next messages. An empty list means that the scanner has reached the current end.
     pub async fn next_batch(&self, _: RequestContext, mut args: rpc::MessageScannerGetListArgs) -> Result<Messages, Refusal> {
         Ok(match self.get(args.id)? {
-            Scanner::Local(scanner) => Messages::Local(read(&mut *scanner.lock().await, args.nb_messages).await?),
+            Scanner::Local(scanner) => Messages::Local(scanner.lock().await.read(&self.budget, args.nb_messages).await?),
             Scanner::Remote(owner, id) => {
                 args.id = id;
                 Messages::Relayed(owner.relay::<rpc::MessageScannerGetList>(&args).await?)
@@ -86,7 +90,7 @@ impl Scanners {
     pub async fn report(&self, _: RequestContext, args: rpc::MessageScannerReportArgs) -> Result<TScanReport, Refusal> {
         Ok(match self.get(args.id)? {
             Scanner::Local(scanner) => {
-                let missing = scanner.lock().await.missing();
+                let missing = scanner.lock().await.scanner.missing();
                 TScanReport { expired: Some(to_i64(missing.expired)), damaged: Some(to_i64(missing.damaged)) }
             }
             Scanner::Remote(owner, id) => owner.call::<rpc::MessageScannerReport>(&rpc::MessageScannerReportArgs { id }).await?,
@@ -106,12 +110,33 @@ impl Scanners {
     }
 }
 
-async fn read(scanner: &mut MessageScanner, count: i32) -> Result<Vec<StoredSlice>, Refusal> {
-    if count < 1 {
-        return Err(Refusal::invalid(format!("{count} messages: ask for 1 or more")));
+#[derive(Debug)]
+struct LocalScanner {
+    scanner: MessageScanner,
+    /// Shrinks while there is no memory for read-ahead, so that little is read twice.
+    read_bytes: usize,
+    read_ahead: Option<Reservation>,
+}
+
+impl LocalScanner {
+    async fn read(&mut self, budget: &ReplyBudget, count: i32) -> Result<Vec<StoredSlice>, Refusal> {
+        if count < 1 {
+            return Err(Refusal::invalid(format!("{count} messages: ask for 1 or more")));
+        }
+        let reservation = budget.reserve().await?;
+        self.scanner.fill_cold(count.unsigned_abs(), self.read_bytes).await?;
+        let mut reply = self.scanner.take(count.unsigned_abs(), self.read_bytes)?;
+        drop(self.read_ahead.take());
+        self.read_ahead = budget.try_read_ahead(self.scanner.buffered_bytes());
+        let size: usize = reply.iter().map(|slice| slice.bytes.len()).sum();
+        if let (None, Some(last)) = (&self.read_ahead, reply.last()) {
+            self.scanner.reset(last.last.successor(), self.scanner.number());
+            self.read_bytes = MIN_READ_BYTES;
+        }
+        self.read_bytes = self.read_bytes.max(2 * size).min(budget.reply_bytes());
+        reservation.attach(&mut reply);
+        Ok(reply)
     }
-    scanner.fill_cold(count.unsigned_abs(), MAX_REPLY_BYTES).await?;
-    Ok(scanner.take(count.unsigned_abs(), MAX_REPLY_BYTES)?)
 }
 
 fn no_scanner(id: i32) -> Refusal {

@@ -8,7 +8,8 @@ use crate::routing::{Access, Route, Router};
 
 /// Partitions that are ours and those that nobody serves, as seen from here.
 pub(super) fn cluster_figures(registry: &mut Registry, queues: &QueueRegistry, router: &Router) {
-    let (mut held, mut offline) = (0, 0);
+    let unopened = queues.unavailable().into_iter().filter_map(|queue| queue.record);
+    let (mut held, mut offline) = (0, unopened.map(|record| u64::from(record.partitions.unsigned_abs())).sum());
     for queue in queues.queues() {
         for partition in 0..queue.partitions() {
             match router.route(&queue, partition, Access::Write) {
@@ -21,10 +22,10 @@ pub(super) fn cluster_figures(registry: &mut Registry, queues: &QueueRegistry, r
     level(registry, "partitions_held", "Partitions that this broker serves", held);
     level(registry, "partitions_offline", "Partitions that no broker serves, as this one sees it", offline);
     let session = u64::from(router.has_session());
-    level(registry, "session_held", "1 while this broker certainly has its session with coordination", session);
+    level(registry, "session_held", "1 while this broker has a confirmed metadata session", session);
     if let Some(cluster) = router.placement().cluster() {
         let brokers = cluster.members.brokers().len() as u64;
-        level(registry, "brokers", "Brokers that are there, as this one sees it", brokers);
-        level(registry, "balancer", "1 if this broker gives partitions to brokers", u64::from(cluster.balancer.is_elected()));
+        level(registry, "brokers", "Live brokers, as seen by this one", brokers);
+        level(registry, "balancer", "1 if this broker is the balancer", u64::from(cluster.balancer.is_elected()));
     }
 }

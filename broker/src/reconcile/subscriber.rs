@@ -40,8 +40,13 @@ pub struct SubscriptionFactory {
 }
 
 impl SubscriptionFactory {
-    pub fn new(checkpoints: Arc<CheckpointUpdater>, dead_letters: SharedDeadLetterBox, scope: TaskScope) -> Self {
-        Self { checkpoints, dead_letters, budget: DeliveryBudget::new(256 << 20), calls: Arc::default(), scope }
+    pub fn new(
+        checkpoints: Arc<CheckpointUpdater>,
+        dead_letters: SharedDeadLetterBox,
+        budget: Arc<DeliveryBudget>,
+        scope: TaskScope,
+    ) -> Self {
+        Self { checkpoints, dead_letters, budget, calls: Arc::default(), scope }
     }
 
     pub(super) const fn checkpoints(&self) -> &Arc<CheckpointUpdater> {

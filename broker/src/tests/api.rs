@@ -14,6 +14,7 @@ use hqueue_storage::log::{SegmentStore, StoreOptions};
 use serde_json::{Value, json};
 
 use crate::api::{Api, BrokerIdentity, Messages, RequestContext};
+use crate::memory::MemoryBudgets;
 use crate::placement::Placement;
 use crate::routing::Origin;
 use crate::services::Services;
@@ -30,7 +31,11 @@ async fn start() -> (tempfile::TempDir, Arc<Api>, MetadataStore) {
     let metadata = MetadataStore::new(Arc::new(EmbeddedCoordinator::open(disk(), &dir.path().join("metadata")).unwrap()));
     let store = Arc::new(SegmentStore::open(StoreOptions::new(dir.path()), Arc::new(SystemClock::default()), disk()).unwrap());
     let identity = BrokerIdentity { name: "test".to_owned(), address: "localhost:1".to_owned() };
-    let api = Services::start(identity, metadata.clone(), store, Placement::Standalone, &TaskScope::current()).await.unwrap().api;
+    let memory = MemoryBudgets::new(None, &crate::Options::default());
+    let api = Services::start(identity, metadata.clone(), store, Placement::Standalone, &memory, &TaskScope::current())
+        .await
+        .unwrap()
+        .api;
     let spec = TQueueSpec { name: Some("q".into()), partitions: Some(2), ttl_seconds: Some(600), ..Default::default() };
     api.queues().create(client(), rpc::CreateQueueArgs { spec }).await.unwrap();
     (dir, api, metadata)

@@ -14,7 +14,7 @@ const LAYERS: &[&str] = &[
     "explain",
     "dead_letters",
     "routing",
-    "catalog",
+    "catalog memory",
     "subscription placement",
     "cluster",
     "partition",

@@ -4,7 +4,11 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use hqueue_broker::{Broker, Coordination, Durability, HBaseOptions, MESSAGE_BYTES_LIMIT, Options, SMALLEST_TAIL_CACHE, Store};
+use hqueue_broker::{
+    Broker, Coordination, Durability, HBaseOptions, MESSAGE_BYTES_LIMIT, MIN_MEMORY_LIMIT, Options, ProcessOptions,
+    SMALLEST_TAIL_CACHE, Store,
+};
+use hqueue_protocol::size;
 
 use crate::failure::Failure;
 use crate::output::say;
@@ -39,10 +43,14 @@ pub(crate) struct Serving {
     #[arg(long, value_name = "SIZE", default_value_t = Options::default().max_message_bytes,
           value_parser = values::bytes::<usize>(1, MESSAGE_BYTES_LIMIT as i128))]
     max_message_bytes: usize,
-    /// Size of the cache of recent messages that all subscribers share.
+    /// Size of the cache of recent messages that all subscribers share. The default shrinks to an eighth of the memory limit.
     #[arg(long, value_name = "SIZE", default_value_t = Options::default().tail_cache_bytes,
           value_parser = values::bytes::<usize>(SMALLEST_TAIL_CACHE as i128, UNLIMITED))]
     tail_cache_bytes: usize,
+    /// Memory for caches, requests, replies and deliveries together, at least 64MiB [default: 75% of the cgroup limit or of physical
+    /// memory, at most 2GiB]
+    #[arg(long, value_name = "SIZE", value_parser = values::bytes::<usize>(MIN_MEMORY_LIMIT as i128, UNLIMITED))]
+    memory_limit: Option<usize>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -89,6 +97,20 @@ impl Serving {
         }
     }
 
+    fn process_options(&self) -> Result<ProcessOptions, Failure> {
+        if let Some(half) = self.memory_limit.map(|limit| limit / 2)
+            && self.tail_cache_bytes > half
+            && self.tail_cache_bytes != Options::default().tail_cache_bytes
+        {
+            let half = size::format(half as u64);
+            return Err(Failure::Usage(format!("--tail-cache-bytes can be at most {half}, half of --memory-limit")));
+        }
+        let mut process = ProcessOptions::default();
+        process.memory_limit = self.memory_limit;
+        process.dropped_log_lines = Some(crate::logging::dropped_lines);
+        Ok(process)
+    }
+
     /// Runs a broker until a signal ends it.
     pub(crate) async fn run(self, coordination: Coordination, advertise: Option<String>) -> Result<(), Failure> {
         let store = self.kept()?;
@@ -107,7 +129,7 @@ impl Serving {
             max_message_bytes: self.max_message_bytes,
             tail_cache_bytes: self.tail_cache_bytes,
         };
-        let start = Broker::start(options);
+        let start = Broker::start_with(options, self.process_options()?);
         let broker = tokio::select! {
             started = start => started.map_err(Failure::failed)?,
             // Nothing was promised to anybody yet: there is nothing to end in order.

@@ -1,0 +1,41 @@
+//! Metrics of the dead-letter queues that this broker owns.
+
+use prometheus_client::registry::Registry;
+
+use super::metrics::{Count, Level, SubscriptionLabels};
+use crate::catalog::Queue;
+use crate::wire::to_i64;
+
+#[derive(Default)]
+pub(super) struct DeadLetterMetrics {
+    stored: Level<SubscriptionLabels>,
+    expired: Count<SubscriptionLabels>,
+    next_expiry: Level<SubscriptionLabels>,
+}
+
+impl DeadLetterMetrics {
+    pub(super) fn register(registry: &mut Registry) -> Self {
+        let metrics = Self::default();
+        registry.register("dead_letters", "Dead letters waiting to be redriven or dropped", metrics.stored.clone());
+        registry.register("dead_letters_expired", "Dead letters that expired", metrics.expired.clone());
+        let help = "When the oldest dead letter expires, as a Unix time";
+        registry.register("dead_letter_expiry_timestamp_seconds", help, metrics.next_expiry.clone());
+        metrics
+    }
+
+    /// Does nothing unless `queue` is a local dead-letter queue.
+    pub(super) async fn record(&self, queue: &Queue) {
+        let (Some(index), Some(source), true) = (&queue.letters, queue.name.dead_letter_of(), queue.owns(0)) else { return };
+        // On an error the counts are slightly stale, and the watchdog logs it.
+        let _ = index.forget_expired(&queue.store).await;
+        let ttl_seconds = queue.record().0.ttl_seconds;
+        for summary in index.summaries() {
+            let labels = SubscriptionLabels::new(source.as_str(), &summary.subscriber);
+            self.stored.get_or_create(&labels).set(to_i64(summary.stored));
+            self.expired.get_or_create(&labels).inc_by(summary.expired);
+            if let Some(oldest) = summary.oldest {
+                self.next_expiry.get_or_create(&labels).set((oldest.timestamp / 1000).saturating_add(ttl_seconds));
+            }
+        }
+    }
+}

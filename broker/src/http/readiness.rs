@@ -1,0 +1,19 @@
+//! Decides whether this broker can serve all of its own partitions. Other brokers' failures do not count.
+
+use crate::catalog::QueueRegistry;
+use crate::routing::Router;
+
+/// Why the broker is not ready. Empty if it is.
+pub(super) fn problems(registry: &QueueRegistry, router: &Router) -> Vec<String> {
+    let mut problems = Vec::new();
+    if !router.has_session() {
+        problems.push("no ZooKeeper session".to_owned());
+    }
+    // Queues that are still opening do not count, or creating one would take every broker out of service.
+    let failed = registry.unavailable().into_iter().filter(|queue| registry.error(&queue.name).is_some());
+    problems.extend(failed.map(|queue| format!("queue {} is not open: {}", queue.name, queue.reason)));
+    for queue in registry.queues() {
+        problems.extend(queue.store.write_failure().map(|reason| format!("queue {} rejects puts: {reason}", queue.name)));
+    }
+    problems
+}

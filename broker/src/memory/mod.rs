@@ -1,0 +1,49 @@
+//! The broker's memory limit: how it is found, how it is divided, and the budgets that enforce it.
+
+mod plan;
+mod replies;
+mod system;
+
+use std::sync::Arc;
+
+use hqueue_protocol::server::RequestThrottle;
+
+pub use self::plan::{MIN_MEMORY_LIMIT, MemoryPlan};
+pub use self::replies::{ReplyBudget, Reservation};
+use crate::options::Options;
+use crate::subscription::DeliveryBudget;
+
+/// The budgets of one broker. The store bounds its caches itself, with sizes from the plan.
+#[derive(Debug)]
+pub struct MemoryBudgets {
+    pub plan: MemoryPlan,
+    pub requests: Arc<RequestThrottle>,
+    pub replies: Arc<ReplyBudget>,
+    pub deliveries: Arc<DeliveryBudget>,
+}
+
+impl MemoryBudgets {
+    pub fn new(limit: Option<usize>, options: &Options) -> Self {
+        let available = system::available();
+        let plan = MemoryPlan::new(limit, available, options.tail_cache_bytes);
+        tracing::info!(limit = plan.limit, tail_cache = plan.tail_cache, available, "memory");
+        if available.is_some_and(|available| available < plan.limit) {
+            tracing::warn!("the memory limit is higher than the memory available to this process");
+        }
+        Self {
+            plan,
+            requests: RequestThrottle::new(plan.requests),
+            replies: ReplyBudget::new(&plan, options.max_message_bytes),
+            deliveries: DeliveryBudget::new(plan.deliveries),
+        }
+    }
+
+    /// The name, used bytes and size of each budget.
+    pub fn usage(&self) -> [(&'static str, usize, usize); 3] {
+        [
+            ("requests", self.requests.used(), self.plan.requests),
+            ("replies", self.replies.used(), self.plan.replies + self.plan.read_ahead),
+            ("deliveries", self.deliveries.used(), self.plan.deliveries),
+        ]
+    }
+}

@@ -1,0 +1,90 @@
+//! Divides the memory limit into fixed shares, so that no kind of load can take the memory of another.
+
+use crate::options::DEFAULT_TAIL_CACHE;
+
+const MIB: usize = 1 << 20;
+
+/// The smallest memory limit, in bytes.
+pub const MIN_MEMORY_LIMIT: usize = 64 * MIB;
+/// Beyond this, memory is more useful as page cache.
+const MAX_DEFAULT_LIMIT: usize = 2048 * MIB;
+
+/// The size of each share, in bytes. About a third of the limit is left for the program, metadata, copies and allocator overhead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryPlan {
+    pub limit: usize,
+    pub tail_cache: usize,
+    pub read_cache: usize,
+    pub index_cache: usize,
+    /// Requests that are arriving or being processed.
+    pub requests: usize,
+    /// Replies to scans and fetches.
+    pub replies: usize,
+    /// Messages that open scanners keep between calls.
+    pub read_ahead: usize,
+    /// Messages that are buffered for subscribers, in flight, or waiting for a retry.
+    pub deliveries: usize,
+}
+
+impl MemoryPlan {
+    /// Without a `limit`, uses three quarters of the `available` memory. The default tail cache shrinks to fit its share. Any other size
+    /// is honored: it raises a default limit, or takes up to half of a given limit from the other shares.
+    pub fn new(limit: Option<usize>, available: Option<usize>, tail_cache: usize) -> Self {
+        let default = available.map_or(MAX_DEFAULT_LIMIT, |bytes| (bytes / 4 * 3).min(MAX_DEFAULT_LIMIT));
+        let total = limit.unwrap_or(default).max(MIN_MEMORY_LIMIT);
+        let (limit, tail_cache) = match limit {
+            _ if tail_cache == DEFAULT_TAIL_CACHE => (total, tail_cache.min(total / 8)),
+            Some(_) => (total, tail_cache.min(total / 2)),
+            None => (total.saturating_add(tail_cache.saturating_sub(total / 8)), tail_cache),
+        };
+        let eighth = (limit / 8).min((limit - tail_cache) / 7);
+        Self {
+            limit,
+            tail_cache,
+            read_cache: (eighth / 2).clamp(4 * MIB, 64 * MIB),
+            index_cache: (eighth / 8).clamp(MIB, 16 * MIB),
+            requests: eighth / 2,
+            replies: eighth,
+            read_ahead: eighth / 4,
+            deliveries: eighth * 2,
+        }
+    }
+
+    /// The buffered bytes at which the server closes connections. This is the last resort for data that cannot be delayed, such as
+    /// replies relayed from other brokers.
+    pub fn connection_buffers(&self) -> usize {
+        (self.limit / 4).max(48 * MIB)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TAIL: usize = DEFAULT_TAIL_CACHE;
+
+    #[test]
+    fn the_default_follows_the_available_memory() {
+        for (available, limit, tail) in [(Some(512), 384, 48), (Some(64_000), 2048, 192), (None, 2048, 192), (Some(1), 64, 8)] {
+            let plan = MemoryPlan::new(None, available.map(|mib| mib * MIB), TAIL);
+            assert_eq!((plan.limit, plan.tail_cache), (limit * MIB, tail * MIB));
+        }
+    }
+
+    #[test]
+    fn a_large_tail_cache_raises_the_default_limit() {
+        let usual = MemoryPlan::new(None, None, TAIL);
+        assert_eq!(MemoryPlan::new(None, None, 4096 * MIB), MemoryPlan { limit: 5888 * MIB, tail_cache: 4096 * MIB, ..usual });
+    }
+
+    #[test]
+    fn the_shares_leave_headroom() {
+        for limit in [MIN_MEMORY_LIMIT, 256 * MIB, 1_000_000_000, usize::MAX] {
+            for tail in [MIB, TAIL, usize::MAX] {
+                let p = MemoryPlan::new(Some(limit), Some(MIB), tail);
+                let shares = p.read_cache + p.index_cache + p.requests + p.replies + p.read_ahead + p.deliveries;
+                assert!(p.limit == limit && shares <= (limit - p.tail_cache) / 10 * 7, "{p:?}");
+            }
+        }
+    }
+}

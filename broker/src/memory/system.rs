@@ -1,0 +1,68 @@
+//! How much memory the operating system gives this process.
+
+use std::fs;
+use std::path::Path;
+
+/// The smaller of the cgroup limit and physical memory, in bytes. `None` where neither can be read, as on systems other than Linux.
+pub fn available() -> Option<usize> {
+    available_under(Path::new("/"))
+}
+
+fn available_under(root: &Path) -> Option<usize> {
+    let groups = fs::read_to_string(root.join("proc/self/cgroup")).unwrap_or_default();
+    groups.lines().filter_map(|line| cgroup_limit(root, line)).chain(physical(root)).min()
+}
+
+/// The limit for one line of `/proc/self/cgroup`, which is `id:controllers:path`. Version 2 lists no controllers.
+fn cgroup_limit(root: &Path, line: &str) -> Option<usize> {
+    let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
+    let (mount, file) = match controllers {
+        "" => ("sys/fs/cgroup", "memory.max"),
+        _ if controllers.split(',').any(|name| name == "memory") => ("sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+        _ => return None,
+    };
+    // Every ancestor's limit applies. A container may see the host's path while its own group is mounted at the top.
+    let limit = |group| fs::read_to_string(root.join(mount).join(group).join(file)).ok()?.trim().parse().ok();
+    Path::new(group).ancestors().filter_map(limit).min()
+}
+
+fn physical(root: &Path) -> Option<usize> {
+    let info = fs::read_to_string(root.join("proc/meminfo")).ok()?;
+    let kib = info.lines().find_map(|line| line.strip_prefix("MemTotal:"))?.split_whitespace().next()?;
+    kib.parse::<usize>().ok()?.checked_mul(1024)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with(groups: &str, limits: &[(&str, &str)]) -> Option<usize> {
+        let root = tempfile::tempdir().unwrap();
+        let write = |path: &str, text: &str| {
+            let path = root.path().join(path);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, format!("{text}\n")).unwrap();
+        };
+        write("proc/self/cgroup", groups);
+        write("proc/meminfo", "MemTotal:       8 kB\nMemFree:       1 kB");
+        limits.iter().for_each(|(path, limit)| write(&format!("sys/fs/cgroup/{path}"), limit));
+        available_under(root.path())
+    }
+
+    #[test]
+    fn the_tightest_cgroup_limit_applies() {
+        assert_eq!(with("0::/", &[("memory.max", "500")]), Some(500));
+        assert_eq!(
+            with("0::/a/b/c", &[("a/memory.max", "300"), ("a/b/memory.max", "400"), ("a/b/c/memory.max", "max")]),
+            Some(300)
+        );
+        assert_eq!(with("5:cpu:/\n4:memory:/docker/1f\n0::/", &[("memory/memory.limit_in_bytes", "700")]), Some(700));
+    }
+
+    #[test]
+    fn physical_memory_applies_without_a_limit() {
+        assert_eq!(with("0::/", &[("memory.max", "max")]), Some(8192));
+        assert_eq!(with("4:memory:/", &[("memory/memory.limit_in_bytes", "9223372036854771712")]), Some(8192));
+        assert_eq!(available_under(tempfile::tempdir().unwrap().path()), None);
+    }
+}
