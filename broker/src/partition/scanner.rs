@@ -9,8 +9,7 @@ use hqueue_storage::store::{Block, Cursor, MissingReason, QueueStore, ReadBatch,
 
 use super::filter::{TopicFilter, Wanted};
 
-/// Reads one partition in order. What it has read and not handed out yet is its hand: bounded by what `fill` is asked for and
-/// one block.
+/// Reads one partition in order. Its buffer holds at most what `fill` asks for, plus one block.
 #[derive(Debug)]
 pub struct MessageScanner {
     store: Arc<dyn QueueStore>,
@@ -21,38 +20,38 @@ pub struct MessageScanner {
     cursor: Cursor,
     /// The running number of the first message at or above the cursor, if it is known: tells what has gone before it was read.
     expected: Option<u64>,
-    hand: VecDeque<StoredSlice>,
-    hand_messages: u32,
-    hand_bytes: usize,
+    buffer: VecDeque<StoredSlice>,
+    buffered_messages: u32,
+    buffered_bytes: usize,
     missing: MissingCounts,
-    /// Missing messages of which a read has told, and that were not met yet as a gap in the running numbers.
-    told: u64,
+    /// Missing messages that a read has reported, and that were not met yet as a gap in the running numbers.
+    reported: u64,
     /// Where messages are missing.
     holes: Vec<Hole>,
 }
 
-/// More holes than that are not told one by one.
+/// More holes than that are not reported one by one.
 const MAX_HOLES: usize = 1000;
 
 /// Ids from the first on, up to the second and without it, among which messages are missing and none is there.
 pub type Hole = (MessageId, MessageId);
 
-/// Messages that were passed over since the counts were last taken.
+/// Messages that were skipped since the counts were last taken.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct MissingCounts {
     pub expired: u64,
     pub damaged: u64,
     pub truncated: u64,
-    /// The running number of the first message behind those that have expired.
+    /// The running number of the first message after those that have expired.
     pub expired_to: Option<u64>,
 }
 
-/// What came of filling the hand.
+/// The result of filling the buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fill {
-    /// The hand holds what was asked for.
+    /// The buffer holds what was asked for.
     Enough,
-    /// The hand holds everything there is.
+    /// The buffer holds everything there is.
     End,
     /// What comes next is not in memory: `read` it and `accept` it.
     Cold,
@@ -69,16 +68,16 @@ impl MessageScanner {
             stop,
             cursor: Cursor::at(from),
             expected: None,
-            hand: VecDeque::new(),
-            hand_messages: 0,
-            hand_bytes: 0,
+            buffer: VecDeque::new(),
+            buffered_messages: 0,
+            buffered_bytes: 0,
             missing: MissingCounts::default(),
-            told: 0,
+            reported: 0,
             holes: Vec::new(),
         }
     }
 
-    /// Everything wanted below this id is in the hand or was handed out.
+    /// Everything wanted below this id is in the buffer or was returned.
     #[must_use]
     pub fn scanned_to(&self) -> MessageId {
         self.cursor.from
@@ -86,18 +85,18 @@ impl MessageScanner {
 
     #[must_use]
     pub fn is_hand_empty(&self) -> bool {
-        self.hand.is_empty()
+        self.buffer.is_empty()
     }
 
     #[must_use]
     pub const fn buffered_bytes(&self) -> usize {
-        self.hand_bytes
+        self.buffered_bytes
     }
 
     /// Whether `take` can reach one of these limits without another read.
     #[must_use]
     pub const fn holds(&self, messages: u32, bytes: usize) -> bool {
-        self.hand_messages >= messages || self.hand_bytes >= bytes
+        self.buffered_messages >= messages || self.buffered_bytes >= bytes
     }
 
     #[must_use]
@@ -105,7 +104,7 @@ impl MessageScanner {
         !self.filter.is_all()
     }
 
-    /// What was passed over since the counts were last taken.
+    /// What was skipped since the counts were last taken.
     #[must_use]
     pub fn missing(&self) -> MissingCounts {
         self.missing
@@ -120,26 +119,26 @@ impl MessageScanner {
         std::mem::take(&mut self.holes)
     }
 
-    /// The running number of the next message that `take` may hand out, as far as it is known.
+    /// The running number of the next message that `take` may return, as far as it is known.
     #[must_use]
     pub fn number(&self) -> Option<u64> {
         if self.filter.is_all() {
-            self.expected.map(|number| number.saturating_sub(self.hand_messages.into()))
+            self.expected.map(|number| number.saturating_sub(self.buffered_messages.into()))
         } else {
-            self.expected.filter(|_| self.hand.is_empty())
+            self.expected.filter(|_| self.buffer.is_empty())
         }
     }
 
-    /// Drops the hand and goes on at `from`, which has this running number, if it is known.
+    /// Drops the buffer and continues at `from`, which has this running number, if it is known.
     pub fn reset(&mut self, from: MessageId, number: Option<u64>) {
-        self.hand.clear();
-        (self.hand_messages, self.hand_bytes) = (0, 0);
+        self.buffer.clear();
+        (self.buffered_messages, self.buffered_bytes) = (0, 0);
         self.cursor = Cursor::at(from);
         self.expected = number;
-        self.told = 0;
+        self.reported = 0;
     }
 
-    /// Fills the hand from memory until it holds so many messages or bytes.
+    /// Fills the buffer from memory until it holds this many messages or bytes.
     pub fn fill(&mut self, messages: u32, bytes: usize) -> Result<Fill, StoreError> {
         loop {
             if self.holds(messages, bytes) {
@@ -148,7 +147,7 @@ impl MessageScanner {
             if self.cursor.from >= self.stop {
                 return Ok(Fill::End);
             }
-            match self.store.read_tail(self.partition, self.cursor.from, bytes - self.hand_bytes)? {
+            match self.store.read_tail(self.partition, self.cursor.from, bytes - self.buffered_bytes)? {
                 TailRead::Blocks(blocks) => {
                     for block in blocks {
                         self.add(&block)?;
@@ -160,7 +159,7 @@ impl MessageScanner {
         }
     }
 
-    /// Fills the hand, from disk where it must.
+    /// Fills the buffer, from disk where it must.
     pub async fn fill_cold(&mut self, messages: u32, bytes: usize) -> Result<Fill, StoreError> {
         self.fill_within(messages, bytes, usize::MAX).await
     }
@@ -192,23 +191,23 @@ impl MessageScanner {
             (of(MissingReason::Expired) + of(MissingReason::Dropped), of(MissingReason::Damaged), of(MissingReason::Truncated));
         self.missing.damaged += damaged;
         self.missing.truncated += truncated;
-        self.told += damaged + truncated;
+        self.reported += damaged + truncated;
         if self.expected.is_none() {
             self.missing.expired += expired;
-            self.told += expired;
+            self.reported += expired;
             if damaged + truncated + expired > 0 {
                 // Without a number before it this is no gap.
                 self.note_hole(self.cursor.from, read.blocks.first().map_or(read.next.from, |block| block.first));
             }
         }
-        // The numbers tell what has gone, also what nothing is left of; what was not told otherwise has expired.
+        // The numbers tell what has gone, also what nothing is left of; what was not reported otherwise has expired.
         for block in &read.blocks {
             self.add(block)?;
         }
         let from = std::mem::replace(&mut self.cursor, read.next).from;
         if read.at_end {
             self.reach_end(from)?;
-            self.told = 0;
+            self.reported = 0;
         }
         Ok(read.at_end)
     }
@@ -234,9 +233,9 @@ impl MessageScanner {
     fn note_gap(&mut self, number: u64, from: MessageId, to: MessageId) {
         let Some(gap) = self.expected.and_then(|expected| number.checked_sub(expected)).filter(|gap| *gap > 0) else { return };
         self.note_hole(from, to);
-        let told = gap.min(self.told);
-        self.told -= told;
-        let expired = (gap - told).min(number.saturating_sub(self.store.truncated_below(self.partition)));
+        let reported = gap.min(self.reported);
+        self.reported -= reported;
+        let expired = (gap - reported).min(number.saturating_sub(self.store.truncated_below(self.partition)));
         if expired > 0 {
             self.missing.expired += expired;
             self.missing.expired_to = Some(number);
@@ -275,28 +274,28 @@ impl MessageScanner {
     }
 
     fn push(&mut self, slice: StoredSlice) {
-        self.hand_messages = self.hand_messages.saturating_add(slice.count);
-        self.hand_bytes += slice.bytes.len();
-        self.hand.push_back(slice);
+        self.buffered_messages = self.buffered_messages.saturating_add(slice.count);
+        self.buffered_bytes += slice.bytes.len();
+        self.buffer.push_back(slice);
     }
 
-    /// Hands out the next messages: at most so many, and at most so many bytes unless the first alone is larger.
+    /// Returns the next messages: at most this many, and at most this many bytes unless the first alone is larger.
     pub fn take(&mut self, messages: u32, bytes: usize) -> Result<Vec<StoredSlice>, StoreError> {
         let mut taken = Vec::new();
         let (mut messages_left, mut bytes_left) = (messages, bytes);
         while messages_left > 0 {
-            let Some(slice) = self.hand.pop_front() else { break };
+            let Some(slice) = self.buffer.pop_front() else { break };
             let (count, len) = (slice.count, slice.bytes.len());
             if !taken.is_empty() && (bytes_left == 0 || first_len(&slice) > bytes_left) {
-                self.hand.push_front(slice);
+                self.buffer.push_front(slice);
                 break;
             }
             let (front, rest) = slice.split_front(messages_left, bytes_left).map_err(|error| StoreError::Damaged {
                 path: format!("partition {}", self.partition).into(),
                 reason: error.to_string(),
             })?;
-            self.hand_messages = self.hand_messages.saturating_sub(count);
-            self.hand_bytes = self.hand_bytes.saturating_sub(len);
+            self.buffered_messages = self.buffered_messages.saturating_sub(count);
+            self.buffered_bytes = self.buffered_bytes.saturating_sub(len);
             messages_left -= front.count.min(messages_left);
             bytes_left = bytes_left.saturating_sub(front.bytes.len());
             taken.push(front);
@@ -309,9 +308,9 @@ impl MessageScanner {
     }
 
     fn put_back_slice(&mut self, slice: StoredSlice) {
-        self.hand_messages = self.hand_messages.saturating_add(slice.count);
-        self.hand_bytes += slice.bytes.len();
-        self.hand.push_front(slice);
+        self.buffered_messages = self.buffered_messages.saturating_add(slice.count);
+        self.buffered_bytes += slice.bytes.len();
+        self.buffer.push_front(slice);
     }
 }
 

@@ -14,6 +14,9 @@ const MIN_ROUND: Duration = Duration::from_millis(20);
 /// Faster handlers are limited by CPU, where more connections only make the batches smaller.
 const MIN_CALL_TIME: Duration = Duration::from_millis(1);
 const MIN_MESSAGE_TIME: Duration = Duration::from_micros(50);
+/// The exception is a backlog of small messages, where a few connections hide the round trips. The gain is too noisy to measure.
+const BACKLOG_BATCH: u32 = 1000;
+const BACKLOG_CONNECTIONS: u32 = 4;
 /// Each added connection must deliver this fraction of what an existing one did.
 const MIN_EFFICIENCY: f64 = 0.15;
 const TRIAL_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
@@ -35,6 +38,7 @@ struct Round {
     messages: u32,
     in_flight: u32,
     time: Duration,
+    backlog_calls: u32,
     was_saturated: bool,
 }
 
@@ -114,6 +118,7 @@ impl ConcurrencyLimit {
         self.round.messages = self.round.messages.saturating_add(sample.messages);
         self.round.in_flight += sample.in_flight;
         self.round.time += now - sample.started;
+        self.round.backlog_calls += u32::from(sample.messages >= BACKLOG_BATCH);
         self.round.was_saturated |= sample.work_is_waiting && sample.in_flight >= self.limit;
         if self.round.calls >= sample.in_flight && now - self.round_started >= MIN_ROUND {
             self.end_round(now);
@@ -147,6 +152,8 @@ impl ConcurrencyLimit {
         if round.is_worth_scaling() && now >= self.next_trial && self.limit < self.ceiling(now) {
             self.baseline = Some((self.limit, round));
             self.limit = (self.limit * if self.failed_trials == 0 { 4 } else { 2 }).min(MAX_CONNECTIONS.into());
+        } else if round.was_saturated && round.backlog_calls * 2 > round.calls {
+            self.limit = self.limit.max(BACKLOG_CONNECTIONS);
         }
     }
 }
@@ -156,13 +163,13 @@ mod tests {
     use super::*;
 
     /// The median number of calls in flight to a server with this many threads.
-    fn settles_at(threads: u32, partitions: u32, call_time: Duration) -> u32 {
+    fn settles_at(threads: u32, partitions: u32, call_time: Duration, messages: u32) -> u32 {
         let mut now = Instant::now();
         let mut limit = ConcurrencyLimit::new(1, true, now);
         let mut seen = Vec::new();
         for _ in 0..500 {
             let in_flight = limit.limit().min(partitions);
-            let sample = Sample { started: now, messages: 10, in_flight, work_is_waiting: in_flight < partitions };
+            let sample = Sample { started: now, messages, in_flight, work_is_waiting: in_flight < partitions };
             now += call_time * in_flight / in_flight.min(threads);
             (0..in_flight).for_each(|_| limit.record(sample, now));
             seen.push(in_flight);
@@ -176,7 +183,7 @@ mod tests {
         for (threads, partitions, expected) in [(1, 32, 1), (4, 32, 4), (20, 500, 32), (64, 18, 18), (64, 1, 1), (999, 999, 256)]
         {
             assert_eq!(
-                settles_at(threads, partitions, Duration::from_millis(50)),
+                settles_at(threads, partitions, Duration::from_millis(50), 10),
                 expected,
                 "{threads} threads, {partitions} partitions"
             );
@@ -184,7 +191,8 @@ mod tests {
     }
 
     #[test]
-    fn an_instant_handler_keeps_one_connection() {
-        assert_eq!(settles_at(64, 32, Duration::from_micros(300)), 1);
+    fn an_instant_handler_keeps_one_connection_unless_it_has_a_backlog() {
+        assert_eq!(settles_at(64, 32, Duration::from_micros(300), 10), 1);
+        assert_eq!(settles_at(64, 32, Duration::from_micros(300), 1000), 4);
     }
 }

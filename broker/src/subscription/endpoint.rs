@@ -7,7 +7,7 @@ use hqueue_metadata::{Connections, Ordering, ProtocolChoice, SubscriptionConfig,
 use hqueue_protocol::endpoint::{EndpointMemory, EndpointOptions};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::batch_size::BatchSizer;
@@ -59,7 +59,7 @@ impl EndpointSpec {
     }
 }
 
-/// An idle endpoint keeps a connection, but runs no task.
+/// An endpoint that stays idle runs no task.
 #[derive(Debug)]
 pub struct Endpoint {
     pub(super) spec: EndpointSpec,
@@ -127,6 +127,9 @@ impl Endpoint {
     pub(super) fn on_sender_exit(self: &Arc<Self>) {
         self.sender_exited.notify_waiters();
         self.dispatch();
+        if self.pool().begin_idle_timer() {
+            self.shared.scope.spawn(Arc::clone(self).close_when_unused());
+        }
     }
 
     /// Makes no more calls, and sends the ready workers elsewhere.
@@ -165,6 +168,13 @@ impl Endpoint {
 
     fn connection(&self) -> Connection {
         Connection::new(Caller::new(self.options.clone(), Arc::clone(&self.memory)))
+    }
+
+    async fn close_when_unused(self: Arc<Self>) {
+        while !self.closed.is_cancelled() {
+            let Some(next_check) = self.pool().close_last() else { return };
+            self.closed.run_until_cancelled(sleep_until(next_check)).await;
+        }
     }
 
     /// Opens an extra connection. For `auto`, the first such task stays to review the extra connections until none is left.

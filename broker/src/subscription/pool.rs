@@ -15,6 +15,8 @@ use super::worker::SubscriptionWorker;
 
 /// `auto` closes extra connections that were unused for this long.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
+/// It closes the last one later, so that a single-threaded server can serve its other clients.
+const LAST_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A call is overdue after this long, or after four times as long as the last successful one.
 const MIN_OVERDUE: Duration = Duration::from_millis(500);
 const INITIAL_WRITE_GRACE: Duration = Duration::from_millis(200);
@@ -75,6 +77,7 @@ pub(super) struct Pool {
     hosts: u32,
     is_probing: bool,
     is_reviewed: bool,
+    has_idle_timer: bool,
     is_closed: bool,
     concurrency: ConcurrencyLimit,
     sizer: BatchSizer,
@@ -94,6 +97,7 @@ impl Pool {
             hosts: 1,
             is_probing: false,
             is_reviewed: false,
+            has_idle_timer: false,
             is_closed: false,
             concurrency,
             sizer,
@@ -263,6 +267,19 @@ impl Pool {
         self.idle.drain(..unused.min(self.open().saturating_sub(1) as usize));
         self.is_reviewed = self.open() > 1;
         self.is_reviewed
+    }
+
+    /// Returns true if the caller has to call [`close_last`](Self::close_last) until that returns `None`.
+    pub(super) fn begin_idle_timer(&mut self) -> bool {
+        self.concurrency.is_auto() && self.senders == 0 && !std::mem::replace(&mut self.has_idle_timer, true)
+    }
+
+    /// Closes all connections if the endpoint has been unused for long enough. Otherwise returns when to check again.
+    pub(super) fn close_last(&mut self) -> Option<Instant> {
+        self.idle.retain(|(_, since)| since.elapsed() < LAST_IDLE_TIMEOUT);
+        let last_used = if self.senders > 0 { Some(Instant::now()) } else { self.idle.last().map(|(_, since)| *since) };
+        self.has_idle_timer = last_used.is_some();
+        last_used.map(|at| at + LAST_IDLE_TIMEOUT)
     }
 
     fn is_work_waiting(&self) -> bool {

@@ -45,6 +45,8 @@ fn auto_keeps_the_handlers_busy_and_releases_idle_connections() {
             assert!(reached >= 0.85 * possible);
             sleep(Duration::from_secs(10)).await;
             assert_eq!(simulation.world.lock().threads.available_permits(), threads - 1);
+            sleep(Duration::from_secs(30)).await;
+            assert_eq!(simulation.world.lock().threads.available_permits(), threads);
             assert_eq!((simulation.broker().scope.tasks.len(), simulation.budget.used()), (0, 0));
         });
     }
