@@ -116,6 +116,9 @@ fn a_partition_waits_for_the_broker_that_keeps_its_letters() {
     });
     there.put("q", partition, &["bad late", "behind"]);
     wait("it waits", PATIENCE, || there.subscription("q", "s").last_error().contains("dead letter cannot be kept"));
+    let other = (0..4).zip(cluster.assigned("q")).find(|(p, broker)| *p != partition && *broker != at).unwrap().0;
+    there.put("q", other, &["unaffected"]);
+    wait("a partition without a dead letter continues", PATIENCE, || consumer.has("unaffected"));
     assert!(!consumer.has("behind"), "nothing overtakes a letter that is not kept yet");
     there.run(&["dlq", "redrive", "q", "s", "--yes"]).refused(1, &[]);
     cluster.brokers[at].restart();

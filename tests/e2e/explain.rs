@@ -26,24 +26,25 @@ fn explain_a_delivery_after_failures() {
     broker.subscribe("q", "s", &consumer.address(), &QUICK[..2]);
     let ids = broker.put("q", 1, &["a", "b"]);
     broker.wait_for_no_lag("q", "s");
-    for id in ids {
-        let told = explained(&broker, "q", 1, id, "s");
-        assert_eq!((state(&told).as_str(), told["attempts"].as_i64()), ("delivered", Some(3)), "{told}");
-        assert_eq!(told["endpoint"], consumer.address(), "{told}");
-        assert!(told["time"].as_str().unwrap().ends_with('Z'), "{told}");
-        let results: Vec<(i64, &str)> = told["calls"]
-            .as_array()
-            .unwrap()
-            .iter()
-            .map(|call| (call["attempt"].as_i64().unwrap(), call["result"].as_str().unwrap()))
-            .collect();
-        assert_eq!(results.len(), 4, "{told}");
-        assert!(
-            results[0] == (1, "the subscriber returned -1 (failed)") && results[1].1.contains("the database is away"),
-            "{told}"
-        );
-        assert_eq!((results[2], results[3]), ((2, "the subscriber was busy (-2)"), (3, "consumed")), "{told}");
-    }
+    let second = explained(&broker, "q", 1, ids[1], "s");
+    assert_eq!(
+        (state(&second).as_str(), second["calls"].as_array().unwrap().len()),
+        ("delivered", 2),
+        "only the first is retried: {second}"
+    );
+    let told = explained(&broker, "q", 1, ids[0], "s");
+    assert_eq!((state(&told).as_str(), told["attempts"].as_i64()), ("delivered", Some(3)), "{told}");
+    assert_eq!(told["endpoint"], consumer.address(), "{told}");
+    assert!(told["time"].as_str().unwrap().ends_with('Z'), "{told}");
+    let results: Vec<(i64, &str)> = told["calls"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|call| (call["attempt"].as_i64().unwrap(), call["result"].as_str().unwrap()))
+        .collect();
+    assert_eq!(results.len(), 4, "{told}");
+    assert!(results[0] == (1, "the subscriber returned -1 (failed)") && results[1].1.contains("the database is away"), "{told}");
+    assert_eq!((results[2], results[3]), ((2, "the subscriber was busy (-2)"), (3, "consumed")), "{told}");
     let shown = broker.run(&["explain", "q", "1", &ids_text(&broker, 1)[0]]);
     let shown = shown.text();
     assert!(shown.contains("it is stored, its topic is t"), "{shown}");
