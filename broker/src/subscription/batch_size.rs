@@ -8,6 +8,7 @@ const MAX_GROWTH: u32 = 8;
 const TIMEOUT_DIVISOR: u32 = 10;
 /// The target while quick feedback matters more than efficiency.
 const SHORT_CALL: Duration = Duration::from_millis(100);
+const NOISY_CALL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BatchSizer {
@@ -38,9 +39,10 @@ impl BatchSizer {
         };
         // Round up to grow and down to shrink, so that small sizes can move in both directions.
         let size = fitting(target).saturating_sub((took > target).into());
-        // Small batches are noisy, so go below the initial size only when the timeout is at risk.
+        // Short calls are noisy, so they take the size below the initial one only if the timeout is at risk.
         let safe = fitting(self.timeout * 3 / 4).saturating_sub(1);
-        let size = size.max(INITIAL.min(safe / 2)).min(safe);
+        let least = if took < NOISY_CALL { INITIAL.min(safe / 2) } else { 0 };
+        let size = size.clamp(least, safe);
         self.ceiling = self.ceiling.saturating_add(self.ceiling / 8 + 1);
         self.size = size.min(self.size.max(messages.saturating_mul(MAX_GROWTH))).clamp(1, self.ceiling);
         self.short_size = fitting(SHORT_CALL).max(INITIAL);
@@ -81,7 +83,7 @@ mod tests {
     #[test]
     fn a_slow_handler_stays_well_inside_the_timeout() {
         assert!(sizes(0, 50_000)[1..].iter().all(|size| *size == 60));
-        assert!(sizes(0, 2_000_000)[1..].iter().all(|size| *size == 5));
+        assert!(sizes(0, 2_000_000)[1..].iter().all(|size| *size <= 3));
     }
 
     #[test]
