@@ -35,10 +35,10 @@ fn headings(path: &std::path::Path) -> Vec<String> {
 /// The table of contents has every document.
 #[test]
 fn no_document_is_missing_in_the_table_of_contents() {
-    let contents = Document::read("docs/README.md").text;
+    let contents = Document::read("README.md").text;
     for document in Document::all() {
         if let Some(file) = document.name.strip_prefix("docs/").filter(|file| *file != "README.md") {
-            assert!(contents.contains(&format!("]({file})")), "docs/README.md does not name {file}");
+            assert!(contents.contains(&format!("](docs/{file})")), "README.md does not name {file}");
         }
     }
 }
