@@ -22,7 +22,8 @@ fn a_blocked_key_is_named_and_stays_blocked_across_a_restart() {
     let mut broker = Broker::start();
     broker.create("q", 1);
     let ids = put(&broker, &["a-0", "stuck-0", "keyless", "a-1", "stuck-1", "next", "a-2"]);
-    let consumer = Consumer::answering(failing_whole(|m: &Message| ["stuck-0", "keyless"].contains(&m.text()), Answer::Value(-1)));
+    let consumer =
+        Consumer::answering(failing_whole(|m: &Message| ["stuck-0", "keyless"].contains(&m.text()), Answer::Value(-1)));
     broker.subscribe("q", "s", &consumer.address(), &[QUICK.as_slice(), &[("ordering", "key"), ("on-poison", "block")]].concat());
     for restart in [false, true] {
         if restart {

@@ -1,0 +1,95 @@
+//! `--memory-limit` bounds the resident memory, and clients wait for memory instead of failing.
+
+use std::thread;
+
+use hqueue_protocol::generated::{TFetch, THQueueServiceSyncClient};
+use hqueue_tests::gateway::{everything, put_for_ids};
+use hqueue_tests::message::to_put;
+use hqueue_tests::silent::NeverReads;
+use hqueue_tests::{Broker, Consumer, Message, PATIENCE, run, wait};
+
+const LIMIT_MIB: u64 = 256;
+const LARGE: usize = 4_000_000;
+
+fn limited_broker(partitions: i32) -> Broker {
+    let broker = Broker::with_flags(&["--memory-limit", "256MiB", "--durability", "async"]);
+    broker.create("q", partitions);
+    broker
+}
+
+fn put_large(broker: &Broker, partition: i16) {
+    put_for_ids(&mut broker.gateway(), "q", partition, vec![to_put("t", vec![partition as u8; LARGE])]).unwrap();
+}
+
+#[track_caller]
+fn assert_within_limit(broker: &Broker, phase: &str) {
+    let peak = broker.figures().peak_rss_bytes >> 20;
+    println!("{phase}: peak of {peak} MiB");
+    assert!(peak < LIMIT_MIB, "{phase}: {peak} MiB");
+}
+
+fn used(broker: &Broker, pool: &str) -> f64 {
+    broker.metrics().sum("hqueue_memory_used_bytes", &[&format!("pool=\"{pool}\"")])
+}
+
+#[test]
+fn stalled_subscribers_neither_exceed_the_limit_nor_stop_a_healthy_one() {
+    let broker = limited_broker(8);
+    // Far more than the caches hold, so that every subscriber reads its own copy.
+    (0..32).for_each(|n| put_large(&broker, n % 8));
+    let healthy = Consumer::start();
+    broker.subscribe("q", "healthy", &healthy.address(), &[]);
+    wait("the backlog is delivered", PATIENCE, || healthy.count() == 32);
+    healthy.forget();
+
+    let stalled: Vec<_> = (0..100).map(|_| NeverReads::listen()).collect();
+    let options = [("transport", "buffered"), ("protocol", "binary"), ("call-timeout", "10m")];
+    for (n, endpoint) in stalled.iter().enumerate() {
+        broker.subscribe("q", &format!("stalled{n}"), &endpoint.address(), &options);
+    }
+    wait("stalled calls hold memory", PATIENCE, || used(&broker, "deliveries") >= (2 * LARGE) as f64);
+    (0..32).for_each(|n| put_large(&broker, n % 8));
+    wait("the healthy subscriber gets the new messages", PATIENCE, || healthy.count() == 32);
+    assert_within_limit(&broker, "100 stalled subscribers");
+}
+
+#[test]
+fn concurrent_large_puts_and_fetches_all_succeed() {
+    let broker = &limited_broker(80);
+    thread::scope(|scope| (0..80).for_each(|partition| drop(scope.spawn(move || put_large(broker, partition)))));
+    assert_within_limit(broker, "80 puts");
+    let fetch = |partition: i16| {
+        let what = TFetch { position: Some("earliest".into()), max_messages: Some(1), ..TFetch::default() };
+        let messages = broker.gateway().fetch(b"q".to_vec(), partition, what).unwrap().messages.unwrap();
+        assert!(messages[0].value == Some(vec![partition as u8; LARGE]));
+    };
+    thread::scope(|scope| (0..80).for_each(|partition| drop(scope.spawn(move || fetch(partition)))));
+    assert_within_limit(broker, "80 fetches");
+    wait("all memory is returned", PATIENCE, || used(broker, "requests") + used(broker, "replies") == 0.0);
+    assert_eq!(broker.metrics().sum("hqueue_memory_limit_bytes", &[]), (LIMIT_MIB << 20) as f64);
+}
+
+#[test]
+fn idle_scanners_give_up_their_read_ahead_and_skip_nothing() {
+    let broker = limited_broker(1);
+    let mut gateway = broker.gateway();
+    let batch = vec![to_put("t", "first"), to_put("t", "second"), to_put("t", vec![0; LARGE])];
+    let (_, ids) = put_for_ids(&mut gateway, "q", 0, batch).unwrap();
+    // Evicts that batch from the tail cache.
+    (0..10).for_each(|_| put_large(&broker, 0));
+    let scanners: Vec<_> = (0..80).map(|_| gateway.message_scanner_open(b"q".to_vec(), 0, everything()).unwrap()).collect();
+    for id in &ids[..2] {
+        for scanner in &scanners {
+            assert_eq!(Message::from(gateway.message_scanner_get(*scanner).unwrap()).id, *id);
+        }
+    }
+    assert_within_limit(&broker, "80 scanners");
+}
+
+#[test]
+fn limits_that_cannot_work_are_usage_errors() {
+    let data = tempfile::tempdir().unwrap();
+    let start = ["standalone", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--data", data.path().to_str().unwrap()];
+    run(start.into_iter().chain(["--memory-limit", "256"]), b"").refused(2, &["67108864", "MiB"]);
+    run(start.into_iter().chain(["--memory-limit", "256MiB", "--tail-cache-bytes", "1GiB"]), b"").refused(2, &["half", "128MiB"]);
+}
