@@ -4,8 +4,18 @@ use super::*;
 
 #[test]
 fn everything_is_delivered_or_dead_lettered() {
+    run_schedules(std::env::var("HQUEUE_LONG_DELIVERIES").map_or(5, |many| many.parse().unwrap()));
+}
+
+#[test]
+#[ignore = "slow"]
+fn many_more_schedules() {
+    run_schedules(40);
+}
+
+/// Runs this many seeds under every ordering.
+fn run_schedules(many: u64) {
     let one = std::env::var("HQUEUE_SEED").ok().map(|seed| seed.parse::<u64>().unwrap());
-    let many = std::env::var("HQUEUE_LONG_DELIVERIES").map_or(30, |many| many.parse::<u64>().unwrap());
     let first = one.unwrap_or_else(|| fastrand::u64(..) / 2);
     for seed in first..first + if one.is_some() { 1 } else { many } {
         for ordering in ORDERINGS {
