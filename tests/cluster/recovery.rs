@@ -91,6 +91,29 @@ fn a_broker_that_missed_the_adoption_reports_its_messages() {
     adopt(&cluster.brokers[0], "4", "1h").text();
     cluster.brokers[1].restart();
     wait_for_warning(&cluster.brokers[0], "has 2 messages of queue q that are not delivered");
+    lose_metadata(&mut cluster);
+    cluster.brokers.iter_mut().for_each(Broker::restart);
+    cluster.wait_until_complete();
+    adopt(&cluster.brokers[0], "4", "1h").text();
+    assert_eq!(cluster.scan_all("q", 4).len(), 4);
+}
+
+#[test]
+fn a_queue_whose_znode_was_deleted_is_adopted_without_a_restart() {
+    let cluster = Cluster::start(1);
+    let broker = &cluster.brokers[0];
+    fill(broker);
+    // A running broker would recreate the children faster than they are deleted.
+    broker.freeze();
+    cluster.hand.delete_tree("/queues/q");
+    broker.thaw();
+    wait_for_warning(broker, "unknown queue q ");
+    adopt(broker, "6", "1h").text();
+    let consumer = Consumer::start();
+    broker.run(&["add_subscriber", "q", "s", "--address", &consumer.address(), "--from", "earliest"]).text();
+    wait("the adopted messages", PATIENCE, || consumer.count() == 4);
+    broker.put("q", 5, &["new"]);
+    wait("a new message", PATIENCE, || consumer.has("new"));
 }
 
 #[test]
