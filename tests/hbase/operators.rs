@@ -13,7 +13,7 @@ use hqueue_storage::clock::SystemClock;
 use hqueue_storage::conformance::{Queue, scan};
 use hqueue_storage::store::{Cursor, MessageStore, QueueSpec};
 use hqueue_tests::hbase::HBase;
-use hqueue_tests::wait;
+use hqueue_tests::{Broker, wait};
 use tokio::time::Instant;
 
 use crate::support::{block_on, open, options, queue, spec};
@@ -31,6 +31,12 @@ async fn store(options: &HBaseOptions) -> HBaseStore {
 
 fn table_of(options: &HBaseOptions) -> (Gateways, TableName, Instant) {
     (Gateways::new(options.gateway.clone()), TableName::new(&options.namespace, "orders"), Instant::now() + TIMEOUT)
+}
+
+async fn delete_table(options: &HBaseOptions) {
+    let (gateways, name, deadline) = table_of(options);
+    let identity = table::describe(&gateways, &name, deadline).await.unwrap().unwrap().identity.unwrap();
+    table::remove(&gateways, &name, identity.incarnation, deadline).await.unwrap();
 }
 
 #[test]
@@ -98,8 +104,7 @@ fn a_lost_table_is_not_recreated_until_its_queue_is_dropped() {
         before.put(0, &["unread"]).await;
         first.close().await;
         let (gateways, name, deadline) = table_of(&options);
-        let identity = table::describe(&gateways, &name, deadline).await.unwrap().unwrap().identity.unwrap();
-        table::remove(&gateways, &name, identity.incarnation, deadline).await.unwrap();
+        delete_table(&options).await;
         let second = store(&options).await;
         let error = Queue::open(&second, before.spec.clone()).await.map(drop).unwrap_err().to_string();
         assert!(error.contains("orders is missing, although the queue was not dropped"), "{error}");
@@ -107,6 +112,26 @@ fn a_lost_table_is_not_recreated_until_its_queue_is_dropped() {
         second.remove_queue("orders", before.spec.uid).await.unwrap();
         assert_eq!(Queue::open(&second, spec(1)).await.unwrap().all(0).await.ids(), []);
     });
+}
+
+#[test]
+fn status_shows_a_ttl_mismatch_and_a_lost_table_and_its_advice_works() {
+    let options = options();
+    let mut broker =
+        Broker::with_flags(&["--store", "hbase", "--hbase", HBase::shared().gateway(), "--hbase-namespace", &options.namespace]);
+    let shows = |broker: &Broker, text: &str| wait(text, TIMEOUT, || broker.run(&["status", "orders"]).text().contains(text));
+    operator(HBase::shared(), "create", &options, &["USE_DEFAULT", "FOREVER"]);
+    broker.create("orders", 1);
+    shows(&broker, "HBase keeps expired data");
+    broker.stop();
+    block_on(delete_table(&options));
+    broker.restart();
+    shows(&broker, "orders is missing");
+    broker.run(&["put", "orders", "--topic", "t", "v"]).refused(1, &["orders is missing"]);
+    broker.run(&["disable", "orders"]).text();
+    broker.run(&["drop", "orders", "--yes"]).text();
+    broker.create("orders", 1);
+    assert_eq!(broker.put("orders", 0, &["new"]).len(), 1);
 }
 
 #[test]

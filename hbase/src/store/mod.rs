@@ -129,10 +129,10 @@ impl HBaseStore {
         let table = self.table(&spec.name);
         let opened = async {
             // Read before the table is looked for: another broker may be creating both right now.
-            let marked = marker::read(&self.shared, spec.uid).await?;
+            let marked = marker::read(&self.shared, &table, spec.uid).await?;
             let identity = self.find_or_make(&spec, settings, &table, marked.is_some()).await?;
             if marked != Some(identity.incarnation) {
-                marker::write(&self.shared, identity).await?;
+                marker::write(&self.shared, &table, identity).await?;
             }
             Ok((identity, TablePolicy::read(&self.shared, &table, spec.ttl_ms).await?))
         };
@@ -218,8 +218,8 @@ impl HBaseStore {
             if let Some(found) = found {
                 table::remove(gateways, &table, found.incarnation, deadline).await?;
             }
-            let marked = marker::read(&self.shared, uid).await?;
-            marker::delete(&self.shared, uid).await?;
+            let marked = marker::read(&self.shared, &table, uid).await?;
+            marker::delete(&self.shared, &table, uid).await?;
             Ok(found.map(|found| found.incarnation).or(marked))
         };
         let incarnation = removed.await.map_err(failed("removing a queue from HBase"))?;

@@ -16,8 +16,7 @@ const OURS: &str = "hbase.hqueue.";
 const PARTITIONS_PER_REGION: &str = "hbase.hqueue.partitionsPerRegion";
 const COMPRESSION: &str = "hbase.hqueue.compression";
 const FLUSH_SIZE: &str = "hbase.hregion.memstore.flush.size";
-const NUMBERS: [&str; 5] = [
-    FLUSH_SIZE,
+const NUMBERS: [&str; 4] = [
     "hbase.hregion.majorcompaction",
     "hbase.hstore.compaction.min",
     "hbase.hstore.compaction.max",
@@ -57,25 +56,23 @@ impl TableSettings {
                     settings.compression = Some(*compression);
                 }
                 ours if ours.starts_with(OURS) => return Err(format!("there is no key {key:?}")),
+                FLUSH_SIZE => {
+                    let bytes = hqueue_protocol::size::parse(value).map_err(|error| format!("{key}: {error}"))?;
+                    if bytes < SMALLEST_FLUSH_SIZE {
+                        return Err(format!("{key} is {bytes}: HBase takes {SMALLEST_FLUSH_SIZE} bytes or more"));
+                    }
+                    settings.attributes.insert("MEMSTORE_FLUSHSIZE".to_owned(), bytes.to_string());
+                }
                 other => {
                     if NUMBERS.contains(&other) {
-                        check_number(key, value)?;
+                        value.parse::<u64>().map_err(|_| format!("{key} is {value:?}: it must be a number, 0 or more"))?;
                     }
-                    let name = if other == FLUSH_SIZE { "MEMSTORE_FLUSHSIZE" } else { other };
-                    settings.attributes.insert(name.to_owned(), value.clone());
+                    settings.attributes.insert(key.clone(), value.clone());
                 }
             }
         }
         Ok(settings)
     }
-}
-
-fn check_number(key: &str, value: &str) -> Result<(), String> {
-    let number = value.parse::<u64>().map_err(|_| format!("{key} is {value:?}: it must be a number, 0 or more"))?;
-    if key == FLUSH_SIZE && number < SMALLEST_FLUSH_SIZE {
-        return Err(format!("{key} is {number}: HBase takes {SMALLEST_FLUSH_SIZE} bytes or more"));
-    }
-    Ok(())
 }
 
 #[cfg(test)]
@@ -91,7 +88,7 @@ mod tests {
         let settings = parse(&[
             (PARTITIONS_PER_REGION, "4"),
             (COMPRESSION, "gz"),
-            (FLUSH_SIZE, "134217728"),
+            (FLUSH_SIZE, "128 MiB"),
             ("hbase.hstore.compaction.min", "16"),
         ])
         .unwrap();
