@@ -1,7 +1,8 @@
 //! Batch listeners, busy and reject, keys, and slow listeners in parallel.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use hqueue::{
     ConsumeError, DeliveryOrder, KEY_HEADER, Listeners, Message, NewMessage, Position, ProducerOptions, Scan, Subscription,
@@ -9,7 +10,7 @@ use hqueue::{
 };
 
 use crate::support::cluster::Cluster;
-use crate::support::{Broker, Seen};
+use crate::support::{Broker, PATIENCE, Seen, eventually};
 
 fn from_earliest() -> Subscription {
     Subscription::new("s").from(Position::Earliest)
@@ -57,6 +58,46 @@ async fn every_keyed_put_sets_the_key_header_once() {
     let keys: Vec<_> = messages.iter().map(|message| (message.key().cloned(), message.headers.len())).collect();
     assert_eq!(keys, [(Some("a".into()), 1), (Some("b".into()), 1), (Some("c".into()), 1), (None, 0)]);
     broker.stop().await;
+}
+
+/// Consumes 64 keys with a blocking listener that is slow until 16 calls have overlapped, and checks the order of each key.
+async fn sixteen_calls_overlap(partitions: i32, order: DeliveryOrder) {
+    let mut broker = Broker::start().await;
+    let queue = broker.queue("q", partitions).await;
+    let producer = queue.producer(ProducerOptions::default()).unwrap();
+    for number in 0..50 {
+        for key in 0..64 {
+            drop(producer.enqueue(Target::Key(vec![key].into()), NewMessage::new("t", vec![number])).await.unwrap());
+        }
+    }
+    producer.close().await.unwrap();
+    let (peak, seen) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(vec![Vec::new(); 64])));
+    let (running, began, most, record) = (AtomicUsize::new(0), Instant::now(), peak.clone(), seen.clone());
+    let listeners = Listeners::blocking(move |message: &Message| {
+        if most.fetch_max(running.fetch_add(1, SeqCst) + 1, SeqCst) < 16 && began.elapsed() < PATIENCE {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        record.lock().unwrap()[usize::from(message.key().unwrap()[0])].push(message.value[0]);
+        running.fetch_sub(1, SeqCst);
+        Ok::<_, ConsumeError>(())
+    });
+    let mut subscriber = queue.create_subscriber(from_earliest(), listeners).connections(16).ordering(order);
+    subscriber.start().await.unwrap();
+    eventually("all are consumed", || async { seen.lock().unwrap().iter().all(|numbers| numbers.contains(&49)) }).await;
+    assert_eq!(peak.load(SeqCst), 16);
+    assert_eq!(*seen.lock().unwrap(), vec![(0..50).collect::<Vec<u8>>(); 64]);
+    subscriber.stop("test").await;
+    broker.stop().await;
+}
+
+#[tokio::test]
+async fn slow_listeners_of_different_partitions_run_in_parallel() {
+    sixteen_calls_overlap(32, DeliveryOrder::Partition).await;
+}
+
+#[tokio::test]
+async fn slow_listeners_of_different_keys_run_in_parallel() {
+    sixteen_calls_overlap(1, DeliveryOrder::Key).await;
 }
 
 #[tokio::test]
