@@ -137,9 +137,14 @@ impl HBase {
 fn watch(folder: &Path, gateway: String) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     let (gateways, name) = (Gateways::new(GatewayOptions::new(vec![gateway])), TableName::new("hqueue", "partitions"));
+    let mut deadline = tokio::time::Instant::now() + SILENCE;
     loop {
-        if let Err(error) = runtime.block_on(table::exists(&gateways, &name, tokio::time::Instant::now() + SILENCE)) {
-            abort(folder, &format!("HBase stopped answering: {error}"));
+        let answer = runtime.block_on(table::exists(&gateways, &name, deadline));
+        let now = tokio::time::Instant::now();
+        match answer {
+            Ok(_) => deadline = now + SILENCE,
+            Err(error) if now >= deadline => abort(folder, &format!("HBase has not answered for {SILENCE:?}: {error}")),
+            Err(_) => {}
         }
         std::thread::sleep(Duration::from_secs(2));
     }
