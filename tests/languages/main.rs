@@ -18,7 +18,7 @@ macro_rules! languages {
         mod $name {
             use crate::{checks, table};
 
-            languages!(@check $name [$($why)?] examples, by_hand, every_dialect, answers, killed_and_back, idle, ten_thousand, replaced, gateway, strangers);
+            languages!(@check $name [$($why)?] examples, by_hand, every_dialect, answers, killed_and_back, idle, ten_thousand, replaced, gateway, strangers, auto_connections);
         }
     )* };
     (@check $name:ident [] $($check:ident),*) => { $(

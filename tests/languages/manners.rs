@@ -162,6 +162,8 @@ fn a_wrong_transport_is_told() {
         let status = broker.subscription("q", "s");
         status.last_error().contains("no answer") || status.last_error().contains("closed the connection")
     });
+    let status = broker.subscription("q", "s");
+    assert!(status.last_error().contains("--transport framed or --protocol binary may not match"), "{}", status.last_error());
     broker.run(&["delete_subscriber", "q", "s", "--yes"]).text();
     broker.subscribe("q", "s", &consumer.address(), &QUICK);
     consumer.wait_for(1, PATIENCE);

@@ -1,6 +1,7 @@
 //! What is checked of every language.
 
 mod by_hand;
+mod connections;
 mod consumers;
 mod examples;
 mod gateway;
@@ -8,6 +9,7 @@ mod messages;
 mod strangers;
 
 pub(crate) use by_hand::by_hand;
+pub(crate) use connections::auto_connections;
 pub(crate) use consumers::{answers, every_dialect, idle, killed_and_back, replaced, ten_thousand};
 pub(crate) use examples::examples;
 pub(crate) use gateway::gateway;

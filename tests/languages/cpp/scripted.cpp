@@ -46,7 +46,7 @@ class Scripted : public hqueue::HQueueSubscriberServiceIf {
 
   int32_t consumeMessages(const std::vector<hqueue::TMessage>& messages) override {
     if (messages.empty()) return 0;
-    std::lock_guard<std::mutex> guard(lock);
+    std::unique_lock<std::mutex> guard(lock);
     std::string out = "call " + std::to_string(messages.size()) + "\n";
     for (const auto& m : messages) {
       out += std::to_string(m.partitionID) + ' ' + std::to_string(m.id.timestamp) + ':' + std::to_string(m.id.sequenceID) + ' ';
@@ -65,6 +65,7 @@ class Scripted : public hqueue::HQueueSubscriberServiceIf {
     if (answer == "throw") throw std::runtime_error("the handler fails");
     if (answer == "die") std::_Exit(1);
     if (answer.rfind("sleep:", 0) == 0) {
+      guard.unlock();
       std::this_thread::sleep_for(std::chrono::milliseconds(std::atoi(answer.c_str() + 6)));
       return 0;
     }

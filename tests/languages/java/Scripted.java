@@ -50,7 +50,7 @@ public class Scripted implements HQueueSubscriberService.Iface {
     }
     if (answer.startsWith("sleep:")) {
       try {
-        Thread.sleep(Integer.parseInt(answer.substring(6)));
+        wait(Integer.parseInt(answer.substring(6))); // releases the lock meanwhile
       } catch (InterruptedException e) {
         throw new IllegalStateException(e);
       }

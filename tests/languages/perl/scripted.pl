@@ -28,7 +28,7 @@ sub consumeMessages {
         $out .= join(' ', $m->partitionID, $id, unpack('H*', $m->topic), unpack('H*', $m->value)) . "\n";
     }
     my $answer = shift(@main::answers) // '0';
-    print $out, "answer $answer\n";
+    print $out . "answer $answer\n";
     die Thrift::TException->new('the handler fails') if $answer eq 'throw' && $kind ne 'plain';
     die "the handler fails\n" if $answer eq 'throw';
     POSIX::_exit(1) if $answer eq 'die';

@@ -29,7 +29,7 @@ class Scripted
     when "throw" then raise "the handler fails"
     when "die" then exit!(1)
     when /^sleep:(\d+)/
-      sleep($1.to_i / 1000.0)
+      @lock.sleep($1.to_i / 1000.0) # releases the lock meanwhile
       0
     else answer.to_i
     end

@@ -48,7 +48,7 @@ impl HQueueSubscriberServiceSyncHandler for Scripted {
         let mut stdout = std::io::stdout().lock();
         write!(stdout, "{out}answer {answer}\n")?;
         stdout.flush()?;
-        drop(stdout);
+        drop((stdout, answers));
         match answer.as_str() {
             "throw" if self.panics => panic!("the handler panics"),
             "throw" => Err("the handler fails".into()),

@@ -28,7 +28,6 @@ func (s *scripted) ConsumeMessages(ctx context.Context, messages []*hqueue.TMess
 		return 0, nil
 	}
 	s.lock.Lock()
-	defer s.lock.Unlock()
 	out := bufio.NewWriter(os.Stdout)
 	fmt.Fprintf(out, "call %d\n", len(messages))
 	for _, m := range messages {
@@ -40,6 +39,7 @@ func (s *scripted) ConsumeMessages(ctx context.Context, messages []*hqueue.TMess
 	}
 	fmt.Fprintf(out, "answer %s\n", answer)
 	out.Flush()
+	s.lock.Unlock()
 	switch {
 	case answer == "throw" && os.Args[2] == "panic":
 		panic("the handler panics")
