@@ -10,6 +10,8 @@ mod explain;
 mod idle;
 mod layout;
 mod lost_replies;
+mod member_topics;
+mod missing_data;
 mod nodes_by_hand;
 mod processes_of_one_name;
 mod pull;

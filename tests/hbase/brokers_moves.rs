@@ -2,8 +2,10 @@
 
 use std::time::{Duration, Instant};
 
+use hqueue_protocol::generated::THQueueServiceSyncClient;
 use hqueue_tests::cluster::SESSION;
 use hqueue_tests::hbase::HBase;
+use hqueue_tests::message::to_put;
 use hqueue_tests::order::check_order;
 use hqueue_tests::rising::Rising;
 use hqueue_tests::{Answer, Cluster, Consumer, PATIENCE, long_form, wait};
@@ -145,4 +147,35 @@ fn many_queues_are_spread_at_once() {
             cluster.brokers[n % 2].put(&format!("q{n}"), p, &["x"]);
         }
     }
+}
+
+/// A slow call keeps the partition without an owner for seconds. Puts through the old owner, the new one and a third broker wait.
+#[test]
+fn puts_wait_for_a_graceful_handover() {
+    let cluster = Cluster::in_hbase(3, SESSION, HBase::shared().gateway());
+    cluster.brokers[0].create("q", 3);
+    cluster.wait_until_even("q", 3, &[0, 1, 2]);
+    let partition = cluster.partition_of("q", 0);
+    let slow = || Answer::Slow(Duration::from_secs(4), 0);
+    let consumer = Consumer::answering(move |messages| if messages[0].text() == "slow" { slow() } else { Answer::Value(0) });
+    cluster.brokers[0].subscribe("q", "s", &consumer.address(), &[]);
+    cluster.brokers[0].put("q", partition, &["slow"]);
+    wait("the call is in flight", PATIENCE, || consumer.call_count() > 0);
+    let acknowledged: usize = std::thread::scope(|scope| {
+        let producers = [0, 1, 2].map(|n| {
+            let cluster = &cluster;
+            scope.spawn(move || {
+                let (mut gateway, mut puts) = (cluster.brokers[n].gateway(), 0);
+                wait("the partition has moved", PATIENCE, || {
+                    gateway.put_message_with_pid("q".into(), partition, to_put("t", "v")).unwrap();
+                    puts += 1;
+                    cluster.owner("q", partition) == Some(1)
+                });
+                puts
+            })
+        });
+        cluster.brokers[2].run(&["move", "q", &partition.to_string(), &cluster.name(1)]).text();
+        producers.into_iter().map(|producer| producer.join().unwrap()).sum()
+    });
+    assert_eq!(cluster.brokers[1].scan("q", partition).len(), 1 + acknowledged);
 }

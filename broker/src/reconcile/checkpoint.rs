@@ -5,6 +5,7 @@ use std::ops::Range;
 use hqueue_coordination::Node;
 use hqueue_metadata::{Checkpoint, MetadataStore, paths};
 use hqueue_protocol::id::MessageId;
+use hqueue_storage::store::Committed;
 
 use crate::catalog::Queue;
 use crate::placement::Placement;
@@ -35,11 +36,13 @@ pub(super) struct CheckpointSlot {
     is_new: bool,
     /// The last valid content of the node.
     stored: Option<Checkpoint>,
+    /// How far the checkpoint was ahead of the log when it was loaded, in messages.
+    ahead_by: u64,
 }
 
 impl CheckpointSlot {
     pub(super) const fn new(partition: i16, path: String, is_new: bool) -> Self {
-        Self { partition, path, is_new, stored: None }
+        Self { partition, path, is_new, stored: None, ahead_by: 0 }
     }
 
     pub(super) fn path(&self) -> &str {
@@ -48,6 +51,12 @@ impl CheckpointSlot {
 
     pub(super) fn first_unread(&self) -> MessageId {
         self.stored.map_or(MessageId::MIN, |stored| stored.id.successor())
+    }
+
+    pub(super) fn warning(&self) -> Option<String> {
+        let (path, count) = (&self.path, self.ahead_by);
+        let cause = "the data directory was restored from a backup, or lost writes";
+        (count > 0).then(|| format!("the log is older than the checkpoint {path} and lacks at least {count} messages: {cause}"))
     }
 
     /// Starts, moves or stops the worker according to `node`, the latest snapshot from the watch.
@@ -62,14 +71,19 @@ impl CheckpointSlot {
             Some(node) if has_position(&node) => node,
             blank => return Box::pin(self.initialize(target, blank)).await,
         };
-        let last = target.queue.store.committed(self.partition)?.last;
-        let checkpoint = match Checkpoint::from_payload(&node.payload, node.version).and_then(|c| check_plausible(c, last)) {
+        let Committed { last, next_number } = target.queue.store.committed(self.partition)?;
+        let mut checkpoint = match Checkpoint::from_payload(&node.payload, node.version).and_then(|c| check_plausible(c, last)) {
             Ok(checkpoint) => checkpoint,
             Err(fault) => {
                 target.subscription.end(self.partition);
                 return Ok(Some(fault));
             }
         };
+        if self.stored.is_none() && last < Some(checkpoint.id) && !target.placement.partitions_move() {
+            // The log will reuse these running numbers, so the checkpoint's no longer applies.
+            self.ahead_by = checkpoint.number.take_if(|number| *number > next_number).map_or(0, |number| number - next_number);
+            self.warning().inspect(|warning| tracing::warn!("{warning}"));
+        }
         target.queue.store.raise_ids(self.partition, checkpoint.id)?;
         self.stored = Some(checkpoint);
         match worker {

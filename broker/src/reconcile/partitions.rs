@@ -11,7 +11,7 @@ use hqueue_metadata::{Assignment, paths};
 use hqueue_storage::admin::StoreAdmin;
 use std::sync::Arc;
 
-use crate::catalog::Queue;
+use crate::catalog::{Change, Queue};
 use crate::cluster::{Claimed, Claims, Lease, release};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
@@ -21,7 +21,7 @@ use crate::subscription::CheckpointUpdater;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
 const CONCURRENT_HANDOVERS: usize = 32;
 
-/// Partitions in ascending order, each with its owner node.
+/// Partitions, each with its owner node.
 type Owners = Vec<(i16, Option<Node>)>;
 
 pub(super) struct Partitions<'a> {
@@ -56,25 +56,14 @@ impl<'a> Partitions<'a> {
                 (all.collect(), Ok(()))
             }
             Placement::Pinned(cluster) => {
-                let owners = self.assigned(&cluster.claims, watched).await?;
-                let assigned: Vec<i16> = owners.iter().map(|(p, _)| *p).collect();
-                // Partitions are taken away only if this broker was decommissioned just as it came back.
-                release(
-                    &cluster.claims,
-                    name,
-                    &queue.ownership,
-                    all.filter(|p| assigned.binary_search(p).is_err()).collect::<Vec<_>>(),
-                )
-                .await;
-                queue.store.set_share(i16::try_from(assigned.len()).unwrap_or(i16::MAX));
-                if let Some(unread) = &queue.unread {
-                    assigned.iter().filter(|p| queue.ownership.claim_of(**p).is_none()).for_each(|p| unread.unknown(*p));
-                }
-                (assigned, cluster.claims.claim_all(name, &queue.ownership, owners).await.map_err(Refusal::from))
+                let assigned = self.assigned(&cluster.claims, watched).await?;
+                let claimed = self.claim_pinned(&cluster.claims, &assigned, watched).await;
+                (assigned, claimed)
             }
             Placement::Shared(cluster) => {
                 let is_locked = watched.node(&paths::emptying(name)).await?.is_some();
-                let mut owners = self.assigned(&cluster.claims, watched).await?;
+                let assigned = self.assigned(&cluster.claims, watched).await?;
+                let mut owners = self.watch_owners(assigned, watched).await?;
                 // A partition that its previous owner is still draining is claimed when that owner node disappears.
                 let is_ours = |owner: i64| Some(owner) == session || cluster.claims.book.contains(owner);
                 owners.retain(|(_, node)| !is_locked && node.as_ref().and_then(|node| node.owner_session).is_none_or(is_ours));
@@ -105,8 +94,8 @@ impl<'a> Partitions<'a> {
         }
     }
 
-    /// Reads the assignment and the owner nodes of our partitions. If the assignment is lost or unreadable, the last one applies.
-    async fn assigned(&self, claims: &Claims, watched: &mut Watched) -> Result<Owners, Refusal> {
+    /// Returns the partitions assigned to this broker. If the assignment is lost or unreadable, the last one applies.
+    async fn assigned(&self, claims: &Claims, watched: &mut Watched) -> Result<Vec<i16>, Refusal> {
         let name = self.queue.name.as_str();
         let path = paths::assignment(name);
         match watched.node(&path).await?.map(|node| Assignment::from_payload(&node.payload, self.queue.partitions())) {
@@ -114,8 +103,30 @@ impl<'a> Partitions<'a> {
             Some(Err(reason)) => tracing::error!(queue = name, "its node {path} cannot be read: {reason}"),
             None => {}
         }
-        let assignment = self.queue.assignment().unwrap_or_default();
-        let mut owners: Owners = assignment.partitions_of(&claims.broker).map(|p| (p, None)).collect();
+        Ok(self.queue.assignment().unwrap_or_default().partitions_of(&claims.broker).collect())
+    }
+
+    async fn claim_pinned(&self, claims: &Claims, assigned: &[i16], watched: &mut Watched) -> Result<(), Refusal> {
+        let (queue, name, ownership) = (self.queue, self.queue.name.as_str(), &self.queue.ownership);
+        // Partitions are taken away only if this broker was decommissioned just as it came back.
+        let unassigned: Vec<i16> = (0..queue.partitions()).filter(|p| assigned.binary_search(p).is_err()).collect();
+        release(claims, name, ownership, unassigned).await;
+        queue.store.set_share(i16::try_from(assigned.len()).unwrap_or(i16::MAX));
+        let (new, known): (Vec<i16>, Vec<i16>) = assigned.iter().partition(|p| ownership.claim_of(**p).is_none());
+        queue.unread.iter().for_each(|unread| new.iter().for_each(|p| unread.unknown(*p)));
+        let mut owners = self.watch_owners(known, watched).await?;
+        owners.extend(new.iter().map(|p| (*p, None)));
+        let claimed = claims.claim_all(name, ownership, owners).await;
+        // Watching a new owner node only after the claim saves two requests per partition.
+        if self.watch_owners(new, watched).await?.iter().any(|(p, node)| node.is_none() && queue.owns(*p)) {
+            queue.inbox.push(Change::Queue);
+        }
+        Ok(claimed?)
+    }
+
+    async fn watch_owners(&self, partitions: Vec<i16>, watched: &mut Watched) -> Result<Owners, Refusal> {
+        let name = self.queue.name.as_str();
+        let mut owners: Owners = partitions.into_iter().map(|p| (p, None)).collect();
         owners.iter().for_each(|(p, _)| watched.expect_node(&paths::owner(name, *p)));
         for (p, owner) in &mut owners {
             *owner = watched.node(&paths::owner(name, *p)).await?;

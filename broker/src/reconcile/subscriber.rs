@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{Node, Watched};
-use hqueue_metadata::{Record, SubscriptionRecord, paths};
+use hqueue_metadata::{Record, SubscriptionRecord, TopicsRecord, paths};
 use hqueue_protocol::id::MessageId;
+use tokio::time::{Instant, sleep_until};
 
 use super::Reconciler;
 use super::checkpoint::{CheckpointSlot, Target};
-use super::members::Members;
+use super::members::{Members, TopicSelector};
 use crate::catalog::{Change, Queue};
 use crate::refusal::Refusal;
 use crate::subscription::{
@@ -88,11 +89,23 @@ pub(super) struct Subscriber<'a> {
     slots: BTreeMap<i16, CheckpointSlot>,
     /// What is wrong with each unusable znode, by path.
     faults: BTreeMap<String, String>,
+    topics: TopicSelector,
+    /// False while a command has written the checkpoints but not yet the record.
+    is_configured: bool,
 }
 
 impl<'a> Subscriber<'a> {
     pub(super) fn new(parent: &'a Reconciler, queue: Arc<Queue>, name: Arc<str>) -> Self {
-        Self { parent, queue, name, watched: parent.watched(), slots: BTreeMap::new(), faults: BTreeMap::new() }
+        Self {
+            parent,
+            queue,
+            name,
+            watched: parent.watched(),
+            slots: BTreeMap::new(),
+            faults: BTreeMap::new(),
+            topics: TopicSelector::default(),
+            is_configured: false,
+        }
     }
 
     /// The first message that the stored checkpoint leaves unread, if the subscriber reads this partition.
@@ -117,22 +130,55 @@ impl<'a> Subscriber<'a> {
                 checkpoints.push((partition, path));
             }
         }
-        let members = Members::read(&mut self.watched, &checkpoints, &mut self.faults).await?;
+        let members =
+            Members::read(&**self.parent.metadata.coordinator(), &mut self.watched, &checkpoints, &mut self.faults).await?;
         self.watched.end();
         // A subscriber that was registered by hand has no record and gets the defaults.
-        let record = record.unwrap_or_default();
+        let (is_stored, mut record) = (record.is_some(), record.unwrap_or_default());
+        let retained = record.retained_topics.take();
         let Some(subscription) = self.subscription_for(&record).await else { return Ok(()) };
+        self.is_configured |= is_stored || !members.requests().is_empty();
         subscription.set_paused(record.paused);
         // Topics come before endpoints, so that nothing unwanted is pushed.
-        if let Some(topics) = members.topics().or_else(|| Some(record.topics).filter(|topics| !topics.is_empty())) {
-            subscription.set_topics(&topics);
-        }
+        let (retain, warning) = self.apply_topics(&subscription, &members, retained.clone());
         let fixed: Vec<_> = record.addresses.into_iter().map(|address| (EndpointSpec::fixed(address), None)).collect();
         subscription.set_endpoints(if fixed.is_empty() { members.into_endpoints() } else { fixed });
         for worker in subscription.workers().iter().filter(|worker| !self.slots.contains_key(&worker.partition())) {
             subscription.end(worker.partition());
         }
-        self.apply_checkpoints(&subscription, 0..=i16::MAX).await
+        let applied = self.apply_checkpoints(&subscription, 0..=i16::MAX).await;
+        subscription.set_warnings(warning.into_iter().chain(self.slots.values().find_map(CheckpointSlot::warning)).collect());
+        if is_stored && retain != retained {
+            let store = |record: &mut SubscriptionRecord| {
+                record.retained_topics.clone_from(&retain);
+                Ok::<_, Refusal>(())
+            };
+            self.parent.metadata.update(&paths::subscriber(self.queue.name.as_str(), &self.name), store).await?;
+        }
+        applied
+    }
+
+    /// Sets the subscription's topics. Returns the topics to retain in the record, and a warning for the status.
+    fn apply_topics(
+        &mut self,
+        subscription: &Subscription,
+        members: &Members,
+        retained: Option<TopicsRecord>,
+    ) -> (Option<TopicsRecord>, Option<String>) {
+        let retained = retained.map(|topics| topics.0.into_iter().collect());
+        let selection = self.topics.select(members.requests(), retained, Instant::now());
+        let last_known = || Some(subscription.record().topics).filter(|topics| !topics.is_empty());
+        if let Some(topics) = selection.topics.map(Vec::from_iter).or_else(last_known) {
+            subscription.set_topics(&topics);
+        }
+        if let Some(deadline) = selection.recheck_at {
+            let waker = self.queue.inbox.waker(Change::Subscriber(Arc::clone(&self.name)));
+            self.parent.scope.spawn_until_stop(async move {
+                sleep_until(deadline).await;
+                waker.wake();
+            });
+        }
+        (selection.retained.map(|topics| TopicsRecord(Vec::from_iter(topics))), selection.warning)
     }
 
     /// Applies a change to one checkpoint. The cost does not depend on the size of the queue.
@@ -192,7 +238,9 @@ impl<'a> Subscriber<'a> {
                 current
             }
             Ok(old) if old.retire() => {
-                tracing::info!(queue = %queue.name, subscriber = name, "subscription reconfigured: it has other options now");
+                if self.is_configured {
+                    tracing::info!(queue = %queue.name, subscriber = name, "subscription reconfigured: it has other options now");
+                }
                 old.replaced(shared(), record.clone()).await
             }
             Ok(old) => {

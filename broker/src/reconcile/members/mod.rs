@@ -1,29 +1,34 @@
 //! The processes that are registered under one subscriber's name.
 
+mod topics;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use hqueue_coordination::{Ended, Node, Watched};
+use futures_util::stream::{self, StreamExt};
+use hqueue_coordination::{Coordinator, Node, Watched};
 use hqueue_metadata::{AddressRecord, Record, TopicsRecord, paths};
 
+pub(super) use self::topics::TopicSelector;
+use self::topics::{Requests, union};
+use crate::refusal::Refusal;
 use crate::subscription::{EndpointSpec, Takes};
 
-/// Empty means all topics.
-type Topics = BTreeSet<Vec<u8>>;
+const CONCURRENT_READS: usize = 32;
 
 #[derive(Default)]
 pub(super) struct Members {
     partitions: BTreeMap<EndpointSpec, BTreeSet<i16>>,
-    /// Each distinct set of topics, with the address of one member that asks for it.
-    topics: BTreeMap<Topics, String>,
+    requests: Requests,
 }
 
 impl Members {
     /// Reads the registrations under these checkpoint paths. An unreadable one is added to `faults` and is not called.
     pub(super) async fn read(
+        coordinator: &dyn Coordinator,
         watched: &mut Watched,
         checkpoints: &[(i16, String)],
         faults: &mut BTreeMap<String, String>,
-    ) -> Result<Self, Ended> {
+    ) -> Result<Self, Refusal> {
         // All requests of one level are sent before the first reply is awaited.
         checkpoints.iter().for_each(|(_, path)| watched.expect_children(path));
         let mut registrations = Vec::new();
@@ -33,15 +38,23 @@ impl Members {
             registrations.extend(suffixes.map(|suffix| (*partition, paths::registration(path, suffix))));
         }
         registrations.iter().flat_map(|(_, pair)| pair).for_each(|path| watched.expect_node(path));
-        let mut members = Self::default();
-        for (partition, [topics_path, address_path]) in registrations {
-            let topics = watched.node(&topics_path).await?.map(|node| node.payload).unwrap_or_default();
-            let Some(address) = watched.node(&address_path).await? else { continue };
+        let mut reads = Vec::new();
+        for (partition, paths) in registrations {
+            let seen = [watched.node(&paths[0]).await?, watched.node(&paths[1]).await?];
+            reads.push(async move { (partition, confirm(coordinator, &paths, seen).await, paths) });
+        }
+        let (mut reads, mut members) = (stream::iter(reads).buffer_unordered(CONCURRENT_READS), Self::default());
+        while let Some((partition, nodes, [topics_path, address_path])) = reads.next().await {
+            let [topics, Some(address)] = nodes? else { continue };
+            let topics = topics.map(|node| node.payload).unwrap_or_default();
             match (endpoint(&address), TopicsRecord::from_payload(&topics)) {
                 (Err(fault), _) => drop(faults.insert(address_path, fault)),
                 (_, Err(fault)) => drop(faults.insert(topics_path, fault)),
                 (Ok(spec), Ok(TopicsRecord(topics))) => {
-                    members.topics.insert(topics.into_iter().collect(), spec.address.clone());
+                    let elsewhere = members.requests.remove(&spec.address);
+                    members
+                        .requests
+                        .insert(spec.address.clone(), elsewhere.into_iter().fold(topics.into_iter().collect(), union));
                     members.partitions.entry(spec).or_default().insert(partition);
                 }
             }
@@ -49,9 +62,8 @@ impl Members {
         Ok(members)
     }
 
-    /// The topics that any member asks for, or `None` without members.
-    pub(super) fn topics(&self) -> Option<Vec<Vec<u8>>> {
-        self.topics.keys().cloned().reduce(union).map(Vec::from_iter)
+    pub(super) const fn requests(&self) -> &Requests {
+        &self.requests
     }
 
     pub(super) fn into_endpoints(self) -> Vec<(EndpointSpec, Takes)> {
@@ -59,8 +71,17 @@ impl Members {
     }
 }
 
-fn union(a: Topics, b: Topics) -> Topics {
-    if a.is_empty() || b.is_empty() { Topics::new() } else { &a | &b }
+/// Rereads a registration whose `topics` node seems to be missing, which would mean all topics. When a session ends, that node's watch
+/// may simply fire before the one on the address.
+async fn confirm(
+    coordinator: &dyn Coordinator,
+    [topics, address]: &[String; 2],
+    seen: [Option<Node>; 2],
+) -> Result<[Option<Node>; 2], Refusal> {
+    Ok(match seen {
+        [None, Some(_)] => [coordinator.get(topics).await?, coordinator.get(address).await?],
+        seen => seen,
+    })
 }
 
 fn endpoint(node: &Node) -> Result<EndpointSpec, String> {
