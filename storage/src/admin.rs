@@ -7,7 +7,6 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use uuid::Uuid;
 
-use crate::log::SegmentStore;
 use crate::store::{CommitListener, MessageStore, QueueSpec, QueueStore, StoreError};
 
 /// Store-specific settings or properties of a queue, by key.
@@ -33,6 +32,11 @@ pub trait StoreAdmin: MessageStore {
         listener: Arc<dyn CommitListener>,
     ) -> BoxFuture<'a, Result<Arc<dyn QueueStore>, StoreError>> {
         self.open_queue(spec, listener)
+    }
+
+    /// Records that the store has held this queue before, so that opening it fails if its data is missing.
+    fn expect_queue(&self, _name: &str, _uid: Uuid) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(ready(Ok(())))
     }
 
     /// Releases this broker's handle to a queue and keeps its messages.
@@ -76,5 +80,3 @@ pub trait StoreAdmin: MessageStore {
         Box::pin(ready(Ok(None)))
     }
 }
-
-impl StoreAdmin for SegmentStore {}

@@ -211,3 +211,19 @@ fn unreadable_and_repaired() {
         scene.other.forget();
     }
 }
+
+#[test]
+fn an_unreadable_record_neither_delivers_nor_hides_a_lost_checkpoint() {
+    let (mut cluster, consumer) = with_backlog();
+    let node = "/queues/q/subscribers/s";
+    cluster.brokers[0].stop();
+    cluster.hand.set(node, "{");
+    cluster.hand.delete("/queues/q/1/s");
+    cluster.hand.ephemeral("/queues/q/0/s/address", consumer.address());
+    cluster.brokers[0].restart();
+    let status = || cluster.brokers[0].subscription("q", "s");
+    assert_eq!((status().state(), status().endpoints().len()), ("broken", 0));
+    cluster.hand.set(node, "{}");
+    wait("the lost checkpoint is reported", PATIENCE, || status().last_error().contains("/queues/q/1/s"));
+    wait("the other partition is delivered", PATIENCE, || consumer.has("unread"));
+}

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use hqueue_protocol::generated::THQueueServiceSyncClient;
+use hqueue_protocol::generated::{THQueueAdminServiceSyncClient, THQueueServiceSyncClient};
 use hqueue_tests::message::to_put;
 use hqueue_tests::{Broker, Cluster, Consumer, PATIENCE, refusal, wait};
 
@@ -45,11 +45,15 @@ fn a_queue_without_its_directory_is_listed_and_can_be_dropped() {
     for broker in [&mut Broker::start(), &mut Cluster::start(1).brokers[0]] {
         broker.create("orders", 1);
         broker.put("orders", 0, &["lost"]);
+        broker.run(&["add_subscriber", "orders", "s"]).text();
         broker.stop();
+        // As after a crash of a release without a manifest: only the metadata knows of the queue.
+        fs::remove_dir_all(broker.data().join("manifest")).unwrap();
+        fs::remove_file(broker.data().join("checkpoint")).unwrap();
         fs::remove_dir_all(broker.data().join("queues/orders")).unwrap();
         broker.restart();
         assert!(broker.run(&["list"]).text().contains("orders"));
-        assert!(broker.run(&["describe", "orders", "--format", "json"]).text().contains("queues/orders"));
+        assert!(broker.admin().describe_queue("orders".into()).unwrap().notices.unwrap().concat().contains("queues/orders"));
         broker.run(&["disable", "orders"]).text();
         broker.run(&["drop", "orders", "--yes"]).text();
         broker.create("orders", 1);

@@ -27,8 +27,9 @@ use crate::wire::wire_id;
 
 /// The longest pause before a waiting put tries an unchanged route again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a forwarded put waits for this broker to see the assignment that its sender has already seen.
-const ASSIGNMENT_LAG: Duration = Duration::from_millis(300);
+/// During a handover, a forwarded put is returned to its sender after this time. Waiting longer would delay every other reply on the
+/// connection between the two brokers.
+const RETURN_AFTER: Duration = Duration::from_millis(200);
 
 /// A put in Thrift's binary encoding, which can be forwarded as it is.
 #[derive(Clone, Debug)]
@@ -69,7 +70,7 @@ struct DeferredPut {
 
 impl DeferredPut {
     async fn turn(&mut self, address: Option<&str>) {
-        if let Some(ticket) = &mut self.ticket {
+        if let Some(ticket) = &self.ticket {
             ticket.turn(address).await;
         }
         if address.is_some() && self.requested.is_none() {
@@ -117,7 +118,10 @@ impl Producer {
         let mut put = DeferredPut { origin: context.origin, requested, picked, batch, encoded, ticket };
         let (producer, name) = (self.clone(), name.to_vec());
         let deferred = async move {
-            let queue = producer.registry.find(&name).await?;
+            let queue = match put.origin {
+                Origin::Client => producer.registry.find(&name).await?,
+                Origin::Broker => producer.registry.find_within(&name, CLAIM_TIMEOUT).await?,
+            };
             match producer.place(&queue, &mut put).await.map_err(|refusal| rejected(&queue, refusal))? {
                 Placed::Forwarded(result) => Ok(PutReceipt::Forwarded(result)),
                 Placed::Local(partition, guard) => {
@@ -192,7 +196,9 @@ impl Producer {
                         None => (misrouted.clone(), self.router.put_timeout(queue)),
                     }
                 }
-                Route::Remote(_) if put.origin == Origin::Broker => (misrouted.clone(), if_moving(ASSIGNMENT_LAG)),
+                Route::Remote(_) if put.origin == Origin::Broker => {
+                    (misrouted.clone(), if_moving(self.router.put_timeout(queue)))
+                }
                 Route::Remote(address) => match self.forward(queue, put, address).await? {
                     Ok(result) => return Ok(Placed::Forwarded(result)),
                     Err(error) if error.unsent && put.requested.is_none() && !unreachable.contains(address) => {
@@ -206,15 +212,22 @@ impl Producer {
                 Route::Pending(reason) => (Refusal::offline(reason), self.router.put_timeout(queue)),
                 Route::Offline(reason) => return Err(Refusal::offline(reason)),
             };
+            put.ticket.iter_mut().filter(|_| matches!(route, Route::Remote(_))).for_each(Ticket::returned);
+            let (refusal, deadline) = if put.origin == Origin::Broker && timeout > CLAIM_TIMEOUT {
+                // The puts of one pipeline are returned together, so that none overtakes another.
+                (misrouted.clone(), put.ticket.as_ref().map_or(arrived, Ticket::busy_since) + RETURN_AFTER)
+            } else {
+                (refusal, arrived + timeout)
+            };
+            let has_moved = || self.router.route(queue, partition, Access::Write) != route;
+            self.registry.wait_until(RETRY_INTERVAL.min(deadline.saturating_duration_since(Instant::now())), has_moved).await;
             put.turn(None).await;
             if self.stop.is_cancelled() {
                 return Err(misrouted);
             }
-            let has_moved = || self.router.route(queue, partition, Access::Write) != route;
-            if arrived.elapsed() >= timeout && !has_moved() {
+            if put.ticket.as_ref().is_some_and(Ticket::is_overtaken) || (Instant::now() >= deadline && !has_moved()) {
                 return Err(refusal);
             }
-            self.registry.wait_until(RETRY_INTERVAL, has_moved).await;
         }
     }
 

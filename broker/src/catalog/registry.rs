@@ -59,6 +59,10 @@ impl QueueRegistry {
 
     /// Returns the queue, waiting for one that is being opened or that another broker has just created.
     pub async fn find(&self, name: &[u8]) -> Result<Arc<Queue>, Refusal> {
+        self.find_within(name, OPEN_TIMEOUT).await
+    }
+
+    pub async fn find_within(&self, name: &[u8], timeout: Duration) -> Result<Arc<Queue>, Refusal> {
         let text = String::from_utf8_lossy(name);
         let outcome = || self.get(name).map(Ok).or_else(|| self.error(&text).map(Err));
         if let Some(outcome) = outcome() {
@@ -69,7 +73,7 @@ impl QueueRegistry {
         if !exists {
             return Err(Refusal::no_queue(&text));
         }
-        self.wait_for(OPEN_TIMEOUT, outcome).await.unwrap_or_else(|| Err(still_opening(&text)))
+        self.wait_for(timeout, outcome).await.unwrap_or_else(|| Err(still_opening(&text)))
     }
 
     /// The open queues, sorted by name.

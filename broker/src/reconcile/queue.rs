@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use hqueue_coordination::{Node, Watched};
-use hqueue_metadata::{QueueRecord, QueueState, Record, paths};
+use hqueue_metadata::{Assignment, QueueRecord, QueueState, Record, paths};
 use hqueue_protocol::names::QueueName;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -30,6 +30,8 @@ pub(super) struct QueueReconciler<'a> {
     inbox: Arc<Inbox>,
     stop_requests: mpsc::Receiver<StopRequest>,
     open: Option<(Arc<Queue>, Subscribers<'a>)>,
+    /// A closed queue whose partitions are released once its messages have been deleted.
+    dropping: Option<Arc<Queue>>,
     /// The result of the last pass over the queue's own znodes.
     outcome: Result<(), Refusal>,
 }
@@ -41,7 +43,7 @@ impl<'a> QueueReconciler<'a> {
         let mut watched = parent.watched();
         watched.wake_on_change(inbox.waker(Change::Queue));
         inbox.push(Change::Queue);
-        Self { parent, name, watched, inbox, stop_requests, open: None, outcome: Ok(()) }
+        Self { parent, name, watched, inbox, stop_requests, open: None, dropping: None, outcome: Ok(()) }
     }
 
     /// Runs until the broker stops, or until the queue is both closed and `unlisted`. Returns the queue's name.
@@ -159,6 +161,9 @@ impl<'a> QueueReconciler<'a> {
                 return Err(Refusal::no_queue(&self.name));
             }
         }
+        if self.was_stored_here(&record).await? {
+            store.expect_queue(&self.name, record.uid).await?;
+        }
         let waiters = Arc::new(CommitWaiters::new(record.partitions));
         let log =
             store.open_configured(store_spec(&self.name, &record), &record.configuration, Arc::clone(&waiters) as _).await?;
@@ -169,6 +174,22 @@ impl<'a> QueueReconciler<'a> {
         }
         registry.insert(&queue);
         Ok(queue)
+    }
+
+    /// Whether the metadata proves that this broker has opened the queue before. The store may not know: earlier releases kept no
+    /// manifest, and a backup can predate the queue.
+    async fn was_stored_here(&self, record: &QueueRecord) -> Result<bool, Refusal> {
+        let coordinator = self.parent.metadata.coordinator();
+        let broker = match &self.parent.placement {
+            Placement::Standalone => return Ok(coordinator.get(&paths::subscribers(&self.name)).await?.is_some()),
+            Placement::Pinned(cluster) => cluster.members.name(),
+            Placement::Shared(_) => return Ok(false),
+        };
+        let node = coordinator.get(&paths::assignment(&self.name)).await?;
+        let assignment = node.and_then(|node| Assignment::from_payload(&node.payload, record.partitions).ok());
+        let Some(partition) = assignment.and_then(|assignment| assignment.partitions_of(broker).next()) else { return Ok(false) };
+        // A partition's node names the broker that claimed it last.
+        Ok(coordinator.get(&paths::partition(&self.name, partition)).await?.is_some_and(|node| node.payload == broker.as_bytes()))
     }
 
     /// Stops serving the queue and keeps its messages. Returns it if it was open.
@@ -184,7 +205,7 @@ impl<'a> QueueReconciler<'a> {
     /// Deletes the messages first and the znodes last, so that an interrupted drop resumes.
     async fn drop_queue(&mut self, record: &QueueRecord, node: &Node) -> Result<(), Refusal> {
         let Reconciler { metadata, store, placement, .. } = self.parent;
-        let closed = self.close().await;
+        self.dropping = self.close().await.or(self.dropping.take());
         let name = self.name.as_str();
         match placement {
             Placement::Standalone => {
@@ -193,17 +214,16 @@ impl<'a> QueueReconciler<'a> {
             }
             // The balancer deletes the znodes once every broker has released its partitions.
             Placement::Pinned(_) => {
-                let destroyed = store.destroy(name, record.uid, record.partitions).await;
-                if let Some(queue) = &closed {
+                store.destroy(name, record.uid, record.partitions).await?;
+                if let Some(queue) = &self.dropping {
                     self.parent.partitions(queue).release_all().await;
                 }
-                destroyed?;
             }
             Placement::Shared(cluster) => {
                 exclusive::drop_shared(metadata, cluster, &**store, name, record, node, &mut self.watched).await?
             }
         }
-        if closed.is_some() {
+        if self.dropping.take().is_some() {
             tracing::info!(queue = name, "dropped");
         }
         Ok(())

@@ -73,12 +73,13 @@ impl SubscriptionFactory {
     }
 }
 
-/// What the listing of a served partition says about a subscriber.
+/// What the queue's listings say about a subscriber.
 pub(super) struct Listed {
-    pub(super) partition: i16,
-    pub(super) has_checkpoint: bool,
-    /// This broker has not seen the partition's earlier state.
-    pub(super) just_acquired: bool,
+    pub(super) has_record: bool,
+    /// Each served partition, and whether it has a checkpoint node.
+    pub(super) partitions: Vec<(i16, bool)>,
+    /// The record existed before this broker acquired one of the partitions, so a missing checkpoint there was lost.
+    pub(super) is_inherited: bool,
 }
 
 pub(super) struct Subscriber<'a> {
@@ -92,6 +93,8 @@ pub(super) struct Subscriber<'a> {
     topics: TopicSelector,
     /// False while a command has written the checkpoints but not yet the record.
     is_configured: bool,
+    /// [`Listed::is_inherited`], kept until the record can be read.
+    is_inherited: bool,
 }
 
 impl<'a> Subscriber<'a> {
@@ -105,6 +108,7 @@ impl<'a> Subscriber<'a> {
             faults: BTreeMap::new(),
             topics: TopicSelector::default(),
             is_configured: false,
+            is_inherited: false,
         }
     }
 
@@ -114,35 +118,44 @@ impl<'a> Subscriber<'a> {
     }
 
     /// Rereads and applies all of the subscriber's znodes.
-    pub(super) async fn reconcile(&mut self, has_record: bool, partitions: Vec<Listed>) -> Result<(), Refusal> {
+    pub(super) async fn reconcile(&mut self, listed: Listed) -> Result<(), Refusal> {
         self.faults.clear();
         self.watched.wake_on_change(self.queue.inbox.waker(Change::Subscriber(Arc::clone(&self.name)))).begin();
-        let record = if has_record { self.read_record().await? } else { None };
+        let mut record = if listed.has_record { self.read_record().await? } else { None };
+        self.is_inherited |= listed.is_inherited;
+        // With an unreadable record, the subscription keeps its settings and pushes nothing.
+        let is_readable = self.faults.is_empty();
+        if !is_readable {
+            record = self.queue.subscription(&self.name).ok().filter(|_| self.is_configured).map(|running| running.record());
+        }
         let mut previous = std::mem::take(&mut self.slots);
         let mut checkpoints = Vec::new();
-        for Listed { partition, has_checkpoint, just_acquired } in partitions {
+        for (partition, has_checkpoint) in listed.partitions {
             if has_checkpoint || record.as_ref().is_some_and(|record| record.reads(partition)) {
                 let path = paths::checkpoint(self.queue.name.as_str(), partition, &self.name);
                 self.watched.expect_node(&path);
-                let slot =
-                    previous.remove(&partition).unwrap_or_else(|| CheckpointSlot::new(partition, path.clone(), !just_acquired));
+                let slot = previous
+                    .remove(&partition)
+                    .unwrap_or_else(|| CheckpointSlot::new(partition, path.clone(), !self.is_inherited));
                 self.slots.insert(partition, slot);
                 checkpoints.push((partition, path));
             }
         }
+        self.is_inherited &= !is_readable;
         let members =
             Members::read(&**self.parent.metadata.coordinator(), &mut self.watched, &checkpoints, &mut self.faults).await?;
         self.watched.end();
         // A subscriber that was registered by hand has no record and gets the defaults.
-        let (is_stored, mut record) = (record.is_some(), record.unwrap_or_default());
+        let (is_stored, mut record) = (is_readable && record.is_some(), record.unwrap_or_default());
         let retained = record.retained_topics.take();
         let Some(subscription) = self.subscription_for(&record).await else { return Ok(()) };
-        self.is_configured |= is_stored || !members.requests().is_empty();
+        self.is_configured |= is_stored || (is_readable && !members.requests().is_empty());
         subscription.set_paused(record.paused);
         // Topics come before endpoints, so that nothing unwanted is pushed.
         let (retain, warning) = self.apply_topics(&subscription, &members, retained.clone());
         let fixed: Vec<_> = record.addresses.into_iter().map(|address| (EndpointSpec::fixed(address), None)).collect();
-        subscription.set_endpoints(if fixed.is_empty() { members.into_endpoints() } else { fixed });
+        let endpoints = if fixed.is_empty() { members.into_endpoints() } else { fixed };
+        subscription.set_endpoints(if is_readable { endpoints } else { Vec::new() });
         for worker in subscription.workers().iter().filter(|worker| !self.slots.contains_key(&worker.partition())) {
             subscription.end(worker.partition());
         }

@@ -25,6 +25,8 @@ pub(super) struct Subscribers<'a> {
     /// The names last seen in each [`Change::Listing`], sorted.
     listings: BTreeMap<Option<i16>, Vec<String>>,
     by_name: BTreeMap<Arc<str>, Subscriber<'a>>,
+    /// See [`Listed::is_inherited`]. A name stays here while it is suspended.
+    inherited: BTreeSet<String>,
 }
 
 impl<'a> Subscribers<'a> {
@@ -36,6 +38,7 @@ impl<'a> Subscribers<'a> {
             partitions: Vec::new(),
             listings: BTreeMap::new(),
             by_name: BTreeMap::new(),
+            inherited: BTreeSet::new(),
         }
     }
 
@@ -55,14 +58,11 @@ impl<'a> Subscribers<'a> {
     pub(super) async fn reconcile(&mut self, changes: BTreeSet<Change>) -> Result<(), Refusal> {
         let stamp = self.queue.unread.as_ref().map(|unread| unread.stamp());
         let is_full = changes.contains(&Change::Queue);
-        let (mut changed, mut acquired, mut result) = (BTreeSet::new(), Vec::new(), Ok(()));
+        let (mut changed, mut result) = (BTreeSet::new(), Ok(()));
         // Changes are sorted from the widest to the narrowest.
         for change in changes {
             match change {
-                Change::Queue => {
-                    acquired.extend(self.partitions.iter().filter(|p| !self.listings.contains_key(&Some(**p))));
-                    self.read_all_listings(&mut changed).await?;
-                }
+                Change::Queue => self.read_all_listings(&mut changed).await?,
                 Change::Listing(listing) if self.listings.contains_key(&listing) => {
                     self.read_listing(listing, &mut changed).await?
                 }
@@ -76,7 +76,7 @@ impl<'a> Subscribers<'a> {
             }
         }
         if is_full || !changed.is_empty() {
-            result = result.and(self.reconcile_subscribers(changed, &acquired).await);
+            result = result.and(self.reconcile_subscribers(changed).await);
             if let (Some(unread), Some(stamp), Ok(())) = (&self.queue.unread, stamp, &result) {
                 unread.seen(&self.readers(), stamp, |name| self.queue.inbox.is_suspended(name));
             }
@@ -84,23 +84,17 @@ impl<'a> Subscribers<'a> {
         result
     }
 
-    async fn reconcile_subscribers(&mut self, names: BTreeSet<Arc<str>>, acquired: &[i16]) -> Result<(), Refusal> {
+    async fn reconcile_subscribers(&mut self, names: BTreeSet<Arc<str>>) -> Result<(), Refusal> {
         let mut passes = Vec::new();
         for name in names {
             if self.queue.inbox.is_suspended(&name) {
                 continue;
             }
-            let has_node = |listing| self.watched.has_child(&self.path(listing), &name);
-            let listed = |&partition: &i16| Listed {
-                partition,
-                has_checkpoint: has_node(Some(partition)),
-                just_acquired: acquired.binary_search(&partition).is_ok(),
-            };
-            let (has_record, partitions) = (has_node(None), self.partitions.iter().map(listed).collect::<Vec<_>>());
-            if has_record || partitions.iter().any(|listed| listed.has_checkpoint) {
+            let listed = self.listed(&name);
+            if listed.has_record || listed.partitions.iter().any(|(_, has_checkpoint)| *has_checkpoint) {
                 let new = || Subscriber::new(self.parent, Arc::clone(&self.queue), Arc::clone(&name));
                 let mut subscriber = self.by_name.remove(&name).unwrap_or_else(new);
-                passes.push(async move { (name, subscriber.reconcile(has_record, partitions).await, subscriber) });
+                passes.push(async move { (name, subscriber.reconcile(listed).await, subscriber) });
             } else if let Some(subscription) = self.remove(&name) {
                 subscription.forget();
                 self.parent.scope.spawn(drain(subscription));
@@ -114,13 +108,36 @@ impl<'a> Subscribers<'a> {
         result
     }
 
+    /// Looks a name up in the latest snapshots. They may be newer than `listings`, which is updated so that the next change is noticed.
+    fn listed(&mut self, name: &str) -> Listed {
+        let mut listed = Listed { has_record: false, partitions: Vec::new(), is_inherited: self.inherited.remove(name) };
+        for listing in self.partitions.iter().copied().map(Some).chain([None]) {
+            let exists = self.watched.has_child(&self.path(listing), name);
+            let known = self.listings.entry(listing).or_default();
+            match known.binary_search_by(|known| known.as_str().cmp(name)) {
+                Ok(index) if !exists => drop(known.remove(index)),
+                Err(index) if exists => known.insert(index, name.to_owned()),
+                _ => {}
+            }
+            match listing {
+                Some(partition) => listed.partitions.push((partition, exists)),
+                None => listed.has_record = exists,
+            }
+        }
+        listed
+    }
+
     async fn read_all_listings(&mut self, changed: &mut BTreeSet<Arc<str>>) -> Result<(), Refusal> {
         let all: Vec<_> = self.partitions.iter().copied().map(Some).chain([None]).collect();
+        let has_acquired = all.iter().any(|listing| !self.listings.contains_key(listing));
         self.watched.begin();
         all.iter().for_each(|listing| self.watched.expect_children(&self.path(*listing)));
         self.watched.end();
         for listing in all {
             self.read_listing(listing, changed).await?;
+        }
+        if has_acquired {
+            self.inherited.extend(self.listings.get(&None).into_iter().flatten().cloned());
         }
         changed.extend(self.by_name.keys().cloned());
         Ok(())

@@ -8,6 +8,8 @@ const LAYERS: &[&str] = &[
     "lib",
     "broker",
     "services stores",
+    "start_error",
+    "identity store_kind",
     "gateway http",
     "api",
     "reconcile",
@@ -18,8 +20,7 @@ const LAYERS: &[&str] = &[
     "subscription placement",
     "cluster",
     "partition",
-    "start_error",
-    "advertised identity store_kind wire",
+    "advertised wire",
     "options data_folder",
     "backoff descriptors refusal tasks time trace",
 ];

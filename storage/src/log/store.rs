@@ -9,6 +9,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
+use super::manifest::Expected;
 use super::options::StoreOptions;
 use super::queue::QueueHandle;
 use super::queue_dirs::{QueueDir, QueueDirs};
@@ -16,6 +17,7 @@ use super::recovery::Ending;
 use super::retention::Command;
 use super::shared::Shared;
 use super::{folder, indexing};
+use crate::admin::StoreAdmin;
 use crate::clock::Clock;
 use crate::data_format;
 use crate::disk::{Disk, create_dir_durably};
@@ -86,6 +88,16 @@ impl SegmentStore {
     ) -> BoxFuture<'_, Result<T, StoreError>> {
         let core = Arc::clone(&self.core);
         Box::pin(async move { self.core.shared.readers.run(move || job(&core)).await.unwrap_or(Err(StoreError::Closed)) })
+    }
+}
+
+impl StoreAdmin for SegmentStore {
+    fn expect_queue(&self, name: &str, uid: Uuid) -> BoxFuture<'_, Result<(), StoreError>> {
+        let name = name.to_owned();
+        self.run_blocking(move |core| {
+            core.shared.manifest.record(&name, uid, Expected::default());
+            Ok(())
+        })
     }
 }
 
