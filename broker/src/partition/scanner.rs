@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
+use hqueue_protocol::wire::WireError;
 use hqueue_storage::store::{Block, Cursor, MissingReason, QueueStore, ReadBatch, StoreError, TailRead};
 
 use super::filter::{TopicFilter, Wanted};
@@ -260,16 +261,18 @@ impl MessageScanner {
         if part.last < from || part.first >= self.stop {
             return Ok(());
         }
-        if wanted == Wanted::All && part.first >= from && part.last < self.stop {
-            self.push(part.clone());
-            return Ok(());
-        }
-        let (filter, stop) = (self.filter.clone(), self.stop);
-        let runs = part.runs(|m| m.id >= from && m.id < stop && filter.wants(m)).map_err(|error| StoreError::Damaged {
-            path: format!("partition {}", self.partition).into(),
+        let partition = self.partition;
+        let damaged = |error| StoreError::Damaged {
+            path: format!("partition {partition}").into(),
             reason: format!("messages from {} on cannot be read: {error}", part.first),
-        })?;
-        runs.into_iter().for_each(|run| self.push(run));
+        };
+        match within(part, from, self.stop).map_err(damaged)? {
+            Some(slice) if wanted == Wanted::All => self.push(slice),
+            Some(slice) => {
+                slice.runs(|message| self.filter.wants(message)).map_err(damaged)?.into_iter().for_each(|run| self.push(run))
+            }
+            None => {}
+        }
         Ok(())
     }
 
@@ -312,6 +315,29 @@ impl MessageScanner {
         self.buffered_bytes += slice.bytes.len();
         self.buffer.push_front(slice);
     }
+}
+
+/// The messages with ids in `from..stop`. Parses no further than the last boundary that falls inside the slice.
+fn within(part: &StoredSlice, from: MessageId, stop: MessageId) -> Result<Option<StoredSlice>, WireError> {
+    let mut slice = part.clone();
+    if part.first < from {
+        let mut skipped = 0;
+        for message in part.messages() {
+            let message = message?;
+            slice.first = message.id;
+            if message.id >= from {
+                break;
+            }
+            skipped += message.raw.len();
+            slice.count = slice.count.saturating_sub(1);
+        }
+        slice.bytes = part.bytes.slice(skipped..);
+    }
+    if slice.last >= stop {
+        let count = slice.messages().take_while(|message| !message.as_ref().is_ok_and(|message| message.id >= stop)).count();
+        (slice, _) = slice.split_front(u32::try_from(count).unwrap_or(u32::MAX), usize::MAX)?;
+    }
+    Ok((from..stop).contains(&slice.first).then_some(slice))
 }
 
 fn first_len(slice: &StoredSlice) -> usize {
