@@ -38,6 +38,6 @@ pub use broker::Broker;
 pub use hqueue_hbase::store::HBaseOptions;
 pub use hqueue_metadata::{OptionError, SubscriptionConfig, SubscriptionOptions};
 pub use hqueue_storage::store::Durability;
-pub use memory::MIN_MEMORY_LIMIT;
+pub use memory::{MIN_MEMORY_LIMIT, memory_limit};
 pub use options::{Coordination, MESSAGE_BYTES_LIMIT, Options, OptionsError, ProcessOptions, SMALLEST_TAIL_CACHE, Store};
 pub use start_error::StartError;

@@ -1,5 +1,6 @@
 //! The `hqueue` binary: reads the command line, runs one command, says how it ended.
 
+mod allocator;
 mod check;
 mod command;
 mod confirm;

@@ -93,3 +93,16 @@ fn limits_that_cannot_work_are_usage_errors() {
     run(start.into_iter().chain(["--memory-limit", "256"]), b"").refused(2, &["67108864", "MiB"]);
     run(start.into_iter().chain(["--memory-limit", "256MiB", "--tail-cache-bytes", "1GiB"]), b"").refused(2, &["half", "128MiB"]);
 }
+
+#[test]
+#[cfg(target_env = "gnu")]
+fn a_small_limit_caps_the_malloc_arenas_unless_the_operator_has() {
+    for (before, expected) in
+        [("unset MALLOC_ARENA_MAX", "MALLOC_ARENA_MAX=2"), ("export MALLOC_ARENA_MAX=5", "MALLOC_ARENA_MAX=5")]
+    {
+        let flags = vec!["--memory-limit=256MiB".to_owned()];
+        let broker = Broker::with(hqueue_tests::Setup { flags, before: Some(before.to_owned()), ..Default::default() });
+        let environment = std::fs::read(format!("/proc/{}/environ", broker.pid())).unwrap();
+        assert!(environment.split(|byte| *byte == 0).any(|variable| variable == expected.as_bytes()), "{expected}");
+    }
+}

@@ -10,8 +10,14 @@ use hqueue_protocol::server::RequestThrottle;
 
 pub use self::plan::{MIN_MEMORY_LIMIT, MemoryPlan};
 pub use self::replies::{ReplyBudget, Reservation};
-use crate::options::Options;
+use crate::options::{Options, ProcessOptions};
 use crate::subscription::DeliveryBudget;
+
+/// The memory limit, in bytes, of a broker that is started with these options.
+#[must_use]
+pub fn memory_limit(options: &Options, process: &ProcessOptions) -> usize {
+    MemoryPlan::new(process.memory_limit, system::available(), options.tail_cache_bytes).limit
+}
 
 /// The budgets of one broker. The store bounds its caches itself, with sizes from the plan.
 #[derive(Debug)]

@@ -113,8 +113,7 @@ impl Serving {
 
     /// Runs a broker until a signal ends it.
     pub(crate) async fn run(self, coordination: Coordination, advertise: Option<String>) -> Result<(), Failure> {
-        let store = self.kept()?;
-        let mut signals = Signals::new()?;
+        let (store, process) = (self.kept()?, self.process_options()?);
         let options = Options {
             coordination,
             store,
@@ -129,7 +128,9 @@ impl Serving {
             max_message_bytes: self.max_message_bytes,
             tail_cache_bytes: self.tail_cache_bytes,
         };
-        let start = Broker::start_with(options, self.process_options()?);
+        crate::allocator::fit_to(hqueue_broker::memory_limit(&options, &process));
+        let mut signals = Signals::new()?;
+        let start = Broker::start_with(options, process);
         let broker = tokio::select! {
             started = start => started.map_err(Failure::failed)?,
             // Nothing was promised to anybody yet: there is nothing to end in order.
