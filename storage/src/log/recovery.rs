@@ -11,7 +11,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::folder::{self, segment_name};
-use super::format::block::{BlockHeader, Kind};
+use super::format::block::{BlockHeader, Kind, MAX_HEADER_LEN};
 use super::format::control::Control;
 use super::format::header::{FIXED_LEN, LogPosition, MAX_LEN, PAGE, SegmentHeader};
 use super::format::table::{PartitionMark, Trim};
@@ -289,13 +289,8 @@ impl<'a> Scan<'a> {
         if changes_marks {
             self.take_controls(&mut source, &controls)?;
         }
-        // Unreadable pages look like the end of the log. Appending after them would make a passing read error a permanent loss.
-        if segment.epoch == self.log.newest_epoch && source.unreadable_until() > found.end {
-            let name = segment_name(segment.epoch);
-            return Err(io::Error::other(format!(
-                "the disk cannot read {name} after byte {}, so the end of the log is unknown",
-                found.end
-            )));
+        if segment.epoch == self.log.newest_epoch {
+            check_end(segment, &mut source, ending)?;
         }
         self.replays.insert(segment.epoch, found);
         Ok(())
@@ -378,5 +373,20 @@ impl<'a> Scan<'a> {
             self.raise_trim(partition, Trim { number: next_number, last, bytes: mark.bytes, why: MissingReason::Expired });
         }
         Ok(())
+    }
+}
+
+/// Fails if the log may continue after the end that was found. The next write would make that end permanent.
+fn check_end(newest: &Segment, source: &mut Source<'_>, ending: Ending) -> io::Result<()> {
+    let (name, end) = (segment_name(newest.epoch), newest.end());
+    if source.unreadable_until() > end {
+        return Err(io::Error::other(format!("the disk cannot read {name} after byte {end}, so the end of the log is unknown")));
+    }
+    // Only a power cut can lose the first bytes of a write and keep the rest.
+    match newest.place.unknown_magic(&source.glance(end, MAX_HEADER_LEN)?, end) {
+        Some(magic) if ending != Ending::PowerCut => {
+            Err(unsupported(format_args!("block magic {magic} at byte {end} of {name}")))
+        }
+        _ => Ok(()),
     }
 }

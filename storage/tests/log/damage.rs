@@ -102,7 +102,10 @@ fn a_changed_byte_costs_one_block_at_most() {
         let mut losses = 0;
         for path in &segments {
             let len = used(&base.disk, path);
-            for at in positions(len, 40) {
+            // Another magic in the very last block keeps the queue closed instead.
+            let bytes = hqueue_storage::disk::read_file(&base.disk, path, u64::MAX).unwrap();
+            let last = bytes.windows(4).rposition(|magic| magic == b"HQB1").filter(|_| segments.last() == Some(path));
+            for at in positions(len, 40).filter(|at| last.is_none_or(|last| !(last..last + 4).contains(at))) {
                 let what = format!("{} byte {at}", path.display());
                 let (disk, opened) = base.damaged(path, |bytes| bytes[at] ^= 0x41).await;
                 let lost = base.lost(&opened, &what).await;

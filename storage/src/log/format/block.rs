@@ -173,6 +173,12 @@ impl Place {
         (taker.u64()? == self.epoch).then(|| format!("block version HQB{} (supported: HQB1)", char::from(version)))
     }
 
+    /// The magic of a header that is intact apart from it. Zeros do not count: they are the padding of a later write.
+    pub(in crate::log) fn unknown_magic(&self, bytes: &[u8], offset: u64) -> Option<String> {
+        let (magic, rest) = bytes.split_first_chunk().filter(|(magic, _)| **magic != MAGIC && !magic.contains(&0))?;
+        matches!(self.decode(&[&MAGIC, rest].concat(), offset), Decoded::Block(_)).then(|| magic.escape_ascii().to_string())
+    }
+
     /// Do these bytes begin like a block of this epoch, whatever their CRC says?
     pub(in crate::log) fn looks_like_block(&self, bytes: &[u8]) -> bool {
         self.claimed_len(bytes).is_some()

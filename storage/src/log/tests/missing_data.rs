@@ -122,3 +122,15 @@ async fn a_partition_beyond_the_queue_is_not_ignored() {
     rig.spec.partitions = 1;
     assert_rejected(&rig, "at least 2 partitions").await;
 }
+
+#[tokio::test]
+async fn intact_blocks_with_any_other_magic_are_not_a_torn_tail() {
+    let rig = Rig::simulated();
+    let path = &rig.three_segments().await[2];
+    let mut bytes = rig.bytes(path);
+    for start in block_ends(&rig, path).into_iter().rev().skip(1) {
+        bytes[start as usize..][..4].copy_from_slice(b"NEXT");
+        rig.replace(path, &bytes);
+        assert_rejected(&rig, "block magic NEXT").await;
+    }
+}
