@@ -6,9 +6,11 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{
-    Claim, CoordinationError, Node, Purpose, Reservation, SessionState, SharedCoordinator, Watched, claim, remove_leftover,
+    Claim, CoordinationError, Node, Observed, Purpose, Reservation, SessionState, SharedCoordinator, Watched, claim,
+    remove_leftover,
 };
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use crate::{AddressRecord, MetadataError, Record, TopicsRecord, paths};
 
@@ -33,7 +35,14 @@ pub struct RegistrationWriter {
     /// The sessions that this writer has used.
     sessions: Mutex<BTreeSet<i64>>,
     /// Where its nodes may exist.
-    placed: Mutex<BTreeMap<(i16, Names), Reservation>>,
+    placed: Mutex<BTreeMap<(i16, Names), Placed>>,
+}
+
+#[derive(Debug)]
+struct Placed {
+    _reservation: Reservation,
+    /// Started by the first call of `missing`.
+    address: Option<watch::Receiver<Observed<Option<Node>>>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -85,6 +94,17 @@ impl RegistrationWriter {
         written
     }
 
+    /// The partitions in which the address node is known to have been deleted. Never waits.
+    pub fn missing(&self) -> Vec<i16> {
+        let mut missing = Vec::new();
+        for ((partition, names), placed) in self.placed.lock().iter_mut() {
+            let address = placed.address.get_or_insert_with(|| self.coordinator.watch_node(&self.paths(*partition, *names)[1]));
+            missing.extend((*address.borrow() == Observed::Seen(None)).then_some(*partition));
+        }
+        missing.dedup();
+        missing
+    }
+
     /// Removes this registration's nodes, and never those of another.
     pub async fn remove(&self) -> Result<(), MetadataError> {
         let removals = self.placed.lock().keys().map(|(p, names)| self.remove_pair(*p, *names)).collect();
@@ -133,7 +153,8 @@ impl RegistrationWriter {
     /// Writes `topics` before `address`, so that no unwanted topic is pushed. Returns `false` if another session has either name.
     async fn write_pair(&self, partition: i16, names: Names, pass: &Pass<'_>) -> Result<bool, MetadataError> {
         if let Entry::Vacant(place) = self.placed.lock().entry((partition, names)) {
-            place.insert(self.coordinator.ephemeral_quota().reserve(self.paths(partition, names), Purpose::Registration)?);
+            let _reservation = self.coordinator.ephemeral_quota().reserve(self.paths(partition, names), Purpose::Registration)?;
+            place.insert(Placed { _reservation, address: None });
         }
         let is_current = |node: &Node| node.owner_session == Some(pass.session);
         let is_stale = |node: &Node| !is_current(node) && (self.is_ours(node) || node.owner_session.is_some_and(pass.was_ours));

@@ -6,13 +6,15 @@ use std::sync::Arc;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue_coordination::CoordinationError::{BadVersion, NoNode, NodeExists};
 use hqueue_coordination::{CoordinationError, Node, NodeKind, Purpose, SharedCoordinator, check_path, delete_tree, parent_of};
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::names::QueueName;
 use serde_json::Value;
 
 use crate::cluster::{BALANCER_OFF, FormatRecord};
 use crate::record::{from_json, patch};
 use crate::registration::Primaries;
 use crate::{AddressRecord, Assignment, Checkpoint, MetadataError, QueueRecord, Record, RegistrationWriter, SubscriptionRecord};
-use crate::{TopicsRecord, Versioned, paths};
+use crate::{QueueState, TopicsRecord, Versioned, paths};
 
 /// The newest layout version that this release supports. A tree without a version node has version 1.
 pub const FORMAT_VERSION: u32 = 1;
@@ -134,13 +136,27 @@ impl MetadataStore {
 
     /// Prepares a partition's checkpoints for an empty log. They keep their ids, which new ids have to exceed.
     pub async fn reset_checkpoint_counts(&self, queue: &str, partition: i16) -> Result<(), MetadataError> {
-        for subscriber in self.coordinator.children(&paths::partition(queue, partition)).await?.unwrap_or_default() {
-            let path = paths::checkpoint(queue, partition, &subscriber);
-            let Some(node) = self.coordinator.get(&path).await? else { continue };
-            let Ok(old) = Checkpoint::from_payload(&node.payload, node.version) else { continue };
-            self.compare_and_set(&path, &node, &old.moved_to(Checkpoint::at(old.id)).to_payload()).await?;
+        for (path, node) in self.checkpoint_nodes(queue, partition).await? {
+            let reset = match Checkpoint::from_payload(&node.payload, node.version) {
+                Ok(old) => old.moved_to(Checkpoint::at(old.id)),
+                Err(_) if Checkpoint::is_blank(&node.payload) => Checkpoint::at(MessageId::MIN),
+                Err(_) => continue,
+            };
+            self.compare_and_set(&path, &node, &reset.to_payload()).await?;
         }
         Ok(())
+    }
+
+    /// The checkpoint nodes of a partition, with their paths.
+    pub async fn checkpoint_nodes(&self, queue: &str, partition: i16) -> Result<Vec<(String, Node)>, MetadataError> {
+        let mut subscribers = self.coordinator.children(&paths::partition(queue, partition)).await?.unwrap_or_default();
+        subscribers.retain(|child| paths::is_subscriber(child));
+        let mut nodes = Vec::new();
+        for subscriber in subscribers {
+            let path = paths::checkpoint(queue, partition, &subscriber);
+            nodes.extend(self.coordinator.get(&path).await?.map(|node| (path, node)));
+        }
+        Ok(nodes)
     }
 
     /// Deletes a queue's subtree. Returns `false` if its node is no longer as `seen`, since the name may belong to a new queue.
@@ -151,6 +167,17 @@ impl MetadataStore {
             || self.compare_and_set(&path, seen, &seen.payload).await?.is_none()
         {
             return Ok(false);
+        }
+        if let Some(letters) = QueueName::parse(queue).ok().and_then(|name| name.dead_letter()) {
+            // Completes an interrupted drop, whose dead letters would otherwise pass to a later queue of this name.
+            let mark = |record: &mut QueueRecord| {
+                record.state = QueueState::Dropping;
+                Ok(())
+            };
+            match self.update(&paths::queue(letters.as_str()), mark).await {
+                Ok(_) | Err(MetadataError::Unreadable { .. }) => {}
+                Err(error) => return Err(error),
+            }
         }
         delete_tree(&*self.coordinator, &path).await?;
         Ok(true)

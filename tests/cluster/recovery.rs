@@ -171,8 +171,11 @@ fn decommission_brings_partitions_back_empty_and_keeps_the_broker_out() {
     broker.run(&["decommission", &name]).refused(2, &[&format!("q (partitions {partition}-{})", partition + 1), "--yes"]);
     broker.run(&["decommission", &name, "--dry-run"]).text();
     assert!(cluster.assigned("q").contains(&1));
+    // The lost broker's clock was a minute ahead.
+    let ahead = hqueue_tests::Id { timestamp: before[0].timestamp + 60_000, ..before[0] };
+    cluster.hand.create(&format!("/queues/q/{partition}/ahead"), hqueue_tests::hand::checkpoint(ahead));
     broker.run(&["shell", "-e", &format!("decommission {name}")]).text();
-    assert!(broker.put("q", partition, &["after"]) > before);
+    assert!(broker.put("q", partition, &["after"])[0] > ahead);
     assert_eq!(values(broker, "q", partition), ["after"]);
     wait("delivery resumes", PATIENCE, || consumer.has("after"));
     assert_eq!(broker.subscription("q", "s").expired(), 0);
@@ -215,12 +218,24 @@ fn interrupted_commands_complete_when_repeated() {
     cluster.hand.delete("/queues/q/subscribers/s");
     broker.admin().delete_subscriber("q".into(), "s".into()).unwrap();
     assert_eq!(cluster.hand.children("/queues/q/1"), ["owner"]);
-    // drop removed the queue, but not its dead letters.
+    // drop marked the queue, but not its dead letters.
     dead_letter_everything(broker);
     cluster.hand.set("/queues/q", cluster.hand.text("/queues/q").replace("enabled", "dropping"));
-    wait("the queue is gone", PATIENCE, || cluster.hand.get("/queues/q").is_none());
-    broker.run(&["drop", "q", "--yes"]).text();
-    assert!(cluster.hand.children("/queues").is_empty());
+    wait("both are gone", PATIENCE, || cluster.hand.children("/queues").is_empty());
+}
+
+#[test]
+fn a_renewal_restores_deleted_registration_nodes() {
+    let cluster = Cluster::start(1);
+    let (broker, consumer) = (&cluster.brokers[0], Consumer::start());
+    fill(broker);
+    let id = broker.gateway().subscribe("q".into(), registration("s", &consumer.address())).unwrap().registration_i_d.unwrap();
+    cluster.hand.delete_tree("/queues/q/1/s");
+    broker.put("q", 1, &["new"]);
+    wait("the partition is delivered again", PATIENCE, || {
+        broker.gateway().renew(id).unwrap();
+        consumer.has("new") && cluster.hand.get("/queues/q/1/s/address").is_some()
+    });
 }
 
 #[test]

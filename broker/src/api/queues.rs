@@ -136,10 +136,6 @@ impl QueueAdmin {
             Err(refusal) if refusal.is_not_found() && self.drop_letters(&letters).await? => return Ok(()),
             other => other?,
         };
-        // Dead letters go first, so that an interrupted drop does not leave them to a later queue of this name.
-        if self.metadata.queue(&name).await?.is_some_and(|queue| queue.record.state != QueueState::Enabled) {
-            self.drop_letters(&letters).await?;
-        }
         // From here on no dead letters are created, and a restart completes the drop.
         let queue = self.write_state(&name, QueueState::Dropping).await?;
         self.drop_letters(&letters).await?;
@@ -151,7 +147,10 @@ impl QueueAdmin {
         if QueueName::parse(name).is_err() || self.metadata.queue(name).await?.is_none() {
             return Ok(false);
         }
-        self.wait_until_deleted(name, self.write_state(name, QueueState::Dropping).await?.record.uid).await.map(|()| true)
+        match self.write_state(name, QueueState::Dropping).await {
+            Err(refusal) if refusal.is_not_found() => Ok(true),
+            written => self.wait_until_deleted(name, written?.record.uid).await.map(|()| true),
+        }
     }
 
     /// Deletes all messages on every broker. Subscribers continue with the next put.

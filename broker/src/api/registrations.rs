@@ -27,6 +27,7 @@ use crate::wire::to_i64;
 /// A registration expires unless it is renewed within this time.
 const LIFETIME: Duration = Duration::from_secs(10);
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
+const REPAIR_TIMEOUT: Duration = Duration::from_secs(1);
 const RENEW_TIMEOUT: Duration = Duration::from_secs(5);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_REGISTRATIONS: usize = 100_000;
@@ -141,7 +142,13 @@ impl Registrations {
 
     pub async fn renew_local(&self, _: RequestContext, args: rpc::RenewArgs) -> Result<(), Refusal> {
         let id = args.registration_id;
-        if self.leases.renew(id).is_some_and(|registration| self.has_queue(&registration)) {
+        if let Some(registration) = self.leases.renew(id).filter(|registration| self.has_queue(registration)) {
+            // Deleting a checkpoint deletes the nodes under it. What is not restored now is retried at the next renewal.
+            let missing = registration.writer.missing();
+            let _ = tokio::time::timeout(REPAIR_TIMEOUT, registration.writer.write(&missing, |_| false)).await;
+            if self.leases.renew(id).is_none() {
+                registration.remove_nodes().await;
+            }
             return Ok(());
         }
         self.leases.remove(id);

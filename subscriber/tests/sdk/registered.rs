@@ -252,3 +252,17 @@ async fn a_stop_while_zookeeper_is_away_ends() {
     tokio::time::timeout(Duration::from_secs(20), subscriber.stop("test")).await.unwrap();
     tokio::time::timeout(Duration::from_secs(20), cluster.stop()).await.expect("the broker's stop ends, too");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_member_adds_its_partitions_to_the_subscription() {
+    let cluster = Cluster::start(1).await;
+    let queue = cluster.create_queue(&cluster.connect().await, 3).await;
+    for partition in [2, 0] {
+        let mut member = queue.create_subscriber(Subscription::new("s").partition(partition), Listeners::default());
+        member.start().await.unwrap();
+        member.stop("test").await;
+    }
+    let record = cluster.nodes.get(&format!("/queues/{QUEUE}/subscribers/s")).await.unwrap().unwrap();
+    assert!(String::from_utf8(record.payload).unwrap().contains(r#""partitions":[0,2]"#));
+    cluster.stop().await;
+}

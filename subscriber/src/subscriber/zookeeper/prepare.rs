@@ -3,7 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use hqueue_metadata::{Checkpoint, MetadataStore, SubscriptionRecord, paths};
+use hqueue_metadata::{Checkpoint, MetadataError, MetadataStore, SubscriptionRecord, paths};
 use hqueue_protocol::client::RpcClient;
 use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc::{DescribeQueue, DescribeQueueArgs};
@@ -15,7 +15,7 @@ use crate::error::{Error, ErrorCode};
 /// Checkpoints created concurrently.
 const CONCURRENCY: usize = 40;
 
-/// Creates the subscription unless it exists, and returns the partitions to register in.
+/// Creates the subscription or adds the wanted partitions to it. Returns the partitions to register in.
 pub(super) async fn prepare(
     client: &RpcClient,
     store: &MetadataStore,
@@ -42,7 +42,21 @@ pub(super) async fn prepare(
     let (name, topics) = (wanted.name.clone(), wanted.topics.clone());
     let spec = SubscriberSpec { name, topics, partitions: named, start: Some(start), ..SubscriberSpec::default() };
     match Admin::new(client.clone()).add_subscriber(queue, &spec).await {
-        Err(error) if error.code() == Some(ErrorCode::Exists) => create_checkpoints(store, queue, wanted, &partitions).await?,
+        Err(error) if error.code() == Some(ErrorCode::Exists) => {
+            create_checkpoints(store, queue, wanted, &partitions).await?;
+            let extend = |record: &mut SubscriptionRecord| {
+                if record.addresses.is_empty() && !record.partitions.is_empty() {
+                    record.partitions.extend(&partitions);
+                    record.partitions.sort_unstable();
+                    record.partitions.dedup();
+                }
+                Ok(())
+            };
+            match store.update(&paths::subscriber(queue, &wanted.name), extend).await {
+                Ok(_) | Err(MetadataError::Unreadable { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
         other => other?,
     }
     Ok(partitions)
@@ -56,7 +70,7 @@ fn start_of(wanted: &Subscription, partition: i16) -> Position {
 /// left to the broker: recreating it here would skip the backlog.
 async fn create_checkpoints(store: &MetadataStore, queue: &str, wanted: &Subscription, partitions: &[i16]) -> Result<(), Error> {
     let existing = match store.subscription(queue, &wanted.name).await {
-        Err(hqueue_metadata::MetadataError::Unreadable { .. }) => Some(SubscriptionRecord::default()),
+        Err(MetadataError::Unreadable { .. }) => Some(SubscriptionRecord::default()),
         other => other?,
     };
     let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(i64::MAX);
