@@ -143,6 +143,10 @@ fn a_drop_that_a_broker_missed_does_not_block_the_name() {
     cluster.wait_until_complete();
     cluster.brokers[0].run(&CREATE).text();
     assert!(cluster.scan_all("q", 4).is_empty());
+    cluster.brokers[0].run(&["disable", "q"]).text();
+    cluster.brokers[0].run(&["drop", "q", "--yes"]).text();
+    adopt(&cluster.brokers[0], "4", "1h").text();
+    assert_eq!(cluster.scan_all("q", 4).len(), 2, "the last copy can still be adopted");
 }
 
 #[test]

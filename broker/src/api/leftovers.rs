@@ -39,7 +39,8 @@ pub(super) struct Found {
     broker: String,
     location: String,
     uid: Uuid,
-    quarantined: bool,
+    /// Quarantined, or dropped while this broker was down. Such data does not block the name.
+    superseded: bool,
     messages: u64,
     min_partitions: i16,
     /// The partitions that have messages.
@@ -66,7 +67,7 @@ impl Leftovers {
 
     /// Fails if a new queue of this name would displace stored messages.
     pub(super) async fn check_absent(&self, name: &str) -> Result<(), Refusal> {
-        let Some(Found { location, messages, .. }) = self.find(name, false).await?.into_iter().find(|found| !found.quarantined)
+        let Some(Found { location, messages, .. }) = self.find(name, false).await?.into_iter().find(|found| !found.superseded)
         else {
             return Ok(());
         };
@@ -80,7 +81,7 @@ impl Leftovers {
     pub(super) async fn select(&self, name: &str, record: &mut QueueRecord) -> Result<Vec<Found>, Refusal> {
         let mut all = self.find(name, true).await?;
         // Brokers can have data of different queues of this name. The most recent one wins, and the rest is quarantined.
-        let Some(newest) = all.iter().max_by_key(|found| (!found.quarantined, found.oldest_ms)) else { return Ok(all) };
+        let Some(newest) = all.iter().max_by_key(|found| (!found.superseded, found.oldest_ms)) else { return Ok(all) };
         record.uid = newest.uid;
         all.retain(|found| found.uid == record.uid);
         let partitions = all.iter().map(|found| found.min_partitions).max().unwrap_or_default();
@@ -101,6 +102,7 @@ impl Leftovers {
         if let Placement::Pinned(_) = self.router.placement() {
             self.metadata.preassign(name, &assign(record.partitions, found)?).await?;
         }
+        self.metadata.delete(&paths::dropped(record.uid)).await?;
         if !self.metadata.create_queue(name, record).await? {
             return Err(queue_exists(name));
         }
@@ -135,10 +137,6 @@ impl Leftovers {
     async fn inspect(&self, name: &str) -> Result<Option<Found>, Refusal> {
         let Some(leftover) = self.store.leftover(name).await? else { return Ok(None) };
         let (uid, path) = (leftover.stored.uid, leftover.stored.path.display());
-        if self.metadata.exists(&paths::dropped(uid)).await? {
-            self.store.remove_queue(name, uid).await?;
-            return Ok(None);
-        }
         let (broker, location) = match self.router.placement() {
             Placement::Pinned(cluster) => (cluster.members.name(), format!("{path} on {}", cluster.members.name())),
             _ => ("", path.to_string()),
@@ -147,7 +145,7 @@ impl Leftovers {
             broker: broker.to_owned(),
             location,
             uid,
-            quarantined: leftover.stored.quarantined,
+            superseded: leftover.stored.quarantined || self.metadata.exists(&paths::dropped(uid)).await?,
             messages: leftover.messages,
             min_partitions: leftover.min_partitions,
             partitions: leftover.partitions,

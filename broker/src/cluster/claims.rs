@@ -1,6 +1,5 @@
 //! Claiming partitions: the owner nodes of our session.
 
-use std::future::{Future, ready};
 use std::sync::Arc;
 
 use futures_util::stream::{self, StreamExt};
@@ -35,17 +34,8 @@ pub struct Claims {
 
 impl Claims {
     /// Claims these partitions, each with the owner node as it was seen. All are tried; the first error is returned.
-    pub async fn claim_all(
-        &self,
-        queue: &str,
-        ownership: &Ownership,
-        partitions: Vec<(i16, Option<Node>)>,
-    ) -> Result<(), CoordinationError> {
-        self.claim_all_with(queue, ownership, partitions, |_| ready(Ok(()))).await
-    }
-
-    /// The same; `prepare` is asked for each partition once its owner node is ours, and before we act for it.
-    pub async fn claim_all_with<E, F>(
+    /// `prepare` runs for each partition once its owner node is ours, and before we serve it.
+    pub async fn claim_all<E, F>(
         &self,
         queue: &str,
         ownership: &Ownership,

@@ -136,7 +136,7 @@ impl CheckpointSlot {
 }
 
 /// Rejects the usual mistakes in a hand-written checkpoint. `last` is the partition's last id.
-fn check_plausible(checkpoint: Checkpoint, last: Option<MessageId>) -> Result<Checkpoint, String> {
+pub(super) fn check_plausible(checkpoint: Checkpoint, last: Option<MessageId>) -> Result<Checkpoint, String> {
     let id = checkpoint.id;
     if id.timestamp > Moment::now().0.max(last.map_or(0, |last| last.timestamp)).saturating_add(MAX_AHEAD_MS) {
         let time = Moment(id.timestamp);

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{Node, Watched};
-use hqueue_metadata::{Assignment, paths};
+use hqueue_metadata::{Assignment, Checkpoint, MetadataStore, paths};
 use hqueue_storage::admin::StoreAdmin;
 use std::sync::Arc;
 
+use super::checkpoint::check_plausible;
 use crate::catalog::{Change, Queue};
 use crate::cluster::{Claimed, Claims, Lease, release};
 use crate::placement::Placement;
@@ -56,8 +57,9 @@ impl<'a> Partitions<'a> {
                 (all.collect(), Ok(()))
             }
             Placement::Pinned(cluster) => {
+                let was_serving = queue.assignment().is_some();
                 let assigned = self.assigned(&cluster.claims, watched).await?;
-                let claimed = self.claim_pinned(&cluster.claims, &assigned, watched).await;
+                let claimed = self.claim_pinned(&cluster.claims, &assigned, was_serving, watched).await;
                 (assigned, claimed)
             }
             Placement::Shared(cluster) => {
@@ -106,7 +108,13 @@ impl<'a> Partitions<'a> {
         Ok(self.queue.assignment().unwrap_or_default().partitions_of(&claims.broker).collect())
     }
 
-    async fn claim_pinned(&self, claims: &Claims, assigned: &[i16], watched: &mut Watched) -> Result<(), Refusal> {
+    async fn claim_pinned(
+        &self,
+        claims: &Claims,
+        assigned: &[i16],
+        was_serving: bool,
+        watched: &mut Watched,
+    ) -> Result<(), Refusal> {
         let (queue, name, ownership) = (self.queue, self.queue.name.as_str(), &self.queue.ownership);
         // Partitions are taken away only if this broker was decommissioned just as it came back.
         let unassigned: Vec<i16> = (0..queue.partitions()).filter(|p| assigned.binary_search(p).is_err()).collect();
@@ -116,12 +124,27 @@ impl<'a> Partitions<'a> {
         queue.unread.iter().for_each(|unread| new.iter().for_each(|p| unread.unknown(*p)));
         let mut owners = self.watch_owners(known, watched).await?;
         owners.extend(new.iter().map(|p| (*p, None)));
-        let claimed = claims.claim_all(name, ownership, owners).await;
+        let prepare = |Claimed { partition, .. }| {
+            let is_inherited = was_serving && new.binary_search(&partition).is_ok();
+            async move { if is_inherited { self.raise_ids(claims, partition).await } else { Ok(()) } }
+        };
+        let claimed = claims.claim_all(name, ownership, owners, prepare).await;
         // Watching a new owner node only after the claim saves two requests per partition.
         if self.watch_owners(new, watched).await?.iter().any(|(p, node)| node.is_none() && queue.owns(*p)) {
             queue.inbox.push(Change::Queue);
         }
-        Ok(claimed?)
+        claimed
+    }
+
+    /// The first put to a decommissioned broker's partition must get an id above its checkpoints, whatever that broker's clock was.
+    async fn raise_ids(&self, claims: &Claims, partition: i16) -> Result<(), Refusal> {
+        let metadata = MetadataStore::new(Arc::clone(&claims.coordinator));
+        for (_, node) in metadata.checkpoint_nodes(self.queue.name.as_str(), partition).await? {
+            if let Ok(checkpoint) = Checkpoint::from_payload(&node.payload, node.version).and_then(|c| check_plausible(c, None)) {
+                self.queue.store.raise_ids(partition, checkpoint.id)?;
+            }
+        }
+        Ok(())
     }
 
     async fn watch_owners(&self, partitions: Vec<i16>, watched: &mut Watched) -> Result<Owners, Refusal> {
@@ -139,7 +162,7 @@ impl<'a> Partitions<'a> {
         if owners.iter().any(|(p, _)| ownership.claim_of(*p) != self.lease.last_session()) {
             self.store.ensure_writable(name).await?;
         }
-        claims.claim_all_with(name, ownership, owners, |claimed| self.acquire(claims, claimed)).await
+        claims.claim_all(name, ownership, owners, |claimed| self.acquire(claims, claimed)).await
     }
 
     /// Loads a partition from the shared store once its owner node is ours.

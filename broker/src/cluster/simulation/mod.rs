@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use client::{Client, LeaseRule, Network};
-use hqueue_coordination::{NodeKind, SharedCoordinator};
+use hqueue_coordination::{CoordinationError, NodeKind, SharedCoordinator};
 use hqueue_metadata::paths;
 use server::Server;
 use tokio::time::{Instant, sleep};
@@ -55,7 +55,10 @@ impl Broker {
             if let Ok(seen) = self.claims.coordinator.get(&path).await {
                 let before = self.ownership.claim_of(0);
                 // That somebody else has it is no failure.
-                let _ = self.claims.claim_all(QUEUE, &self.ownership, vec![(0, seen)]).await;
+                let _ = self
+                    .claims
+                    .claim_all(QUEUE, &self.ownership, vec![(0, seen)], |_| async { Ok::<_, CoordinationError>(()) })
+                    .await;
                 let now = self.ownership.claim_of(0);
                 if now.is_some() && now != before {
                     let mut world = self.world.lock().unwrap();
