@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use hqueue_protocol::wire::WireError;
@@ -33,6 +34,8 @@ pub struct MessageScanner {
 
 /// More holes than that are not reported one by one.
 const MAX_HOLES: usize = 1000;
+/// The most memory that returned messages may keep alive, as a multiple of their size.
+const MAX_PINNED_RATIO: usize = 4;
 
 /// Ids from the first on, up to the second and without it, among which messages are missing and none is there.
 pub type Hole = (MessageId, MessageId);
@@ -247,8 +250,13 @@ impl MessageScanner {
         let from = self.cursor.from;
         let wanted = self.filter.of_table(&block.topics);
         if wanted != Wanted::None {
+            let (slices, bytes) = (self.buffer.len(), self.buffered_bytes);
             for part in &block.parts {
                 self.add_part(part, from, wanted)?;
+            }
+            // A slice keeps its whole block in memory, but limits count only the slice. So a small share of a block is copied.
+            if (self.buffered_bytes - bytes) * MAX_PINNED_RATIO < block.byte_len() {
+                self.buffer.range_mut(slices..).for_each(|slice| slice.bytes = Bytes::copy_from_slice(&slice.bytes));
             }
         }
         self.note_gap(block.number, from, block.first);

@@ -127,3 +127,14 @@ async fn what_is_damaged_has_not_expired_too() {
         assert_eq!((counts.damaged, counts.expired), (5, 0), "known: {known:?}, told: {told}");
     }
 }
+
+#[tokio::test]
+async fn a_rare_message_does_not_keep_its_block_in_memory() {
+    let queue = queue(1 << 20).await;
+    put(&queue, &[("rare", "1"), ("common", &"x".repeat(100_000))]).await;
+    for (topic, is_copied) in [("rare", true), ("common", false)] {
+        let mut scanner = scanner(&queue, &[topic]);
+        scanner.fill(1, 1).unwrap();
+        assert_eq!(scanner.take(1, usize::MAX).unwrap()[0].bytes.is_unique(), is_copied, "{topic}");
+    }
+}
