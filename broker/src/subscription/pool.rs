@@ -142,11 +142,10 @@ impl Pool {
         ((self.health.has_answered() || !self.concurrency.is_auto()) && self.begin_probe()).then_some(Start::Probe)
     }
 
-    /// Takes back the connection and returns `None` if the sender should exit. `is_standby`: other endpoints have taken over, so
-    /// this one is pinged even without work.
-    pub(super) fn next_job(&mut self, mut connection: Connection, is_standby: bool) -> Option<(Job, Connection)> {
+    /// Takes back the connection and returns `None` if the sender should exit.
+    pub(super) fn next_job(&mut self, mut connection: Connection) -> Option<(Job, Connection)> {
         if !self.is_closed && self.is_usable(&mut connection) {
-            if let Some(job) = self.find_job(is_standby) {
+            if let Some(job) = self.find_job() {
                 return Some((job, Connection { is_new: false, ..connection }));
             }
             let now = Instant::now();
@@ -158,13 +157,14 @@ impl Pool {
         None
     }
 
-    fn find_job(&mut self, is_standby: bool) -> Option<Job> {
+    fn find_job(&mut self) -> Option<Job> {
         let allowed = self.allowed();
         if self.senders > allowed {
             return None;
         }
         if self.health.is_down() {
-            return (is_standby || !self.ready.is_empty()).then_some(Job::Ping);
+            // Work is routed away from an unhealthy endpoint, so it has to be pinged without any.
+            return (self.health.is_unhealthy() || !self.ready.is_empty()).then_some(Job::Ping);
         }
         let connections = allowed.div_ceil(count(self.ready.len()).max(1));
         let worker = self.ready.pop_front()?;

@@ -49,8 +49,7 @@ impl MessageSender {
             if endpoint.closed.is_cancelled() {
                 endpoint.close();
             }
-            let is_standby = self.is_standby();
-            let Some((job, connection)) = endpoint.pool().next_job(self.connection, is_standby) else { break };
+            let Some((job, connection)) = endpoint.pool().next_job(self.connection) else { break };
             self.connection = connection;
             match job {
                 Job::Serve { worker, messages, connections } => {

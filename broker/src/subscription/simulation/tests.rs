@@ -126,3 +126,25 @@ fn a_checkpoint_that_passes_a_message_is_found_out() {
         assert!(simulation.world.lock().violations.iter().any(|v| v.contains("passes")));
     });
 }
+
+#[test]
+fn after_all_endpoints_were_down_either_one_can_take_over() {
+    for returning in 0..2 {
+        on_own_clock(async {
+            let mut simulation = Simulation::new(1, SubscriptionOptions::default(), true);
+            simulation.restart().await;
+            let consumers = ["a:1", "b:1"].map(|address| {
+                let world = Arc::new(World::new(1, MessageOrder::Partition, true, Duration::from_secs(30)));
+                world.lock().trouble = Trouble::Down;
+                CONSUMERS.with_borrow_mut(|consumers| consumers.insert(address.to_owned(), Incarnation::new(&world)));
+                (EndpointSpec::fixed(address.to_owned()), world)
+            });
+            simulation.broker().subscription.set_endpoints(consumers.iter().map(|(spec, _)| (spec.clone(), None)).collect());
+            simulation.put(0, &[Fate::Good; 5]);
+            sleep(Duration::from_secs(300)).await;
+            consumers[returning].1.lock().trouble = Trouble::None;
+            sleep(Duration::from_secs(200)).await;
+            assert_eq!(consumers[returning].1.lock().accepted.len(), 5, "endpoint {returning}");
+        });
+    }
+}
