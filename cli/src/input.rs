@@ -19,6 +19,7 @@ const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Mode {
     /// Lines end with LF, CRLF or CR. Byte order marks are removed and UTF-16 is converted to UTF-8; all other bytes are kept.
+    /// Once a line has ended with LF or CRLF, a CR inside a line is data.
     Text,
     /// Lines end with LF, and every other byte is kept.
     Raw,
@@ -42,14 +43,27 @@ pub(crate) fn read_lines(
 }
 
 fn send_lines(source: impl Read + 'static, mode: Mode, max_line: usize, sender: &mpsc::Sender<Batch>) -> io::Result<()> {
-    let mut source = match mode {
+    let (mut source, mut check_decoding) = match mode {
         Mode::Text => decode(source)?,
-        Mode::Raw => Box::new(source),
+        Mode::Raw => (Box::new(source) as Box<dyn Read>, false),
     };
-    let mut splitter = Splitter { mode, buffer: BytesMut::new(), searched: 0, after_cr: false };
+    let mut splitter =
+        Splitter { mode, buffer: BytesMut::new(), searched: 0, after_cr: false, cr_ends_lines: mode == Mode::Text };
+    let mut check_endings = mode == Mode::Text;
+    let mut send = |lines: Vec<Bytes>| {
+        if check_endings && lines.iter().any(|line| line.contains(&b'\r')) {
+            check_endings = false;
+            warn("the input's lines end with LF, so a CR inside a line is kept as part of it");
+        }
+        if check_decoding && lines.iter().any(|line| String::from_utf8_lossy(line).contains(char::REPLACEMENT_CHARACTER)) {
+            check_decoding = false;
+            warn("the UTF-16 input has invalid characters, which become U+FFFD; put --raw or --whole keeps binary data");
+        }
+        sender.blocking_send(Ok(lines)).is_ok()
+    };
     while read_chunk(&mut source, &mut splitter.buffer)? > 0 {
         let lines: Vec<Bytes> = std::iter::from_fn(|| splitter.next_line()).collect();
-        if !lines.is_empty() && sender.blocking_send(Ok(lines)).is_err() {
+        if !lines.is_empty() && !send(lines) {
             return Ok(());
         }
         if splitter.buffer.len() > max_line {
@@ -58,19 +72,20 @@ fn send_lines(source: impl Read + 'static, mode: Mode, max_line: usize, sender: 
     }
     let last = splitter.take(splitter.buffer.len());
     if !last.is_empty() {
-        let _ = sender.blocking_send(Ok(vec![last]));
+        send(vec![last]);
     }
     Ok(())
 }
 
 /// Picks a decoder by the byte order mark. Waits for more input only while a mark is possible, so a short typed line is not held back.
-fn decode(mut source: impl Read + 'static) -> io::Result<Box<dyn Read>> {
+/// Also returns whether the input is UTF-16.
+fn decode(mut source: impl Read + 'static) -> io::Result<(Box<dyn Read>, bool)> {
     let mut head = BytesMut::new();
     loop {
         if read_chunk(&mut source, &mut head)? == 0 {
             // A terminal reports the end of input only once.
             let is_only_a_mark = matches!(*head, [0xff, 0xfe] | [0xfe, 0xff]);
-            return Ok(if is_only_a_mark { Box::new(io::empty()) } else { Box::new(Cursor::new(head)) });
+            return Ok((if is_only_a_mark { Box::new(io::empty()) } else { Box::new(Cursor::new(head)) }, false));
         }
         if head.len() >= 4 || !matches!(*head, [0 | 0xfe | 0xff, ..]) {
             break;
@@ -88,7 +103,7 @@ fn decode(mut source: impl Read + 'static) -> io::Result<Box<dyn Read>> {
         _ => false,
     };
     let input = Read::chain(Cursor::new(head), source);
-    Ok(if is_utf16 { Box::new(DecodeReaderBytesBuilder::new().build(input)) } else { Box::new(input) })
+    Ok((if is_utf16 { Box::new(DecodeReaderBytesBuilder::new().build(input)) } else { Box::new(input) }, is_utf16))
 }
 
 struct Splitter {
@@ -98,6 +113,7 @@ struct Splitter {
     searched: usize,
     /// The previous line ended with CR, so a leading LF belongs to it.
     after_cr: bool,
+    cr_ends_lines: bool,
 }
 
 impl Splitter {
@@ -106,20 +122,29 @@ impl Splitter {
         let first = *self.buffer.first()?;
         if std::mem::take(&mut self.after_cr) && first == b'\n' {
             self.buffer.advance(1);
+            self.cr_ends_lines = false;
         }
-        let is_ending = |byte: &u8| *byte == b'\n' || (*byte == b'\r' && self.mode == Mode::Text);
+        let is_ending = |byte: &u8| *byte == b'\n' || (*byte == b'\r' && self.cr_ends_lines);
         let Some(found) = self.buffer.get(self.searched..)?.iter().position(is_ending) else {
             self.searched = self.buffer.len();
             return None;
         };
         let line = self.take(self.searched + found);
+        // CSV writers on Windows can produce this ending.
+        if self.buffer.starts_with(b"\r\r\n") {
+            self.buffer.advance(1);
+        }
         self.after_cr = self.buffer.get_u8() == b'\r';
+        self.cr_ends_lines &= self.after_cr;
         Some(line)
     }
 
     fn take(&mut self, length: usize) -> Bytes {
         self.searched = 0;
         let mut line = self.buffer.split_to(length).freeze();
+        while self.mode == Mode::Text && line.ends_with(b"\r") {
+            line.truncate(line.len() - 1);
+        }
         // On any line, because concatenated files each bring their own mark.
         if self.mode == Mode::Text && line.starts_with(UTF8_BOM) {
             line.advance(UTF8_BOM.len());
@@ -185,6 +210,9 @@ mod tests {
 
     #[tokio::test]
     async fn other_bytes_are_kept() {
+        for input in [&b"a\nb\rc\nd\r\n"[..], b"a\r\r\nb\rc\r\r\nd\r"] {
+            assert_eq!(lines(input, Mode::Text, 1000).await.unwrap(), ["a", "b\rc", "d"]);
+        }
         assert_eq!(lines(b"\xffZo\xeb\n\0", Mode::Text, 1).await.unwrap(), [&b"\xffZo\xeb"[..], b"\0"]);
         let raw = lines(b"\xff\xfea\r\n\n\xef\xbb\xbfb\rc", Mode::Raw, 1).await.unwrap();
         assert_eq!(raw, [&b"\xff\xfea\r"[..], b"", b"\xef\xbb\xbfb\rc"]);

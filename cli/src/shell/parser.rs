@@ -54,7 +54,7 @@ impl Parser {
                 None => Ok(Input::Exit),
             },
             _ => {
-                warn_about_hashes(&line, text);
+                check_hashes(&line, text)?;
                 let arguments = arguments(entry, &self.clap, &line, text.len())?;
                 self.command(entry, &arguments, text.len()).map_err(|error| about_commas(error, &line))
             }
@@ -93,12 +93,18 @@ impl Parser {
     }
 }
 
-/// An unquoted `#word` is a value, as in `--topic #news`, but may have been meant as a comment.
-fn warn_about_hashes(line: &Line, text: &str) {
-    let typed = words(line).into_iter().filter_map(|word| text.get(word.at.clone())).find(|typed| typed.starts_with('#'));
-    if let Some(typed) = typed {
-        warn(format_args!("{typed} is read as a value; quote it, or put a space after # to start a comment"));
+/// An unquoted `#word` is a value where one is expected, as in `--topic #news`. After another value it is more likely a comment.
+fn check_hashes(line: &Line, text: &str) -> Result<(), LineError> {
+    const ADVICE: &str = "quote it, or put a space after # to start a comment";
+    let words = words(line);
+    let starts_with = |word: &Word, sign: char| text.get(word.at.clone()).is_some_and(|typed| typed.starts_with(sign));
+    let Some((index, word)) = words.iter().enumerate().find(|(_, word)| starts_with(word, '#')) else { return Ok(()) };
+    let follows_a_value = matches!(words.get(..index), Some([.., a, b]) if !starts_with(a, '-') && !starts_with(b, '-'));
+    if follows_a_value && matches!(line.words, Words::Plain(_)) {
+        return Err(LineError::new(word.at.clone(), format!("this could be a value or a comment; {ADVICE}")));
     }
+    warn(format_args!("{} is read as a value; {ADVICE}", word.text()));
+    Ok(())
 }
 
 /// A line with some of its commas is read as a plain one, which it was hardly meant to be.

@@ -43,6 +43,11 @@ fn values_that_look_like_something_else_stay_literal_with_a_warning() {
             assert!(done.out.lines().count() == 1 && done.err.contains("warning"), "{done:?}");
         }
     }
+    for (input, says) in [(&b"a\nb\rc\n"[..], "CR inside a line"), (b"\xff\xfea\0b", "U+FFFD")] {
+        let done = run(&mut broker.command(&["put", "q", "--topic", "odd", "-"]), input);
+        assert!(done.code == 0 && done.err.contains(says), "{done:?}");
+    }
+    assert_eq!(broker.try_run(&["shell", "-e", "put q --topic t v #my note"]).code, 1);
     assert!(broker.try_run(&["shell", "-e", "put q --topic t #tag"]).err.contains("#tag is read as a value"));
     assert_eq!(broker.try_run(&["shell", "-e", "put q --topic t '#quoted'"]).err, "");
     assert_eq!(values(&broker, "t"), ["#tag", "#quoted"]);

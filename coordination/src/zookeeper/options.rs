@@ -66,7 +66,11 @@ impl ZooKeeperOptions {
         if hosts.trim().is_empty() {
             return Err(ZooKeeperOptionsError::NoHost);
         }
-        if root.split_once(',').is_some_and(|(_, rest)| rest.contains([':', '/', '.']) || !hosts.contains(':')) {
+        let looks_like_a_host = |rest: &str| {
+            let stem = rest.trim().split(|c: char| !c.is_ascii_alphabetic()).next().unwrap_or_default();
+            rest.contains([':', '/', '.']) || !hosts.contains(':') || hosts.starts_with(stem)
+        };
+        if root.split_once(',').is_some_and(|(_, rest)| looks_like_a_host(rest)) {
             let why =
                 "give the root once, after the last host, as in zk1:2181,zk2:2181/hqueue (write %2C for a comma in the root)";
             return Err(ZooKeeperOptionsError::Root { root: root.to_owned(), why });
@@ -163,7 +167,7 @@ mod tests {
 
     #[test]
     fn hosts_after_the_root_are_not_taken_for_a_path() {
-        for connect in ["h:1/hq,h:2/hq", "h:1/hq, h:2", "h1/hq,h2", "h1:1/hq,h2.example"] {
+        for connect in ["h:1/hq,h:2/hq", "h:1/hq, h:2", "h1/hq,h2", "zk1:2181/hq,zk2", "h1:1/hq,h2.example"] {
             let error = ZooKeeperOptions::parse(connect).unwrap_err().to_string();
             assert!(error.contains("give the root once"), "{connect}: {error}");
         }
