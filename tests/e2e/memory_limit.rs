@@ -2,7 +2,10 @@
 
 use std::thread;
 
+use hqueue_protocol::client::{ClientOptions, RpcClient};
 use hqueue_protocol::generated::{TFetch, THQueueServiceSyncClient};
+use hqueue_protocol::rpc::{Fetch, FetchArgs, Method};
+use hqueue_protocol::wire::Protocol;
 use hqueue_tests::gateway::{everything, put_for_ids};
 use hqueue_tests::message::to_put;
 use hqueue_tests::silent::NeverReads;
@@ -67,6 +70,40 @@ fn concurrent_large_puts_and_fetches_all_succeed() {
     assert_within_limit(broker, "80 fetches");
     wait("all memory is returned", PATIENCE, || used(broker, "requests") + used(broker, "replies") == 0.0);
     assert_eq!(broker.metrics().sum("hqueue_memory_limit_bytes", &[]), (LIMIT_MIB << 20) as f64);
+}
+
+#[tokio::test]
+async fn a_waiting_fetch_gives_way_to_later_replies_that_hold_the_memory() {
+    let broker = limited_broker(12);
+    (1..12).for_each(|partition| put_large(&broker, partition));
+    let client = RpcClient::new(ClientOptions::new(vec![broker.address()]));
+    let mut calls = Vec::new();
+    // The broker finds all requests at once.
+    broker.freeze();
+    for partition in std::iter::once(0).chain((1..12).rev()) {
+        let what =
+            TFetch { position: Some("earliest".into()), max_messages: Some(1), wait_ms: Some(20_000), ..TFetch::default() };
+        let args = Fetch::encode_args(Protocol::Binary, &FetchArgs { queue_name: "q".into(), partition, what });
+        calls.push(client.start(Fetch::NAME, args.into()).await.unwrap());
+    }
+    tokio::task::yield_now().await;
+    broker.thaw();
+    let mut received = 0;
+    for call in calls {
+        received +=
+            Fetch::decode_result(Protocol::Binary, &call.reply().await.unwrap()).unwrap().unwrap().messages.unwrap().len();
+    }
+    assert_eq!(received, 11);
+}
+
+#[test]
+fn a_rare_topic_does_not_pin_the_blocks_around_it() {
+    let broker = limited_broker(1);
+    for _ in 0..80 {
+        put_for_ids(&mut broker.gateway(), "q", 0, vec![to_put("rare", "v"), to_put("t", vec![1; LARGE])]).unwrap();
+    }
+    assert_eq!(broker.run(&["scan", "q", "--topic", "rare"]).text().lines().count(), 80);
+    assert_within_limit(&broker, "a filtered scan");
 }
 
 #[test]

@@ -154,7 +154,14 @@ impl Reader {
         if let Some(checkpoint) = checkpoint {
             scanner.reset(from, checkpoint.number);
         }
-        let (reservation, max_bytes) = (self.budget.reserve().await?, self.budget.reply_bytes());
+        // Later replies on this connection may hold the memory, and cannot be sent before this one. `unconstrained` keeps a
+        // cooperative yield from looking like a lack of memory.
+        let reservation = tokio::select! {
+            biased;
+            reservation = tokio::task::unconstrained(self.budget.reserve()) => reservation?,
+            () = interrupt.told() => return Ok(Fetched { slices: Vec::new(), next: from }),
+        };
+        let max_bytes = self.budget.reply_bytes();
         let deadline = deadline.max(Instant::now() + SEARCH_TIME);
         while scanner.fill(count, max_bytes)? == Fill::Cold {
             let (store, cursor) = scanner.where_to_read();

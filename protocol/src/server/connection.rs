@@ -191,6 +191,10 @@ impl Connection {
             self.input.release();
             return Ok(false);
         }
+        if self.allowance.is_waiting() {
+            // The delay is not the peer's fault. The deadlines of the connections ahead of it ensure progress.
+            self.arriving = Some(Pace::begin(now));
+        }
         let Poll::Ready(room) = self.poll_room(cx) else { return Ok(false) };
         self.input.buffer.reserve(self.input.room());
         let Poll::Ready(read) = pin!(self.socket.read_buf(&mut (&mut self.input.buffer).limit(room))).poll(cx) else {
@@ -359,13 +363,7 @@ impl Connection {
         let leaving = self.leaving.map(|pace| (pace.deadline(self.shared.reply_pace), End::Late("it does not read its replies")));
         let arriving = self.arriving.map(|pace| {
             let silent = self.input.buffer.is_empty();
-            let end = if silent {
-                End::Idle
-            } else if self.allowance.is_waiting() {
-                End::Late("its request waited too long for memory")
-            } else {
-                End::Late("its request did not arrive whole in time")
-            };
+            let end = if silent { End::Idle } else { End::Late("its request did not arrive whole in time") };
             (pace.deadline(self.shared.request_pace), end)
         });
         let first = leaving.into_iter().chain(arriving).min_by_key(|(deadline, _)| *deadline);

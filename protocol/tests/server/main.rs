@@ -8,3 +8,4 @@ mod patience;
 mod pipeline;
 mod stop;
 mod support;
+mod throttle;

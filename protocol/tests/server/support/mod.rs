@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hqueue_protocol::generated::{HQueueSubscriberServiceSyncHandler, HQueueSubscriberServiceSyncProcessor, TMessage};
-use hqueue_protocol::server::{Call, Reply, ReplyFuture, Server, ServerCounters, ServerOptions, Service, Stopped};
+use hqueue_protocol::server::{
+    Call, Reply, ReplyFuture, RequestThrottle, Server, ServerCounters, ServerOptions, Service, Stopped,
+};
 use hqueue_protocol::wire::{MessageHeader, MessageType, Protocol, header};
 use thrift::protocol::{
     TBinaryInputProtocol, TBinaryOutputProtocol, TCompactInputProtocol, TCompactOutputProtocol, TInputProtocol, TOutputProtocol,
@@ -139,9 +141,13 @@ impl TestServer {
 
     /// `big` answers with so many bytes, through a small send buffer.
     pub fn with_big(options: ServerOptions, big: usize) -> Self {
+        Self::with_throttle(options, big, RequestThrottle::new(usize::MAX))
+    }
+
+    pub fn with_throttle(options: ServerOptions, big: usize, throttle: Arc<RequestThrottle>) -> Self {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
         let service = Arc::new(TestService { release: Semaphore::new(0), begun: Mutex::default(), big: pattern(big).into() });
-        let server = Server::new(options, Arc::new(Shared(service.clone()))).unwrap();
+        let server = Server::with_throttle(options, Arc::new(Shared(service.clone())), throttle).unwrap();
         let counters = server.counters();
         let listener: TcpListener = runtime.block_on(async {
             let socket = TcpSocket::new_v4().unwrap();
