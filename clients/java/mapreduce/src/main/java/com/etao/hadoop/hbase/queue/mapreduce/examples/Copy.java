@@ -19,7 +19,8 @@ import org.apache.hadoop.util.ToolRunner;
  */
 public class Copy extends Configured implements Tool {
   /** The job, for those who change it. */
-  public static Job job(Configuration conf, String brokers, String from, String to) throws IOException {
+  public static Job job(Configuration settings, String brokers, String from, String to) throws IOException {
+    Configuration conf = new Configuration(settings);
     HQueueInputFormat.setQueue(conf, conf.get(HQueueConfiguration.INPUT_CONNECT, brokers), from);
     HQueueOutputFormat.setQueue(conf, conf.get(HQueueConfiguration.OUTPUT_CONNECT, brokers), to);
     Job job = Job.getInstance(conf, "queue " + from + " into " + to);

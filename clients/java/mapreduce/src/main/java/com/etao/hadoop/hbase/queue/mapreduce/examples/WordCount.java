@@ -39,7 +39,8 @@ public class WordCount extends Configured implements Tool {
   }
 
   /** The job, for those who change it. */
-  public static Job job(Configuration conf, String brokers, String queue, String folder) throws IOException {
+  public static Job job(Configuration settings, String brokers, String queue, String folder) throws IOException {
+    Configuration conf = new Configuration(settings);
     HQueueInputFormat.setQueue(conf, conf.get(HQueueConfiguration.INPUT_CONNECT, brokers), queue);
     Job job = Job.getInstance(conf, "words of queue " + queue);
     job.setJarByClass(WordCount.class);
