@@ -2,6 +2,7 @@
 #include <cstdlib>
 #include <iostream>
 #include <memory>
+#include <mutex>
 #include <vector>
 
 #include <thrift/protocol/TBinaryProtocol.h>
@@ -14,7 +15,10 @@
 using namespace apache::thrift;
 
 class Printer : public hqueue::HQueueSubscriberServiceIf {
+  std::mutex output;  // Calls for different partitions can arrive in parallel.
+
   int32_t consumeMessages(const std::vector<hqueue::TMessage>& messages) override {
+    std::lock_guard<std::mutex> guard(output);
     for (const auto& m : messages) {
       // A std::string holds any bytes.
       std::cout << m.partitionID << '\t' << m.id.timestamp << ':' << m.id.sequenceID << '\t' << m.topic << '\t' << m.value << '\n';

@@ -9,8 +9,9 @@ import org.apache.thrift.transport.TServerSocket;
 
 /** Prints every message that a queue pushes. Usage: Consumer [PORT] */
 public class Consumer implements HQueueSubscriberService.Iface {
+  // Calls for different partitions can arrive in parallel; synchronized keeps their lines apart.
   @Override
-  public int consumeMessages(List<TMessage> messages) {
+  public synchronized int consumeMessages(List<TMessage> messages) {
     for (TMessage m : messages) {
       // getTopic and getValue copy exactly the bytes of the field; bufferForValue().array() may hold more than these.
       System.out.printf("%d\t%d:%d\t", m.getPartitionID(), m.getId().getTimestamp(), m.getId().getSequenceID());

@@ -1,5 +1,6 @@
 """Prints every message that a queue pushes. Usage: consumer.py [PORT]"""
 import sys
+import threading
 
 from hqueue import HQueueSubscriberService
 from thrift.protocol.TBinaryProtocol import TBinaryProtocolFactory
@@ -9,10 +10,13 @@ from thrift.transport.TTransport import TBufferedTransportFactory
 
 
 class Printer:
+    lock = threading.Lock()  # Calls for different partitions can arrive in parallel.
+
     def consumeMessages(self, messages):
         for m in messages or []:
             line = b"%d\t%d:%d\t%b\t%b\n" % (m.partitionID, m.id.timestamp, m.id.sequenceID, m.topic, m.value)
-            sys.stdout.buffer.write(line)  # topic and value are bytes
+            with self.lock:
+                sys.stdout.buffer.write(line)  # topic and value are bytes
         sys.stdout.flush()
         return 0  # all consumed; k: the first k; -1: failed, try again
 

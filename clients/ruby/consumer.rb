@@ -3,10 +3,12 @@ require "thrift"
 require "h_queue_subscriber_service"
 
 class Printer
+  OUTPUT = Mutex.new # Calls for different partitions can arrive in parallel.
+
   def consumeMessages(messages)
     messages.each do |m|
       # Topic and value are strings of bytes (ASCII-8BIT).
-      $stdout.write("#{m.partitionID}\t#{m.id.timestamp}:#{m.id.sequenceID}\t".b, m.topic, "\t", m.value, "\n")
+      OUTPUT.synchronize { $stdout.write("#{m.partitionID}\t#{m.id.timestamp}:#{m.id.sequenceID}\t".b, m.topic, "\t", m.value, "\n") }
     end
     $stdout.flush
     0 # all consumed; k: the first k; -1: failed, try again

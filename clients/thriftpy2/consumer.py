@@ -1,6 +1,7 @@
 """Prints every message that a queue pushes. Usage: consumer.py [PORT]"""
 import os
 import sys
+import threading
 
 import thriftpy2
 from thriftpy2.rpc import make_server
@@ -10,10 +11,13 @@ hqueue = thriftpy2.load(idl, module_name="hqueue_thrift")
 
 
 class Printer:
+    lock = threading.Lock()  # Calls for different partitions can arrive in parallel.
+
     def consumeMessages(self, messages):
         for m in messages or []:
             line = b"%d\t%d:%d\t%b\t%b\n" % (m.partitionID, m.id.timestamp, m.id.sequenceID, m.topic, m.value)
-            sys.stdout.buffer.write(line)  # topic and value are bytes
+            with self.lock:
+                sys.stdout.buffer.write(line)  # topic and value are bytes
         sys.stdout.flush()
         return 0  # all consumed; k: the first k; -1: failed, try again
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"sync"
 
 	"github.com/apache/thrift/lib/go/thrift"
 
@@ -15,7 +16,12 @@ import (
 
 type printer struct{}
 
+// Calls for different partitions can arrive in parallel.
+var output sync.Mutex
+
 func (printer) ConsumeMessages(ctx context.Context, messages []*hqueue.TMessage) (int32, error) {
+	output.Lock()
+	defer output.Unlock()
 	out := bufio.NewWriter(os.Stdout)
 	for _, m := range messages {
 		// Topic and Value are []byte; an empty one may be nil.

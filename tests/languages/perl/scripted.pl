@@ -1,6 +1,7 @@
 # A consumer that answers as it is told: scripted.pl PORT SERVER TRANSPORT PROTOCOL ANSWERS (see harness/scripted.rs).
 use strict;
 use warnings;
+use Fcntl ();
 use POSIX ();
 use Time::HiRes ();
 use Thrift::BinaryProtocol;
@@ -28,7 +29,11 @@ sub consumeMessages {
         $out .= join(' ', $m->partitionID, $id, unpack('H*', $m->topic), unpack('H*', $m->value)) . "\n";
     }
     my $answer = shift(@main::answers) // '0';
-    print $out . "answer $answer\n";
+    # The processes of a forking server share standard output.
+    open(my $lock, '<', $0) or die "$0: $!";
+    flock($lock, Fcntl::LOCK_EX());
+    print $out, "answer $answer\n";
+    close($lock);
     die Thrift::TException->new('the handler fails') if $answer eq 'throw' && $kind ne 'plain';
     die "the handler fails\n" if $answer eq 'throw';
     POSIX::_exit(1) if $answer eq 'die';

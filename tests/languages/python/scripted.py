@@ -1,6 +1,7 @@
 """A consumer that answers as it is told: scripted.py PORT SERVER TRANSPORT PROTOCOL ANSWERS (see harness/scripted.rs)."""
 import os
 import sys
+import threading
 import time
 
 from hqueue import HQueueSubscriberService
@@ -13,6 +14,7 @@ from thrift.transport.TTransport import TBufferedTransportFactory, TFramedTransp
 
 port, kind, transport, protocol, answers = sys.argv[1:]
 answers = [a for a in answers.split(",") if a != "-"]
+lock = threading.Lock()
 
 
 class Scripted:
@@ -23,10 +25,11 @@ class Scripted:
         for m in messages:
             fields = (m.partitionID, m.id.timestamp, m.id.sequenceID, m.topic.hex().encode(), m.value.hex().encode())
             out.append(b"%d %d:%d %b %b" % fields)
-        answer = answers.pop(0) if answers else "0"
-        out.append(b"answer %b\n" % answer.encode())
-        sys.stdout.buffer.write(b"\n".join(out))
-        sys.stdout.flush()
+        with lock:
+            answer = answers.pop(0) if answers else "0"
+            out.append(b"answer %b\n" % answer.encode())
+            sys.stdout.buffer.write(b"\n".join(out))
+            sys.stdout.flush()
         if answer == "throw" and kind == "none":  # threaded, with a handler that forgets to return
             return None
         if answer == "throw":

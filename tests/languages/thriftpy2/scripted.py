@@ -1,6 +1,7 @@
 """A consumer that answers as it is told: scripted.py PORT SERVER TRANSPORT PROTOCOL ANSWERS (see harness/scripted.rs)."""
 import os
 import sys
+import threading
 import time
 
 import thriftpy2
@@ -14,6 +15,7 @@ port, kind, transport, protocol, answers = sys.argv[1:]
 original = os.path.join(os.path.dirname(os.path.abspath(__file__)), "original.thrift")
 hqueue = thriftpy2.load(original if kind == "original" else os.environ["HQUEUE_IDL"], module_name="hqueue_thrift")
 answers = [a for a in answers.split(",") if a != "-"]
+lock = threading.Lock()
 
 
 class Scripted:
@@ -24,10 +26,11 @@ class Scripted:
         for m in messages:
             fields = (m.partitionID, m.id.timestamp, m.id.sequenceID, m.topic.hex().encode(), m.value.hex().encode())
             out.append(b"%d %d:%d %b %b" % fields)
-        answer = answers.pop(0) if answers else "0"
-        out.append(b"answer %b\n" % answer.encode())
-        sys.stdout.buffer.write(b"\n".join(out))
-        sys.stdout.flush()
+        with lock:
+            answer = answers.pop(0) if answers else "0"
+            out.append(b"answer %b\n" % answer.encode())
+            sys.stdout.buffer.write(b"\n".join(out))
+            sys.stdout.flush()
         if answer == "throw":
             raise RuntimeError("the handler fails")
         if answer == "die":
