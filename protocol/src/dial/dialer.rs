@@ -35,7 +35,9 @@ struct Shared {
 #[derive(Debug)]
 struct State {
     targets: Targets,
-    resolved_at: Instant,
+    looked_up_at: Instant,
+    /// The last lookup that succeeded.
+    resolved_at: Option<Instant>,
     lookup_failed: bool,
     /// At most one background lookup, aborted with the dialer.
     lookup: JoinSet<()>,
@@ -43,10 +45,15 @@ struct State {
 
 impl State {
     fn record(&mut self, resolved: io::Result<Vec<SocketAddr>>) -> io::Result<()> {
-        self.resolved_at = Instant::now();
+        self.looked_up_at = Instant::now();
         self.lookup_failed = resolved.is_err();
         self.targets.update(resolved?);
+        self.resolved_at = Some(self.looked_up_at);
         Ok(())
+    }
+
+    fn resolved_within(&self, time: Duration) -> bool {
+        self.resolved_at.is_some_and(|at| at.elapsed() < time)
     }
 }
 
@@ -54,8 +61,13 @@ impl Dialer {
     #[must_use]
     pub fn new(name: impl Into<String>, options: DialOptions) -> Self {
         let name = name.into();
-        let state =
-            State { targets: Targets::default(), resolved_at: Instant::now(), lookup_failed: false, lookup: JoinSet::new() };
+        let state = State {
+            targets: Targets::default(),
+            looked_up_at: Instant::now(),
+            resolved_at: None,
+            lookup_failed: false,
+            lookup: JoinSet::new(),
+        };
         Self { shared: Arc::new(Shared { literal: name.parse().ok(), name, options, state: Mutex::new(state) }) }
     }
 
@@ -74,14 +86,16 @@ impl Dialer {
     /// Resolves the name and connects, both within `timeout`. Keep the lease as long as the stream. Cancel-safe.
     pub async fn connect(&self, timeout: Duration) -> io::Result<(TcpStream, Lease)> {
         let deadline = Instant::now() + timeout;
+        let has_fallback = self.shared.state.lock().resolved_within(self.shared.options.stale_after);
+        let lookup_deadline = if has_fallback { deadline - timeout / 2 } else { deadline };
         let resolved = match self.shared.literal {
             Some(address) => Ok(vec![address]),
-            None => match timeout_at(deadline, self.shared.options.resolver.resolve(self.name())).await {
+            None => match timeout_at(lookup_deadline, self.shared.options.resolver.resolve(self.name())).await {
                 Ok(found) => found.map_err(|error| io::Error::new(error.kind(), format!("cannot resolve the name: {error}"))),
                 Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "cannot resolve the name in time (timeout)")),
             },
         };
-        self.shared.state.lock().record(resolved)?;
+        self.shared.state.lock().record(resolved).or_else(|error| if has_fallback { Ok(()) } else { Err(error) })?;
         let connected = timeout_at(deadline, self.connect_to_any()).await;
         connected.map_err(|_| timed_out(timeout))?
     }
@@ -125,7 +139,7 @@ impl Dialer {
 
     /// Starts a lookup if one is due. It runs in the background, so a slow resolver delays no call.
     fn refresh(&self, state: &mut State) {
-        if state.resolved_at.elapsed() < self.shared.options.refresh_interval {
+        if state.looked_up_at.elapsed() < self.shared.options.refresh_interval {
             return;
         }
         state.lookup.try_join_next();
@@ -167,7 +181,7 @@ pub struct Lease {
 }
 
 impl Lease {
-    /// Whether to replace the connection before its next call. Never while the name does not resolve: there would be no replacement.
+    /// Whether to replace the connection before its next call. Only after a recent lookup, so that a DNS outage costs no connection.
     #[must_use]
     pub fn is_expired(&self) -> bool {
         let (shared, age) = (&self.dialer.shared, self.opened.elapsed());
@@ -179,7 +193,7 @@ impl Lease {
         }
         let state = shared.state.lock();
         let should_move = age >= shared.options.refresh_interval && state.targets.should_move(self.address, Instant::now());
-        !state.lookup_failed && (should_move || age >= self.max_age)
+        !state.lookup_failed && state.resolved_within(shared.options.stale_after / 2) && (should_move || age >= self.max_age)
     }
 
     /// Whether the name no longer resolves to this connection's address.

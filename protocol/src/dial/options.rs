@@ -36,6 +36,8 @@ pub struct DialOptions {
     pub max_age: Duration,
     /// How long an address that failed is tried last. Default 30 s.
     pub failure_backoff: Duration,
+    /// How long the last known addresses are dialed while lookups fail. Later they may belong to someone else. Default 60 s.
+    pub stale_after: Duration,
 }
 
 impl Default for DialOptions {
@@ -45,6 +47,7 @@ impl Default for DialOptions {
             refresh_interval: Duration::from_secs(5),
             max_age: Duration::from_secs(60),
             failure_backoff: Duration::from_secs(30),
+            stale_after: Duration::from_secs(60),
         }
     }
 }

@@ -132,6 +132,22 @@ async fn a_failing_resolver_keeps_open_connections() {
 }
 
 #[tokio::test]
+async fn an_unnoticed_resolver_outage_fails_no_call_on_an_old_connection() {
+    for (stale_after, connections) in [(NEVER, 2), (Duration::ZERO, 1)] {
+        let dns = Dns::of(&consumers()[..1]);
+        let mut options = dns.options(Duration::ZERO);
+        (options.stale_after, options.refresh_interval) = (stale_after, NEVER);
+        let dialer = Dialer::new(NAME, options);
+        let mut caller = EndpointCaller::new(EndpointOptions::new(NAME), Arc::new(EndpointMemory::with_dialer(dialer.clone())));
+        assert_eq!(caller.consume(&batch(1, 1)).await, Ok(0));
+        dns.set(&[]);
+        assert_eq!(caller.consume(&batch(1, 1)).await, Ok(0));
+        assert_eq!(caller.connections(), connections);
+        assert_eq!(dialer.connect(PATIENCE).await.is_ok(), stale_after == NEVER, "stale addresses are not dialed");
+    }
+}
+
+#[tokio::test]
 async fn an_old_connection_is_replaced_and_probed_before_it_carries_messages() {
     let stock = Stock::start(DIALECTS[0]);
     let mut caller = Dns::of(&[stock.address]).callers(1, Duration::ZERO).remove(0);
