@@ -202,7 +202,7 @@ impl Partition {
                 Err(_) => self.is_uncertain = true,
             }
             // Readers count a gap in the running numbers as expiry, so a rejected append returns its numbers if it was the last.
-            if self.pending.is_empty() && outcome.as_ref().is_err_and(|error| !error.is_retryable()) {
+            if self.pending.is_empty() && !pending.may_have_rows() {
                 self.next_number = pending.number;
                 self.next_bytes -= pending.slice.bytes.len() as u64;
                 self.since_anchor = ANCHOR_EVERY;

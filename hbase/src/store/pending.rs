@@ -24,6 +24,7 @@ pub(super) struct Pending {
 #[derive(Debug)]
 struct Progress {
     chunks_left: usize,
+    may_have_rows: bool,
     failure: Option<StoreError>,
     answer: Option<Answer>,
 }
@@ -38,7 +39,7 @@ impl Pending {
         chunks: usize,
     ) -> (Self, oneshot::Receiver<Result<(), StoreError>>) {
         let (answer, done) = oneshot::channel();
-        let progress = Mutex::new(Progress { chunks_left: chunks, failure: None, answer: Some(answer) });
+        let progress = Mutex::new(Progress { chunks_left: chunks, may_have_rows: false, failure: None, answer: Some(answer) });
         (Self { partition, slice, topics, number, arrival_ms, progress }, done)
     }
 
@@ -50,6 +51,7 @@ impl Pending {
     pub(super) fn settle(&self, result: Result<(), StoreError>) -> bool {
         let mut progress = self.lock();
         progress.chunks_left = progress.chunks_left.saturating_sub(1);
+        progress.may_have_rows |= result.as_ref().err().is_none_or(StoreError::is_retryable);
         if let Err(error) = result {
             progress.failure.get_or_insert(error);
         }
@@ -60,6 +62,11 @@ impl Pending {
     pub(super) fn outcome(&self) -> Option<Result<(), StoreError>> {
         let progress = self.lock();
         (progress.chunks_left == 0).then(|| progress.failure.clone().map_or(Ok(()), Err))
+    }
+
+    /// False if HBase has rejected every part so far.
+    pub(super) fn may_have_rows(&self) -> bool {
+        self.lock().may_have_rows
     }
 
     /// Tells whoever waits; only the first word counts.
