@@ -26,10 +26,10 @@ pub(super) async fn run(bench: &Bench) -> Outcome<Vec<ScenarioReport>> {
     let mut idle = Vec::new();
     let mut failed = Vec::new();
     let peers = bench.places.peers.iter().copied().map(Side::Peer);
-    for side in std::iter::once(Side::HQueue).chain(peers) {
+    for side in std::iter::once(Side::HQueue).chain(bench.places.other.as_ref().map(|_| Side::Other)).chain(peers) {
         let set_up = match side {
             Side::Peer(peer) => Idle::of_peer(bench, peer).await,
-            _ => Idle::of_hqueue(bench).await,
+            _ => Idle::of_hqueue(bench, side).await,
         };
         match set_up {
             Ok(set_up) => idle.push((side, set_up)),
@@ -53,6 +53,7 @@ pub(super) async fn run(bench: &Bench) -> Outcome<Vec<ScenarioReport>> {
     });
     let mut goals =
         vec![Goal::alone("CPU %", Bound::AtMost(1.0)), Goal::alone("sleeps/s", Bound::None), Goal::alone("RSS MiB", Bound::None)];
+    goals.extend(["CPU %", "RSS MiB"].map(Goal::over_other));
     goals.extend(goals::of_side_over_peers(
         bench,
         Side::HQueue.name(),
@@ -75,11 +76,15 @@ enum Serving {
 
 impl Idle {
     /// Every subscription gets a message of each of its partitions first, so that it has its connection and its checkpoints.
-    async fn of_hqueue(bench: &Bench) -> Outcome<Self> {
+    async fn of_hqueue(bench: &Bench, side: Side) -> Outcome<Self> {
         let (clock, dialect) = (Clock::start(), Side::HQueue.dialect());
         let load = Load { queues: 1, partitions: PARTITIONS, producers: 1, in_flight: 16, shape: SHAPE };
         let receiver = Receiver::listen(1, dialect.clone(), Ledger::new(1, usize::from(PARTITIONS)), clock).await?;
-        let running = bare_broker(&bench.places, Durability::Sync).await?;
+        let mut places = bench.places.clone();
+        if let (Side::Other, Some(other)) = (side, &bench.places.other) {
+            (places.hqueue, places.data) = (other.clone(), places.data.join("other"));
+        }
+        let running = bare_broker(&places, Durability::Sync).await?;
         let mut admin = Admin::connect(running.address).await?;
         let began = Instant::now();
         admin.create_queue(&queue_name(0), PARTITIONS).await?;
