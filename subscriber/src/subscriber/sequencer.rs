@@ -105,7 +105,7 @@ mod tests {
             };
             sequencer.run(&keys.bytes().map(message).collect::<Vec<_>>(), work).await;
         };
-        join_all(calls.into_iter().map(|keys| call(keys))).await;
+        join_all(calls.into_iter().map(call)).await;
         assert!(sequencer.latest.lock().is_empty());
         finished.lock().clone()
     }
