@@ -1,7 +1,7 @@
 //! Which queues and segments a data directory should have. It lives outside `queues/`, so that an unmounted volume or a deleted file
 //! is not taken for an empty queue.
 //!
-//! Each queue has an empty file `<data>/manifest/<uid>.<floor>.<newest>.<name>`. It takes no space and is updated by a rename, which
+//! Each queue has an empty file `<data>/manifest/<uid>.<floor>.<newest>.<end>.<name>`. It is updated by a rename, which
 //! also works on a full disk. An entry is recorded after the segment is durable, so it may lag but never claims too much.
 
 use std::collections::BTreeMap;
@@ -19,6 +19,8 @@ use crate::disk::{Disk, list_if_exists};
 pub(super) struct Expected {
     /// The epoch of the newest segment, or 0.
     pub(super) newest: u64,
+    /// Where its blocks ended when the log was last closed, or 0.
+    pub(super) end: u64,
     /// Segments below this epoch were deleted while the disk was too full to record that in the log.
     pub(super) floor: u64,
 }
@@ -61,15 +63,14 @@ impl Manifest {
     }
 
     pub(super) fn path(&self, ((uid, name), expected): &Entry) -> PathBuf {
-        self.dir.join(format!("{uid}.{:x}.{:x}.{name}", expected.floor, expected.newest))
+        self.dir.join(format!("{uid}.{:x}.{:x}.{:x}.{name}", expected.floor, expected.newest, expected.end))
     }
 
     /// Raises the entry of a queue. Calls for one queue must not overlap.
     pub(super) fn record(&self, name: &str, uid: Uuid, seen: Expected) {
         let old = self.find(name, uid);
         let known = old.as_ref().map(|(_, expected)| *expected).unwrap_or_default();
-        let new =
-            ((uid, name.to_owned()), Expected { newest: known.newest.max(seen.newest), floor: known.floor.max(seen.floor) });
+        let new = ((uid, name.to_owned()), Expected { floor: known.floor.max(seen.floor), ..known.max(seen) });
         if old.as_ref() == Some(&new) {
             return;
         }
@@ -120,9 +121,9 @@ impl Manifest {
 }
 
 fn parse(file_name: &str) -> Option<Entry> {
-    let mut fields = file_name.splitn(4, '.');
+    let mut fields = file_name.splitn(5, '.');
     let uid = Uuid::try_parse(fields.next()?).ok()?;
-    let mut epoch = || u64::from_str_radix(fields.next()?, 16).ok();
-    let expected = Expected { floor: epoch()?, newest: epoch()? };
+    let mut number = || u64::from_str_radix(fields.next()?, 16).ok();
+    let expected = Expected { floor: number()?, newest: number()?, end: number()? };
     Some(((uid, fields.next()?.to_owned()), expected))
 }

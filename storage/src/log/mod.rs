@@ -25,6 +25,7 @@ mod read_cache;
 mod reader;
 mod recovery;
 mod replay;
+mod restore_guard;
 mod retention;
 mod scan;
 mod segment;

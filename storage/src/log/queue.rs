@@ -41,7 +41,7 @@ impl QueueLog {
         let scan = Scan::read(&*shared.disk, &dir, spec.uid, spec.partitions, ending)?;
         scan.check_complete(expected.unwrap_or_default(), shared.expiry_now_ms().saturating_sub(spec.ttl_ms))?;
         let recovered = scan.recover(&spec)?;
-        shared.manifest.record(&spec.name, spec.uid, Expected { newest: recovered.newest_epoch, floor: 0 });
+        shared.manifest.record(&spec.name, spec.uid, Expected { newest: recovered.newest_epoch, ..Expected::default() });
         shared.index.opened(spec.uid);
         let state = Arc::new(LogState::new(spec, shared.logs_opened.fetch_add(1, Relaxed), dir, Arc::clone(shared), &recovered));
         indexing::index_sealed(&state);
@@ -121,7 +121,15 @@ impl QueueHandle {
     pub(super) fn close(&self) -> bool {
         self.closed.store(true, Release);
         let is_durable = self.committer().close();
-        self.state().close_files();
+        let log = self.state();
+        log.close_files();
+        if is_durable && let Some(newest) = log.segments.newest() {
+            log.shared.manifest.record(
+                &log.spec.name,
+                log.spec.uid,
+                Expected { newest: newest.epoch, end: newest.end(), floor: 0 },
+            );
+        }
         is_durable
     }
 

@@ -71,8 +71,8 @@ impl<'a> QueueDirs<'a> {
                 let file =
                     if newest > 0 { format!(" with an empty file {}", folder::segment_name(newest)) } else { String::new() };
                 Err(invalid(format!(
-                    "the queue's directory is missing. Mount its volume or restore it. To give up its messages, drop the queue or \
-                     create the directory{file}"
+                    "the queue's directory is missing. Mount its volume or restore it (copy elsewhere, then rename into place). \
+                     To give up its messages, drop the queue or create the directory{file}"
                 )))
             }
             (None, None) => folder::make(self.disk, &dir, uid),

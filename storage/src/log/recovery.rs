@@ -139,21 +139,30 @@ impl<'a> Scan<'a> {
         })
     }
 
-    /// Fails if a segment is missing, unless its removal is recorded or its messages arrived before `expired_before_ms`.
+    /// Fails if a segment is missing or too short, unless its removal is recorded or its messages arrived before `expired_before_ms`.
+    /// An empty file stands for a segment that was given up.
     pub(super) fn check_complete(&self, expected: Expected, expired_before_ms: i64) -> io::Result<()> {
         let floor = self.log.floor_epoch.max(expected.floor).max(1);
         let sealed = self.headers.values().filter_map(|header| header.previous);
-        let needed = sealed.filter(|previous| previous.last_arrival_ms >= expired_before_ms).map(|previous| previous.epoch);
-        let needed = needed.chain((expected.newest > self.log.newest_epoch).then_some(expected.newest));
-        let missing: Vec<_> =
-            needed.filter(|epoch| *epoch >= floor && !self.log.segments.contains_key(epoch)).map(segment_name).collect();
-        if missing.is_empty() {
-            return Ok(());
+        let sealed = sealed
+            .filter(|previous| previous.last_arrival_ms >= expired_before_ms)
+            .map(|previous| (previous.epoch, previous.end));
+        let newest = (expected.newest >= self.log.newest_epoch).then_some((expected.newest, expected.end));
+        for (epoch, end) in sealed.chain(newest).filter(|(epoch, _)| *epoch >= floor) {
+            let name = segment_name(epoch);
+            let (fault, give_up) = match self.log.segments.get(&epoch).map(|segment| segment.file_len()) {
+                None => (format!("missing: {name}"), "create an empty file of that name".to_owned()),
+                Some(len) if (1..end).contains(&len) => {
+                    (format!("incomplete: {name} has {len} of {end} bytes"), format!("extend it with `truncate -s {end}`"))
+                }
+                Some(_) => continue,
+            };
+            return Err(invalid(format!(
+                "a segment of the log is {fault}. Restore it (copy elsewhere, then rename into place), or {give_up} to give up the \
+                 missing messages"
+            )));
         }
-        Err(invalid(format!(
-            "a segment of the log is missing: {}. Restore it, or create an empty file of that name to give up its messages",
-            missing.join(", ")
-        )))
+        Ok(())
     }
 
     /// The second phase: reports damage, makes the end of the log durable and deletes segments whose removal is recorded.

@@ -14,6 +14,7 @@ use super::options::StoreOptions;
 use super::queue::QueueHandle;
 use super::queue_dirs::{QueueDir, QueueDirs};
 use super::recovery::Ending;
+use super::restore_guard::RestoreGuard;
 use super::retention::Command;
 use super::shared::Shared;
 use super::{folder, indexing};
@@ -34,6 +35,7 @@ struct Core {
     shared: Arc<Shared>,
     /// By lowercase name. The lock of a slot is held while its queue is opened or removed, by a thread of the store.
     slots: Mutex<HashMap<String, Arc<Mutex<Slot>>>>,
+    restores: RestoreGuard,
     closed: AtomicBool,
     closing: tokio::sync::Mutex<()>,
 }
@@ -60,6 +62,7 @@ impl SegmentStore {
         let core = Arc::new(Core {
             shared: Arc::new(shared),
             slots: Mutex::default(),
+            restores: RestoreGuard::default(),
             closed: AtomicBool::new(false),
             closing: tokio::sync::Mutex::default(),
         });
@@ -180,8 +183,9 @@ impl Core {
             }
         }
         let name = spec.name.clone();
-        let opened = QueueHandle::open(&self.shared, spec, listener, ending);
-        let queue = Arc::new(opened.map_err(|error| self.shared.error("open", &queues.join(&name), &error))?);
+        let dir = queues.join(&name);
+        let opened = self.restores.open(&self.shared, &dir, || QueueHandle::open(&self.shared, spec, listener, ending));
+        let queue = Arc::new(opened.map_err(|error| self.shared.error("open", &dir, &error))?);
         slot.insert(name, Arc::clone(&queue));
         Ok(queue)
     }

@@ -26,7 +26,7 @@ pub struct Report {
     pub queues: Vec<VerifiedQueue>,
     /// Data that is damaged, missing or unreadable.
     pub problems: Vec<Finding>,
-    /// What a crash normally leaves behind. The next start cleans it up.
+    /// Bytes that are not part of a log, as a crash or a full disk leaves them.
     pub notes: Vec<Finding>,
 }
 
@@ -157,6 +157,15 @@ impl Verifier<'_> {
                 offset = next;
             }
             (self.progress)(self.done + offset);
+        }
+        let mut rest = Source::plain(self.disk.open_read_only(path)?, segment.file_len());
+        if let Some(header) = block_at(&mut rest, &segment.place, end)?
+            && body_of(&mut rest, end, &header)?.is_some()
+        {
+            let text = format!(
+                "intact blocks after byte {end} are not part of the log: a rejected write, or data that was restored too late"
+            );
+            self.report.notes.push(Finding::new(path, text));
         }
         Ok(())
     }

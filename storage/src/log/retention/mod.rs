@@ -143,7 +143,7 @@ impl Retention {
     }
 
     fn record_in_manifest(&self, floor: u64) {
-        self.log.shared.manifest.record(&self.log.spec.name, self.log.spec.uid, Expected { newest: floor, floor });
+        self.log.shared.manifest.record(&self.log.spec.name, self.log.spec.uid, Expected { newest: floor, end: 0, floor });
     }
 
     /// The trims that remove everything before the segment `epoch`. `None` if it is removed or its header is damaged.

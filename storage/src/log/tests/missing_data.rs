@@ -134,3 +134,40 @@ async fn intact_blocks_with_any_other_magic_are_not_a_torn_tail() {
         assert_rejected(&rig, "block magic NEXT").await;
     }
 }
+
+#[tokio::test]
+async fn a_partly_copied_segment_is_not_a_shorter_log() {
+    let rig = Rig::simulated();
+    for path in rig.three_segments().await {
+        let good = rig.bytes(&path);
+        for len in [50, 10_000, block_ends(&rig, &path)[3] as usize] {
+            rig.replace(&path, &good[..len]);
+            assert_rejected(&rig, &format!("has {len} of")).await;
+        }
+        rig.replace(&path, &good);
+        assert_eq!(messages(&rig).await, 60);
+    }
+}
+
+/// After a kill, the length of the newest segment is not recorded.
+#[tokio::test]
+async fn retries_wait_until_a_restore_has_finished() {
+    let mut rig = Rig::simulated();
+    let store = rig.open();
+    let ids = rig.queue(&store).await.put(1, &[&"x".repeat(20_000)]).await;
+    rig.cut_power(PowerCut::KeepAll);
+    let path = &rig.files(".segment")[0];
+    let good = rig.bytes(path);
+    rig.disk.remove_file(path).unwrap();
+    let store = rig.open();
+    rig.try_queue(&store).await.unwrap_err();
+    rig.disk.create(path).unwrap();
+    for len in [0, 10_000, good.len()] {
+        rig.replace(path, &good[..len]);
+        for _ in 0..2 {
+            assert!(rig.try_queue(&store).await.unwrap_err().to_string().contains("being restored"));
+            rig.clock.advance(1500);
+        }
+    }
+    assert_eq!(rig.queue(&store).await.all(1).await.ids(), ids);
+}

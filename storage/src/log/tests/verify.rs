@@ -2,7 +2,7 @@
 
 use super::Rig;
 use super::recovery::block_ends;
-use crate::log::{Report, verify};
+use crate::log::{Finding, Report, verify};
 
 fn run(rig: &Rig) -> Report {
     let (before, mut progress) = (rig.simulated.operations(), Vec::new());
@@ -23,7 +23,9 @@ async fn damage_anywhere_is_found() {
         for bytes in flipped.into_iter().chain([good[..end - 100].to_vec(), Vec::new()]) {
             rig.replace(&path, &bytes);
             let report = run(&rig);
-            assert!(!report.queues[0].intact && report.problems.iter().all(|problem| problem.path == path), "{report:?}");
+            let name = path.file_name().unwrap().to_str().unwrap();
+            let names_it = |problem: &Finding| problem.path == path || problem.description.contains(name);
+            assert!(!report.queues[0].intact && report.problems.iter().all(names_it), "{report:?}");
         }
         rig.replace(&path, &good);
     }
@@ -43,7 +45,20 @@ async fn a_torn_write_after_a_crash_is_only_a_note() {
     let rig = Rig::simulated();
     let path = &rig.three_segments().await[2];
     drop(rig.open());
-    rig.replace(path, &rig.bytes(path)[..8000]);
+    rig.replace(path, &[&rig.bytes(path)[..8000], &[0; 60_000]].concat());
     let report = run(&rig);
     assert_eq!((report.problems.len(), report.notes.len()), (0, 1));
+}
+
+#[tokio::test]
+async fn blocks_restored_after_they_were_given_up_are_noted() {
+    let rig = Rig::simulated();
+    let path = &rig.three_segments().await[2];
+    let good = rig.bytes(path);
+    rig.replace(path, &[]);
+    let store = rig.open();
+    rig.queue(&store).await.put(0, &["later"]).await;
+    drop(store);
+    rig.replace(path, &good);
+    assert!(run(&rig).notes[0].description.contains("not part of the log"));
 }

@@ -52,7 +52,7 @@ impl ActiveSegment {
             return Err(log.rejected("begin", &path, &error));
         }
         dir.sync().map_err(|error| Failure::Uncertain(format!("sync of {}: {error}", log.dir.display())))?;
-        log.shared.manifest.record(&log.spec.name, log.spec.uid, Expected { newest: epoch, floor: 0 });
+        log.shared.manifest.record(&log.spec.name, log.spec.uid, Expected { newest: epoch, ..Expected::default() });
         log.shared.files.keep(log.file_key(epoch), file);
         let segment = Segment::new(log.spec.uid, epoch, path, header.data_start, Some(SegmentIndex::new(log.spec.partitions)));
         segment.set_file_len(spare.len.max(header.data_start));
