@@ -85,6 +85,9 @@ impl OrderingPolicy {
     /// The runs that wait for no other, with their indexes.
     pub fn heads(self, runs: &[Run]) -> impl Iterator<Item = (usize, &Run)> {
         let mut seen = KeySet::default();
+        if self.ordering == Ordering::Key {
+            seen.reserve(runs.len());
+        }
         let most = if self.ordering == Ordering::Partition { 1 } else { usize::MAX };
         self.within_span(runs).take(most).filter(move |(_, run)| self.ordering != Ordering::Key || seen.insert(run.key))
     }
@@ -100,6 +103,10 @@ impl OrderingPolicy {
 
     /// How many messages to read before the next call, which would start with `head`.
     pub fn wanted(self, pending: &Pending, head: Option<&Run>, capacity: Capacity) -> u32 {
+        // Each read costs another pass over the span, so key ordering refills it in large steps while it has something to send.
+        if self.ordering == Ordering::Key && head.is_some() && self.span_left(pending) < self.max_span / 8 {
+            return 0;
+        }
         let ready = pending.runs().iter().filter(|run| run.state == MessageState::Ready);
         let (messages, bytes) = ready.fold((0, 0), |(messages, bytes), run| (messages + run.count, bytes + run.loaded_bytes()));
         let wanted = match (self.ordering, head) {
@@ -130,15 +137,19 @@ impl OrderingPolicy {
         if self.ordering == Ordering::Key {
             // A call locks its keys, so leave enough keys and enough of the span for the other connections.
             let shares = 2 * connections.max(1);
+            excluded.reserve(head);
             max_keys = self.heads(pending.runs()).count().div_ceil(shares as usize);
             messages = messages.min(self.max_span.div_ceil(shares));
         }
         let mut selected = Vec::new();
         let mut overflow = None;
         for (index, run) in self.within_span(pending.runs()) {
+            if self.ordering == Ordering::Key && included.len() >= max_keys && !included.contains(&run.key) {
+                continue;
+            }
             let mut joins = index == head || (index > head && run.body.is_some() && may_join(run));
             if self.ordering == Ordering::Key {
-                joins &= !excluded.contains(&run.key) && (included.len() < max_keys || included.contains(&run.key));
+                joins &= !excluded.contains(&run.key);
                 if joins { &mut included } else { &mut excluded }.insert(run.key);
             }
             if messages == 0 || (!joins && self.ordering == Ordering::Partition) {
