@@ -58,7 +58,7 @@ fn wrong_usage_is_named() {
         (&["broker", "--zookeeper", "a", "--session-timeout", "2h"], "from 3s to 1h"),
         (&["add_subscriber", "q", "s", "--address", "nonsense"], "HOST:PORT"),
         (&["add_subscriber", "q", "s", "--address", "a:1,b:0"], "from 1 to 65535"),
-        (&["add_subscriber", "q", "s", "--call-timeout", "1ms"], "from 100ms to 1h: a whole number and ms, s, m, h or d"),
+        (&["add_subscriber", "q", "s", "--call-timeout", "1ms"], "a duration from 100ms to 1h"),
         (&["add_subscriber", "q", "s", "--batch-bytes", "1"], "from 1024 to 16000000"),
         (&["add_subscriber", "q", "s", "--batch-bytes", "1G"], "from 1024 to 16000000"),
         (&["add_subscriber", "q", "s", "--batch-messages", "0"], "from 1 to 100000"),
