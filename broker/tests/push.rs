@@ -84,7 +84,7 @@ async fn a_partial_result_goes_on_behind_what_was_consumed() {
     client.call::<rpc::CreateQueue>(&rpc::CreateQueueArgs { spec }).await.unwrap();
 
     let consumer = Arc::new(Consumer::default());
-    consumer.script.lock().unwrap().extend([-1, 2, -2, 1]);
+    consumer.script.lock().unwrap().extend([2, -2, 1, -1]);
     let address = serve(&consumer).await;
     let messages = (0..5).map(|n| message(&n.to_string())).collect();
     let args = rpc::PutMessagesForIdsArgs { queue_name: b"q".to_vec(), partition: 0, messages };
@@ -101,7 +101,7 @@ async fn a_partial_result_goes_on_behind_what_was_consumed() {
     client.call::<rpc::AddSubscriber>(&rpc::AddSubscriberArgs { queue_name: b"q".to_vec(), spec }).await.unwrap();
 
     let all = ["0", "1", "2", "3", "4"];
-    let wanted: Vec<Vec<String>> = [&all[..], &all[..], &all[2..], &all[2..], &all[3..]]
+    let wanted: Vec<Vec<String>> = [&all[..], &all[2..], &all[2..], &all[3..], &all[3..4], &all[4..]]
         .iter()
         .map(|c| c.iter().map(|s| (*s).to_owned()).collect())
         .collect();
