@@ -40,12 +40,12 @@ struct Entry<T> {
     trigger: Option<Trigger>,
 }
 
-impl<T: Clone + Send + Sync + 'static> Entry<T> {
-    /// Waits for the first snapshot, returns the latest one, and arranges for `waker` to be woken by the next.
-    async fn read(&mut self, stop: &CancellationToken, waker: Option<&Waker>) -> Result<T, Ended> {
+impl<T: Send + Sync + 'static> Entry<T> {
+    /// Waits for the first snapshot, passes the latest one to `view`, and arranges for `waker` to be woken by the next.
+    async fn read<R>(&mut self, stop: &CancellationToken, waker: Option<&Waker>, view: impl FnOnce(&T) -> R) -> Result<R, Ended> {
         let value = loop {
             if let Observed::Seen(value) = &*self.receiver.borrow_and_update() {
-                break value.clone();
+                break view(value);
             }
             tokio::select! {
                 changed = self.receiver.changed() => changed.map_err(|_| Ended)?,
@@ -116,7 +116,7 @@ impl Watched {
     pub async fn node(&mut self, path: &str) -> Result<Option<Node>, Ended> {
         self.expect_node(path);
         match self.nodes.get_mut(path) {
-            Some(entry) => entry.read(&self.stop, self.waker.as_ref()).await,
+            Some(entry) => entry.read(&self.stop, self.waker.as_ref(), Clone::clone).await,
             None => Err(Ended),
         }
     }
@@ -126,9 +126,14 @@ impl Watched {
     /// # Errors
     /// As of [`node`](Self::node).
     pub async fn children(&mut self, path: &str) -> Result<Option<Vec<String>>, Ended> {
+        self.with_children(path, |names| names.map(<[String]>::to_vec)).await
+    }
+
+    /// Like [`children`](Self::children), without copying the list. `view` must not block.
+    pub async fn with_children<R>(&mut self, path: &str, view: impl FnOnce(Option<&[String]>) -> R) -> Result<R, Ended> {
         self.expect_children(path);
         match self.children.get_mut(path) {
-            Some(entry) => entry.read(&self.stop, self.waker.as_ref()).await,
+            Some(entry) => entry.read(&self.stop, self.waker.as_ref(), |names| view(names.as_deref())).await,
             None => Err(Ended),
         }
     }

@@ -146,10 +146,16 @@ impl<'a> Subscribers<'a> {
     /// Adds the names that have appeared in a listing, or disappeared from it, to `changed`.
     async fn read_listing(&mut self, listing: Option<i16>, changed: &mut BTreeSet<Arc<str>>) -> Result<(), Refusal> {
         let (path, waker) = (self.path(listing), self.queue.inbox.waker(Change::Listing(listing)));
-        let names = self.watched.wake_on_change(waker).children(&path).await?.unwrap_or_default();
         let known = self.listings.entry(listing).or_default();
-        changed.extend(difference(known, &names).filter(|name| paths::is_subscriber(name)).map(Arc::from));
-        *known = names;
+        let compare = |names: Option<&[String]>| difference(known, names.unwrap_or_default()).map(Arc::from).collect();
+        let names: Vec<Arc<str>> = self.watched.wake_on_change(waker).with_children(&path, compare).await?;
+        for name in names {
+            match known.binary_search_by(|known| known.as_str().cmp(&name)) {
+                Ok(index) => drop(known.remove(index)),
+                Err(index) => known.insert(index, name.to_string()),
+            }
+            changed.extend(paths::is_subscriber(&name).then_some(name));
+        }
         Ok(())
     }
 
