@@ -111,7 +111,10 @@ impl Reconciler {
         let mut running = FuturesUnordered::new();
         // One reconciler per name, so a recreated queue is opened only after its predecessor has been cleaned up.
         let mut unlisted: HashMap<String, CancellationToken> = HashMap::new();
-        while let Ok(names) = watched.children(paths::QUEUES).await {
+        // A reconciler that ends on shutdown is not replaced: its queue has to stay in the registry to be drained.
+        while !self.scope.stop.is_cancelled()
+            && let Ok(names) = watched.children(paths::QUEUES).await
+        {
             let names = names.unwrap_or_default();
             unlisted.iter().filter(|(name, _)| names.binary_search(name).is_err()).for_each(|(_, token)| token.cancel());
             for name in names {
