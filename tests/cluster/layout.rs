@@ -11,22 +11,22 @@ use hqueue_tests::{Cluster, Consumer, Follower, Hand, PATIENCE, Registered, wait
 struct Row {
     path: String,
     ephemeral: bool,
-    /// It stands during a command only, or with messages in HBase only: there may be none at the moment of the look.
+    /// The node exists only during a command, with HBase, or after a recovery or format change.
     passing: bool,
 }
 
-/// Reads `| path | kind | … |`.
+/// Reads `| Path | Kind | … |`.
 fn rows() -> Vec<Row> {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../zk-layout.md");
     let text = std::fs::read_to_string(path).expect("zk-layout.md is there");
-    let mut lines = text.lines().skip_while(|line| !line.starts_with("| path | kind |")).skip(2);
+    let mut lines = text.lines().skip_while(|line| !line.starts_with("| Path | Kind |")).skip(2);
     let mut rows = Vec::new();
     for line in lines.by_ref().take_while(|line| line.starts_with('|')) {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
         let path = cells[1].split('`').nth(1).unwrap_or_else(|| panic!("no path in {line}")).to_owned();
         let ephemeral = cells[2].starts_with("ephemeral");
         assert!(ephemeral || cells[2].starts_with("persistent"), "no kind in {line}");
-        let passing = cells[cells.len() - 2].starts_with("during") || cells[1].contains('†');
+        let passing = cells[cells.len() - 2].starts_with("during") || cells[1].contains(['†', '‡']);
         rows.push(Row { path, ephemeral, passing });
     }
     assert!(rows.len() > 5, "the table is not found");

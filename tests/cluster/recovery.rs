@@ -248,7 +248,8 @@ fn status_shows_hand_written_topics_and_names_a_broker_that_does_not_answer() {
     let (broker, consumer) = (&cluster.brokers[0], Consumer::start());
     fill(broker);
     cluster.hand.register(Registered { topics: &["a"], ..Registered::new("q", 4, "s", &consumer.address()) });
-    let topics = || broker.status("q").subscriptions?.pop()?.topics;
+    // All four checkpoints are reported once both brokers have seen the registration.
+    let topics = || broker.status("q").subscriptions?.pop().filter(|s| s.checkpoints.iter().flatten().count() == 4)?.topics;
     wait("the topics are shown", PATIENCE, || topics() == Some(vec![b"a".to_vec()]));
     let (name, mut cluster) = (cluster.name(1), cluster);
     cluster.brokers[1].kill();

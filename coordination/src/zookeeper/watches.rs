@@ -301,7 +301,7 @@ mod tests {
         assert_eq!(next(&watches, epoch), None);
         watches.event(epoch, Event::Created, "/n");
         let job = next(&watches, epoch).unwrap();
-        assert!(job.was_missing);
+        assert!(!job.was_missing, "the event makes an `exists` request unnecessary");
         watches.done(epoch, &job, Found::Children(Some(vec![])));
         assert_eq!(*receiver.borrow(), Observed::Seen(Some(vec![])));
     }
