@@ -47,6 +47,26 @@ fn what_is_accepted_leaves_the_list_in_order() {
     assert!(broker.run(&["dlq", "redrive", "q", "s", "--yes"]).err.contains("0 accepted"));
 }
 
+/// A restart skips the scan of a drained dead-letter queue, which must neither revive letters nor hide any.
+#[test]
+fn removed_letters_stay_removed_across_restarts() {
+    let (mut broker, consumer) = with_letters(1, &numbers(3), &QUICK);
+    broker.subscribe("q", "other", &consumer.address(), &QUICK);
+    broker.wait_for_no_lag("q", "other");
+    for (subscriber, left) in [("s", 3), ("other", 0)] {
+        broker.run(&["dlq", "drop", "q", subscriber, "--yes"]).text();
+        broker.stop();
+        broker.restart();
+        assert_eq!(broker.scan("q.dlq", 0).len(), left, "after dropping the letters of {subscriber}");
+    }
+    broker.put("q", 0, &["new"]);
+    broker.wait_for_no_lag("q", "s");
+    assert_eq!(values(&letters(&broker, "q", "s")), ["new"]);
+    broker.stop();
+    broker.restart();
+    assert_eq!(values(&letters(&broker, "q", "s")), ["new"]);
+}
+
 /// As long as the subscriber fails, letters stay, and the reason is said.
 #[test]
 fn what_fails_again_stays() {

@@ -28,6 +28,8 @@ const TOPIC: &str = "hq-topic";
 const ATTEMPTS: &str = "hq-attempts";
 const ERROR: &str = "hq-error";
 const REMOVED: &str = "hq-removed";
+/// Set on a tombstone after which no dead letter is left. It is only a hint: a reader that ignores it finds the same letters.
+const DRAINED: &str = "hq-drained";
 const FIELDS: &str = "hq-fields";
 /// Bytes of the longest reason that is kept.
 const MAX_ERROR: usize = 1024;
@@ -96,6 +98,17 @@ pub fn origin<'a>(header: impl Fn(&str) -> Option<&'a [u8]>) -> Option<(i16, Mes
 #[must_use]
 pub fn removed_by(message: &StoredMessage<'_>) -> Option<MessageId> {
     if message.value.is_empty() { parse(message.header(REMOVED)?) } else { None }
+}
+
+/// Marks the tombstone that removes the last remaining letter.
+pub fn mark_drained(tombstone: &mut TMessage) {
+    tombstone.headers.get_or_insert_default().insert(DRAINED.to_owned(), Vec::new());
+}
+
+/// Whether every letter before this message has been removed.
+#[must_use]
+pub fn is_drained(message: &StoredMessage<'_>) -> bool {
+    removed_by(message).is_some() && message.header(DRAINED).is_some()
 }
 
 fn parse<T: std::str::FromStr>(header: &[u8]) -> Option<T> {

@@ -30,6 +30,8 @@ struct State {
     subscribers: BTreeMap<Vec<u8>, Letters>,
     /// Letters that have a tombstone.
     removed: BTreeSet<MessageId>,
+    /// Every letter up to this id has a tombstone, without being listed in `removed`.
+    drained_at: Option<MessageId>,
 }
 
 /// One subscriber's letters. Ids are those in the dead-letter queue.
@@ -50,8 +52,12 @@ pub struct LetterSummary {
 }
 
 impl LetterIndex {
-    /// Rebuilds the index in one pass over the queue, reading only headers.
+    /// Rebuilds the index in one pass over the queue, reading only headers. A drained queue is not scanned.
     pub async fn reload(&self, store: &Arc<dyn QueueStore>) -> Result<(), StoreError> {
+        if let Some(id) = drained_at(store).await? {
+            *self.state.lock() = State { drained_at: Some(id), ..State::default() };
+            return Ok(());
+        }
         let mut found: BTreeMap<Vec<u8>, Vec<(MessageId, Origin)>> = BTreeMap::new();
         let mut removed = Vec::new();
         let mut scanner = MessageScanner::new(Arc::clone(store), 0, TopicFilter::default(), MessageId::MIN, MessageId::MAX);
@@ -75,12 +81,18 @@ impl LetterIndex {
             let by_origin = letters.iter().map(|&(id, origin)| (origin, id)).collect();
             (subscriber, Letters { by_origin, by_id: letters.into_iter().collect(), expired: 0 })
         });
-        *self.state.lock() = State { subscribers: subscribers.collect(), removed };
+        *self.state.lock() = State { subscribers: subscribers.collect(), removed, drained_at: None };
         Ok(())
     }
 
     pub fn id_of(&self, key: &Key) -> Option<MessageId> {
         self.state.lock().subscribers.get(&key.subscriber)?.by_origin.get(&(key.partition, key.id)).copied()
+    }
+
+    /// Whether removing these letters would leave none.
+    pub fn has_only(&self, keys: &[Key]) -> bool {
+        let ids: BTreeSet<MessageId> = keys.iter().filter_map(|key| self.id_of(key)).collect();
+        self.state.lock().subscribers.values().map(|letters| letters.by_id.len()).sum::<usize>() == ids.len()
     }
 
     /// The letters of one message, sorted by subscriber.
@@ -151,9 +163,21 @@ impl LetterIndex {
     }
 }
 
+/// The id of the newest message, if it is a tombstone that left no letter.
+async fn drained_at(store: &Arc<dyn QueueStore>) -> Result<Option<MessageId>, StoreError> {
+    let Some(last) = store.committed(0)?.last else { return Ok(None) };
+    let mut scanner = MessageScanner::new(Arc::clone(store), 0, TopicFilter::default(), last, last.successor());
+    scanner.fill_cold(1, 1).await?;
+    let slices = scanner.take(1, usize::MAX)?;
+    Ok(slices.iter().flat_map(|slice| slice.messages()).flatten().find(letter_format::is_drained).map(|message| message.id))
+}
+
 impl HiddenMessages for LetterIndex {
     fn hides(&self, message: &StoredMessage<'_>) -> bool {
-        letter_format::removed_by(message).is_some() || self.state.lock().removed.contains(&message.id)
+        let state = self.state.lock();
+        Some(message.id) <= state.drained_at
+            || state.removed.contains(&message.id)
+            || letter_format::removed_by(message).is_some()
     }
 }
 

@@ -33,8 +33,11 @@ pub(super) async fn remove(queue: &Queue, keys: &[Key]) -> Result<(), Refusal> {
     let index = index_of(queue)?;
     let _writing = index.writing.lock().await;
     let tombstone = |key: &Key| Some(letter_format::removal(&key.subscriber, index.id_of(key)?));
-    let tombstones: Vec<TMessage> = keys.iter().filter_map(tombstone).collect();
-    if !tombstones.is_empty() {
+    let mut tombstones: Vec<TMessage> = keys.iter().filter_map(tombstone).collect();
+    if let Some(last) = tombstones.last_mut() {
+        if index.has_only(keys) {
+            letter_format::mark_drained(last);
+        }
         append(queue, &tombstones).await?;
         index.remove(keys);
     }
