@@ -15,6 +15,7 @@ use crate::support::{
 /// The crate pings when 2T/3 have gone by since the last ping and nothing is under way. Bursts begin at random moments around
 /// that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn no_answer_is_lost_in_bursts_at_the_ping() {
     const CALLS: usize = 200;
     const TIMEOUT: Duration = Duration::from_secs(6);

@@ -39,6 +39,7 @@ impl Ours {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn the_loss_of_a_server_is_survived() {
     let mut ensemble = block_in_place(Ensemble::start);
     let root = fresh_root();

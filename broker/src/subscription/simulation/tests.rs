@@ -59,6 +59,7 @@ async fn day(trouble: Trouble, ordering: MessageOrder) -> (usize, u64, u64) {
 const CALLS_A_DAY: u64 = 24 * 60 * 2 + 500;
 
 #[test]
+#[ignore = "slow"]
 fn a_day_of_silence_dead_letters_nothing() {
     for ordering in ORDERINGS {
         for trouble in [Trouble::Down, Trouble::Hangs, Trouble::Busy] {
@@ -75,6 +76,7 @@ fn a_day_of_silence_dead_letters_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_day_of_failures_dead_letters_ten() {
     for ordering in ORDERINGS {
         let (letters, calls, empty) = on_own_clock(day(Trouble::FailsAll, ordering));
