@@ -35,5 +35,6 @@ fn a_queue_that_waits_for_a_broker_says_for_which() {
     let name = cluster.name(dies);
     cluster.brokers[dies].kill();
     let done = cluster.brokers[1 - dies].run(&["create", "q", "--partitions", "3", "--ttl", "60"]);
-    done.refused(1, &["queue q is made, but not open yet", &format!("it waits for broker {name}, which has")]);
+    // The reason that follows depends on whether the dead broker's session has expired by now.
+    done.refused(1, &["queue q is made, but not open yet", &format!("it waits for broker {name}, which")]);
 }
