@@ -11,6 +11,8 @@
 //!   damage from an end, and a distance can be told without reading.
 //! * **Gone is gone**: what was trimmed, truncated or has expired is never returned again, over restarts too.
 
+mod error;
+
 use std::fmt::Debug;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -19,6 +21,8 @@ use futures_util::future::BoxFuture;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{PutBatch, StoredSlice, TopicTable};
 use uuid::Uuid;
+
+pub use self::error::StoreError;
 
 /// What a store has to know of a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -434,69 +438,4 @@ pub enum Durability {
     Sync,
     /// When its bytes have been written: it survives the end of the process; synced every 100 ms.
     Async,
-}
-
-/// Why a store did not do it.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum StoreError {
-    #[error("partition {partition} does not exist: the queue has {partitions} (0 to {})", partitions - 1)]
-    NoSuchPartition { partition: i16, partitions: i16 },
-    #[error("no space on the disk of {path}: {free_bytes} bytes free")]
-    NoSpace { path: PathBuf, free_bytes: u64 },
-    #[error("{}", full_text(queue, *put_bytes, *used_bytes, *limit_bytes, *keeps_unread))]
-    QueueFull {
-        queue: String,
-        put_bytes: u64,
-        used_bytes: u64,
-        limit_bytes: u64,
-        /// There would be room without what is still needed.
-        keeps_unread: bool,
-    },
-    /// A write or a sync failed earlier: what the disk holds is not certain any more.
-    #[error("the log of queue {queue} refuses writes until it is reopened, since an earlier write failed: {reason}")]
-    Poisoned { queue: String, reason: String },
-    #[error("{waiting_bytes} bytes wait to be written already, the limit is {limit_bytes}")]
-    Busy { waiting_bytes: u64, limit_bytes: u64 },
-    #[error("the store is closed")]
-    Closed,
-    #[error("{what} {path}: {reason}")]
-    Io { what: &'static str, path: PathBuf, reason: String },
-    #[error("{path}: {reason}")]
-    Damaged { path: PathBuf, reason: String },
-    /// A store on other machines did not answer, or refused.
-    #[error("{what}: {reason}")]
-    Remote { what: &'static str, reason: String, retryable: bool },
-    /// Another broker owns it, or nobody does yet: it was not acquired, or the session in which it was has ended.
-    #[error("partition {partition} is not held by this broker: {reason}")]
-    NotHeld { partition: i16, reason: &'static str },
-    /// Ids up to there must be reserved first: [`QueueStore::ready`] does it.
-    #[error("no ids are reserved for partition {partition} yet")]
-    NoIds { partition: i16 },
-}
-
-impl StoreError {
-    /// May the same call succeed later without anybody's doing?
-    #[must_use]
-    pub const fn is_retryable(&self) -> bool {
-        matches!(
-            self,
-            Self::NoSpace { .. }
-                | Self::Busy { .. }
-                | Self::QueueFull { .. }
-                | Self::NotHeld { .. }
-                | Self::NoIds { .. }
-                | Self::Remote { retryable: true, .. }
-        )
-    }
-}
-
-fn full_text(queue: &str, put_bytes: u64, used_bytes: u64, limit_bytes: u64, keeps_unread: bool) -> String {
-    let until = match (put_bytes > limit_bytes, keeps_unread) {
-        (true, _) => "it never fits",
-        (false, true) => "what subscriptions have not consumed is kept until it expires",
-        (false, false) => "there is room again once messages expire or are truncated",
-    };
-    format!(
-        "queue {queue} is full: a put of {put_bytes} bytes beside {used_bytes} bytes of messages, the limit is {limit_bytes}; {until}"
-    )
 }
