@@ -78,7 +78,11 @@ enum TErrorCode {
   /** The broker is stopping, or too much is waiting; a later try may succeed. */
   BUSY = 8,
   /** The broker could not do it; its log says more. */
-  FAILED = 9
+  FAILED = 9,
+  /** The connection has no valid token or client certificate. */
+  UNAUTHENTICATED = 10,
+  /** The caller has no grant for this request. */
+  FORBIDDEN = 11
 }
 
 /** A refusal. Every method declares it. */
@@ -108,6 +112,45 @@ struct TPutResult {
   1: i16 partitionID,
   /** The ids in the order of the messages. */
   2: list<TMessageID> ids
+}
+
+/** Messages to store together in one partition. */
+struct TPublishRequest {
+  1: list<TMessage> messages,
+  /** Absent: chosen by key, then by idempotencyKey, otherwise at random. */
+  2: optional i16 partitionID,
+  /** Selects the partition, and is stored in each message's hq-key header. */
+  3: optional binary key,
+  /** A repeat within the queue's deduplication window stores nothing and returns the original result. */
+  4: optional binary idempotencyKey,
+  /** Hold the messages until this time, in milliseconds since 1970 UTC. At most a year ahead. */
+  5: optional i64 deliverAtMs,
+  /** Hold the messages for this many milliseconds, by the broker's clock. Excludes deliverAtMs. */
+  6: optional i64 delayMs
+}
+
+struct TPublishResult {
+  1: i16 partitionID,
+  /** In the order of the messages. Empty for delayed messages, which get their ids when they are due. */
+  2: list<TMessageID> ids,
+  /** The request repeated an earlier one, and nothing was stored. */
+  3: bool duplicate,
+  /** Identifies a delayed put in cancelDelayed. */
+  4: optional string handle,
+  /** When a delayed put is due, in milliseconds since 1970 UTC. */
+  5: optional i64 deliverAtMs
+}
+
+/** A delayed put that has not entered its partition yet. */
+struct TDelayedPut {
+  1: string handle,
+  2: i16 partitionID,
+  /** Milliseconds since 1970 UTC. */
+  3: i64 deliverAtMs,
+  4: i32 messages,
+  5: i64 bytes,
+  /** The topic of the first message. */
+  6: optional binary topic
 }
 
 /** A subscriber that announces itself, for subscribers without a ZooKeeper client. */
@@ -217,7 +260,15 @@ service HQueueService {
   /** Ends a registration; the checkpoint stays. Returns when no call to its endpoint is in flight any more, or after 10 s. */
   void unsubscribe(1: i64 registrationID) throws (1: HQueueError error),
   /** What the scanner has passed over. For those who have to know that they read everything: ask behind the list, on the same connection. */
-  TScanReport messageScannerReport(1: ScannerID id) throws (1: HQueueError error)
+  TScanReport messageScannerReport(1: ScannerID id) throws (1: HQueueError error),
+  /** Identifies the caller for the rest of this connection. Not needed with a client certificate. */
+  void authenticate(1: string token) throws (1: HQueueError error),
+  /** Stores messages, with optional key partitioning, deduplication and delay. Durable when it returns. */
+  TPublishResult publish(1: Text queueName, 2: TPublishRequest request) throws (1: HQueueError error),
+  /** Up to `limit` pending delayed puts, earliest first. `afterHandle` is the last handle of the previous page, or empty. */
+  list<TDelayedPut> listDelayed(1: Text queueName, 2: string afterHandle, 3: i32 limit) throws (1: HQueueError error),
+  /** Cancels a delayed put. NOT_FOUND: it was already released or cancelled. */
+  void cancelDelayed(1: Text queueName, 2: string handle) throws (1: HQueueError error)
 }
 
 /** A queue to be made. */
@@ -236,7 +287,9 @@ struct TQueueSpec {
   /** With drop_oldest: what a subscription has not consumed is not dropped before its time; puts are refused instead. Absent: false. */
   7: optional bool keepUnread,
   /** Take over the stored messages of an earlier queue of this name whose metadata was lost. Absent: false. */
-  8: optional bool adopt
+  8: optional bool adopt,
+  /** How long an idempotency key is remembered, in milliseconds. Absent: 2 minutes. */
+  9: optional i64 dedupWindowMs
 }
 
 struct TQueueDescription {
@@ -255,7 +308,9 @@ struct TQueueDescription {
   9: optional string whenFull,
   10: optional bool keepUnread,
   /** What the store has of it, where that is HBase: table, regions, TTL, compression, attributes. Only in the answer of describeQueue. */
-  11: optional map<string, string> stored
+  11: optional map<string, string> stored,
+  /** As in TQueueSpec. */
+  12: optional i64 dedupWindowMs
 }
 
 /** A subscription to be made. Absent options have the defaults that `hqueue add_subscriber --help` shows. */
@@ -268,7 +323,9 @@ struct TSubscriberSpec {
   /** As in TRegistration. */
   5: optional string startPosition,
   /** Option names and values as on the command line, without the dashes: "call-timeout" -> "5s". */
-  6: map<string, string> options
+  6: map<string, string> options,
+  /** Signing secrets for webhook addresses (whsec_...). Never returned by any method. */
+  7: optional list<string> secrets
 }
 
 /** A message that a subscriber could not consume, by where it was in its queue. */
@@ -387,7 +444,13 @@ struct TSubscriptionStatus {
   /** With ordering by key: keys whose oldest message is failing. The list may be truncated. */
   18: optional list<binary> blockedKeys,
   /** Connections in use, over all endpoints. */
-  19: optional i32 connections
+  19: optional i32 connections,
+  /** The options in effect, named as in TSubscriberSpec. */
+  20: optional map<string, string> options,
+  /** The average duration of recent calls, in milliseconds. */
+  21: optional double callLatencyMs,
+  /** The endpoints that were configured, as opposed to registered. */
+  22: optional list<string> addresses
 }
 
 struct TPartitionStatus {
@@ -409,7 +472,10 @@ struct TQueueStatus {
   3: list<TPartitionStatus> partitions,
   4: list<TSubscriptionStatus> subscriptions,
   /** Conditions that need an operator's attention, as sentences. */
-  5: optional list<string> warnings
+  5: optional list<string> warnings,
+  /** Delayed messages that have not entered their partitions yet. */
+  6: optional i64 delayedMessages,
+  7: optional i64 delayedBytes
 }
 
 struct TBrokerStatus {
@@ -430,7 +496,12 @@ struct TQueueSummary {
   2: i32 partitions,
   3: i32 offline,
   4: i32 subscriptions,
-  5: i64 lagMessages
+  5: i64 lagMessages,
+  /** Messages stored and delivered since the brokers opened the queue. Sample them to get rates. */
+  6: optional i64 putMessages,
+  7: optional i64 deliveredMessages,
+  /** Subscriptions that need attention, without their checkpoints. */
+  8: optional list<TSubscriptionStatus> unhealthy
 }
 
 struct TClusterStatus {
@@ -446,6 +517,36 @@ struct TClusterStatus {
 struct TLostPartitions {
   1: Text queueName,
   2: list<i16> partitions
+}
+
+/** New settings for a queue, as in TQueueSpec. Absent fields keep their values. */
+struct TQueueChanges {
+  /** Can only grow. */
+  1: optional i32 partitions,
+  2: optional i64 ttlSeconds,
+  /** 0 removes the limit. */
+  3: optional i64 maxBytes,
+  4: optional string whenFull,
+  5: optional bool keepUnread,
+  6: optional i64 dedupWindowMs
+}
+
+/** New settings for a subscriber, as in TSubscriberSpec. Absent fields keep their values; a list replaces the old one. */
+struct TSubscriberChanges {
+  1: optional list<string> addresses,
+  2: optional list<binary> topics,
+  3: optional map<string, string> options,
+  4: optional list<string> secrets
+}
+
+/** The effect that a seek would have. */
+struct TSeekPreview {
+  /** Messages that would be delivered again. */
+  1: i64 replayed,
+  /** Messages that would never be delivered. */
+  2: i64 skipped,
+  /** False: the counts are upper bounds. */
+  3: bool exact
 }
 
 /**
@@ -501,7 +602,13 @@ service HQueueAdminService {
    * Removes a broker that is permanently down and reassigns its partitions. Messages in its log are lost: the partitions restart empty, and
    * their ids keep rising. Returns those partitions. With dryRun nothing is changed.
    */
-  list<TLostPartitions> decommissionBroker(1: string broker, 2: bool dryRun) throws (1: HQueueError error)
+  list<TLostPartitions> decommissionBroker(1: string broker, 2: bool dryRun) throws (1: HQueueError error),
+  /** Changes a queue while it is in use. Returns the consequences, such as messages that expire, as sentences. With dryRun nothing is changed. */
+  list<string> alterQueue(1: Text queueName, 2: TQueueChanges changes, 3: bool dryRun) throws (1: HQueueError error),
+  /** Like setSubscriber, but can also change addresses, topics and secrets. Checkpoints are kept. */
+  void updateSubscriber(1: Text queueName, 2: Text subscriber, 3: TSubscriberChanges changes) throws (1: HQueueError error),
+  /** Counts what seekSubscriber would replay and skip. Changes nothing. */
+  TSeekPreview previewSeek(1: Text queueName, 2: Text subscriber, 3: string position, 4: list<i16> partitions) throws (1: HQueueError error)
 }
 
 /** A dead letter that is there. */

@@ -159,6 +159,7 @@ fn a_part_that_comes_late_is_not_carried_out() {
         partitions: Some(of_second.clone()),
         start_position: Some("earliest".to_owned()),
         options: Some(std::collections::BTreeMap::new()),
+        secrets: None,
     };
     let args = AddSubscriberArgs { queue_name: b"q".to_vec(), spec: wanted };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

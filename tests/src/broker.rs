@@ -384,6 +384,7 @@ impl Broker {
             Vec::new(),
             "earliest".to_owned(),
             Some(options),
+            None,
         );
         self.admin().add_subscriber(queue.into(), spec).expect("the subscriber is added");
     }

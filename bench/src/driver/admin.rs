@@ -60,6 +60,7 @@ impl Admin {
             partitions: Some(partitions),
             start_position: Some("earliest".to_owned()),
             options: Some(options.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()),
+            secrets: None,
         };
         self.call::<AddSubscriber>(&AddSubscriberArgs { queue_name: queue.as_bytes().to_vec(), spec }).await
     }

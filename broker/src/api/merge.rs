@@ -70,6 +70,9 @@ fn merge_subscription(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscr
         warnings: union(a.warnings, b.warnings),
         blocked_keys: union(a.blocked_keys, b.blocked_keys),
         connections: a.connections.into_iter().chain(b.connections).reduce(i32::saturating_add),
+        options: None,
+        call_latency_ms: None,
+        addresses: None,
     }
 }
 

@@ -251,6 +251,7 @@ impl QueueAdmin {
             when_full: record.retention.when_full.map(|policy| policy.name().to_owned()),
             keep_unread: record.retention.max_bytes.map(|_| record.retention.keep_unread),
             stored: None,
+            dedup_window_ms: None,
         }
     }
 }

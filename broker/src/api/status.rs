@@ -123,6 +123,8 @@ impl Status {
             partitions: Some(partitions),
             subscriptions: Some(subscriptions),
             warnings: Some(warnings),
+            delayed_messages: None,
+            delayed_bytes: None,
         })
     }
 
@@ -159,6 +161,9 @@ impl Status {
                 offline: Some(offline),
                 subscriptions: Some(to_i32(subscriptions)),
                 lag_messages: Some(to_i64(lag)),
+                put_messages: None,
+                delivered_messages: None,
+                unhealthy: None,
             };
             queues.insert(name.to_owned(), summary);
         };

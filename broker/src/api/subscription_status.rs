@@ -58,6 +58,9 @@ pub(super) fn with_lag(subscription: &Subscription, lag: &Lag) -> TSubscriptionS
         warnings: Some(subscription.warnings()),
         blocked_keys: Some(subscription.blocked_keys()),
         connections: subscription.connections().try_into().ok(),
+        options: None,
+        call_latency_ms: None,
+        addresses: None,
     }
 }
 

@@ -48,6 +48,10 @@ impl TErrorCode {
   pub const BUSY: TErrorCode = TErrorCode(8);
   /// The broker could not do it; its log says more.
   pub const FAILED: TErrorCode = TErrorCode(9);
+  /// The connection has no valid token or client certificate.
+  pub const UNAUTHENTICATED: TErrorCode = TErrorCode(10);
+  /// The caller has no grant for this request.
+  pub const FORBIDDEN: TErrorCode = TErrorCode(11);
   pub const ENUM_VALUES: &'static [Self] = &[
     Self::INVALID,
     Self::NOT_FOUND,
@@ -58,6 +62,8 @@ impl TErrorCode {
     Self::NO_SPACE,
     Self::BUSY,
     Self::FAILED,
+    Self::UNAUTHENTICATED,
+    Self::FORBIDDEN,
   ];
 }
 
@@ -84,6 +90,8 @@ impl From<i32> for TErrorCode {
       7 => TErrorCode::NO_SPACE,
       8 => TErrorCode::BUSY,
       9 => TErrorCode::FAILED,
+      10 => TErrorCode::UNAUTHENTICATED,
+      11 => TErrorCode::FORBIDDEN,
       _ => TErrorCode(i)
     }
   }
@@ -626,6 +634,430 @@ impl Default for TPutResult {
 }
 
 //
+// TPublishRequest
+//
+
+/// Messages to store together in one partition.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TPublishRequest {
+  pub messages: Option<Vec<TMessage>>,
+  /// Absent: chosen by key, then by idempotencyKey, otherwise at random.
+  pub partition_i_d: Option<i16>,
+  /// Selects the partition, and is stored in each message's hq-key header.
+  pub key: Option<Vec<u8>>,
+  /// A repeat within the queue's deduplication window stores nothing and returns the original result.
+  pub idempotency_key: Option<Vec<u8>>,
+  /// Hold the messages until this time, in milliseconds since 1970 UTC. At most a year ahead.
+  pub deliver_at_ms: Option<i64>,
+  /// Hold the messages for this many milliseconds, by the broker's clock. Excludes deliverAtMs.
+  pub delay_ms: Option<i64>,
+}
+
+impl TPublishRequest {
+  pub fn new<F1, F2, F3, F4, F5, F6>(messages: F1, partition_i_d: F2, key: F3, idempotency_key: F4, deliver_at_ms: F5, delay_ms: F6) -> TPublishRequest where F1: Into<Option<Vec<TMessage>>>, F2: Into<Option<i16>>, F3: Into<Option<Vec<u8>>>, F4: Into<Option<Vec<u8>>>, F5: Into<Option<i64>>, F6: Into<Option<i64>> {
+    TPublishRequest {
+      messages: messages.into(),
+      partition_i_d: partition_i_d.into(),
+      key: key.into(),
+      idempotency_key: idempotency_key.into(),
+      deliver_at_ms: deliver_at_ms.into(),
+      delay_ms: delay_ms.into(),
+    }
+  }
+}
+
+impl TSerializable for TPublishRequest {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TPublishRequest> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Vec<TMessage>> = Some(Vec::new());
+    let mut f_2: Option<i16> = None;
+    let mut f_3: Option<Vec<u8>> = None;
+    let mut f_4: Option<Vec<u8>> = None;
+    let mut f_5: Option<i64> = None;
+    let mut f_6: Option<i64> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_4 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_4);
+          }
+          i_prot.read_list_end()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i16()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bytes()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_bytes()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_i64()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let val = i_prot.read_i64()?;
+          f_6 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TPublishRequest {
+      messages: f_1,
+      partition_i_d: f_2,
+      key: f_3,
+      idempotency_key: f_4,
+      deliver_at_ms: f_5,
+      delay_ms: f_6,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TPublishRequest");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.messages {
+      o_prot.write_field_begin(&TFieldIdentifier::new("messages", TType::List, 1))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.partition_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("partitionID", TType::I16, 2))?;
+      o_prot.write_i16(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.key {
+      o_prot.write_field_begin(&TFieldIdentifier::new("key", TType::String, 3))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.idempotency_key {
+      o_prot.write_field_begin(&TFieldIdentifier::new("idempotencyKey", TType::String, 4))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.deliver_at_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("deliverAtMs", TType::I64, 5))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.delay_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("delayMs", TType::I64, 6))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TPublishRequest {
+  fn default() -> Self {
+    TPublishRequest{
+      messages: Some(Vec::new()),
+      partition_i_d: Some(0),
+      key: Some(Vec::new()),
+      idempotency_key: Some(Vec::new()),
+      deliver_at_ms: Some(0),
+      delay_ms: Some(0),
+    }
+  }
+}
+
+//
+// TPublishResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TPublishResult {
+  pub partition_i_d: Option<i16>,
+  /// In the order of the messages. Empty for delayed messages, which get their ids when they are due.
+  pub ids: Option<Vec<TMessageID>>,
+  /// The request repeated an earlier one, and nothing was stored.
+  pub duplicate: Option<bool>,
+  /// Identifies a delayed put in cancelDelayed.
+  pub handle: Option<String>,
+  /// When a delayed put is due, in milliseconds since 1970 UTC.
+  pub deliver_at_ms: Option<i64>,
+}
+
+impl TPublishResult {
+  pub fn new<F1, F2, F3, F4, F5>(partition_i_d: F1, ids: F2, duplicate: F3, handle: F4, deliver_at_ms: F5) -> TPublishResult where F1: Into<Option<i16>>, F2: Into<Option<Vec<TMessageID>>>, F3: Into<Option<bool>>, F4: Into<Option<String>>, F5: Into<Option<i64>> {
+    TPublishResult {
+      partition_i_d: partition_i_d.into(),
+      ids: ids.into(),
+      duplicate: duplicate.into(),
+      handle: handle.into(),
+      deliver_at_ms: deliver_at_ms.into(),
+    }
+  }
+}
+
+impl TSerializable for TPublishResult {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TPublishResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<i16> = Some(0);
+    let mut f_2: Option<Vec<TMessageID>> = Some(Vec::new());
+    let mut f_3: Option<bool> = Some(false);
+    let mut f_4: Option<String> = None;
+    let mut f_5: Option<i64> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_i16()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_5 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_5);
+          }
+          i_prot.read_list_end()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bool()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_string()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_i64()?;
+          f_5 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TPublishResult {
+      partition_i_d: f_1,
+      ids: f_2,
+      duplicate: f_3,
+      handle: f_4,
+      deliver_at_ms: f_5,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TPublishResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.partition_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("partitionID", TType::I16, 1))?;
+      o_prot.write_i16(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.ids {
+      o_prot.write_field_begin(&TFieldIdentifier::new("ids", TType::List, 2))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.duplicate {
+      o_prot.write_field_begin(&TFieldIdentifier::new("duplicate", TType::Bool, 3))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.handle {
+      o_prot.write_field_begin(&TFieldIdentifier::new("handle", TType::String, 4))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.deliver_at_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("deliverAtMs", TType::I64, 5))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TPublishResult {
+  fn default() -> Self {
+    TPublishResult{
+      partition_i_d: Some(0),
+      ids: Some(Vec::new()),
+      duplicate: Some(false),
+      handle: Some("".to_owned()),
+      deliver_at_ms: Some(0),
+    }
+  }
+}
+
+//
+// TDelayedPut
+//
+
+/// A delayed put that has not entered its partition yet.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TDelayedPut {
+  pub handle: Option<String>,
+  pub partition_i_d: Option<i16>,
+  /// Milliseconds since 1970 UTC.
+  pub deliver_at_ms: Option<i64>,
+  pub messages: Option<i32>,
+  pub bytes: Option<i64>,
+  /// The topic of the first message.
+  pub topic: Option<Vec<u8>>,
+}
+
+impl TDelayedPut {
+  pub fn new<F1, F2, F3, F4, F5, F6>(handle: F1, partition_i_d: F2, deliver_at_ms: F3, messages: F4, bytes: F5, topic: F6) -> TDelayedPut where F1: Into<Option<String>>, F2: Into<Option<i16>>, F3: Into<Option<i64>>, F4: Into<Option<i32>>, F5: Into<Option<i64>>, F6: Into<Option<Vec<u8>>> {
+    TDelayedPut {
+      handle: handle.into(),
+      partition_i_d: partition_i_d.into(),
+      deliver_at_ms: deliver_at_ms.into(),
+      messages: messages.into(),
+      bytes: bytes.into(),
+      topic: topic.into(),
+    }
+  }
+}
+
+impl TSerializable for TDelayedPut {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TDelayedPut> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<String> = Some("".to_owned());
+    let mut f_2: Option<i16> = Some(0);
+    let mut f_3: Option<i64> = Some(0);
+    let mut f_4: Option<i32> = Some(0);
+    let mut f_5: Option<i64> = Some(0);
+    let mut f_6: Option<Vec<u8>> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_string()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i16()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i64()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_i32()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_i64()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let val = i_prot.read_bytes()?;
+          f_6 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TDelayedPut {
+      handle: f_1,
+      partition_i_d: f_2,
+      deliver_at_ms: f_3,
+      messages: f_4,
+      bytes: f_5,
+      topic: f_6,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TDelayedPut");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.handle {
+      o_prot.write_field_begin(&TFieldIdentifier::new("handle", TType::String, 1))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.partition_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("partitionID", TType::I16, 2))?;
+      o_prot.write_i16(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.deliver_at_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("deliverAtMs", TType::I64, 3))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.messages {
+      o_prot.write_field_begin(&TFieldIdentifier::new("messages", TType::I32, 4))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.bytes {
+      o_prot.write_field_begin(&TFieldIdentifier::new("bytes", TType::I64, 5))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.topic {
+      o_prot.write_field_begin(&TFieldIdentifier::new("topic", TType::String, 6))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TDelayedPut {
+  fn default() -> Self {
+    TDelayedPut{
+      handle: Some("".to_owned()),
+      partition_i_d: Some(0),
+      deliver_at_ms: Some(0),
+      messages: Some(0),
+      bytes: Some(0),
+      topic: Some(Vec::new()),
+    }
+  }
+}
+
+//
 // TRegistration
 //
 
@@ -699,8 +1131,8 @@ impl TSerializable for TRegistration {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_4 = i_prot.read_bytes()?;
-            val.push(list_elem_4);
+            let list_elem_6 = i_prot.read_bytes()?;
+            val.push(list_elem_6);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -709,8 +1141,8 @@ impl TSerializable for TRegistration {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_5 = i_prot.read_i16()?;
-            val.push(list_elem_5);
+            let list_elem_7 = i_prot.read_i16()?;
+            val.push(list_elem_7);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -723,9 +1155,9 @@ impl TSerializable for TRegistration {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<i16, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_6 = i_prot.read_i16()?;
-            let map_val_7 = i_prot.read_string()?;
-            val.insert(map_key_6, map_val_7);
+            let map_key_8 = i_prot.read_i16()?;
+            let map_val_9 = i_prot.read_string()?;
+            val.insert(map_key_8, map_val_9);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
@@ -992,8 +1424,8 @@ impl TSerializable for TFetch {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_8 = i_prot.read_bytes()?;
-            val.push(list_elem_8);
+            let list_elem_10 = i_prot.read_bytes()?;
+            val.push(list_elem_10);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -1100,8 +1532,8 @@ impl TSerializable for TFetched {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_9 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_9);
+            let list_elem_11 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_11);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -1258,10 +1690,12 @@ pub struct TQueueSpec {
   pub keep_unread: Option<bool>,
   /// Take over the stored messages of an earlier queue of this name whose metadata was lost. Absent: false.
   pub adopt: Option<bool>,
+  /// How long an idempotency key is remembered, in milliseconds. Absent: 2 minutes.
+  pub dedup_window_ms: Option<i64>,
 }
 
 impl TQueueSpec {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8>(name: F1, partitions: F2, ttl_seconds: F3, configuration: F4, max_bytes: F5, when_full: F6, keep_unread: F7, adopt: F8) -> TQueueSpec where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i64>>, F4: Into<Option<BTreeMap<String, String>>>, F5: Into<Option<i64>>, F6: Into<Option<String>>, F7: Into<Option<bool>>, F8: Into<Option<bool>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9>(name: F1, partitions: F2, ttl_seconds: F3, configuration: F4, max_bytes: F5, when_full: F6, keep_unread: F7, adopt: F8, dedup_window_ms: F9) -> TQueueSpec where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i64>>, F4: Into<Option<BTreeMap<String, String>>>, F5: Into<Option<i64>>, F6: Into<Option<String>>, F7: Into<Option<bool>>, F8: Into<Option<bool>>, F9: Into<Option<i64>> {
     TQueueSpec {
       name: name.into(),
       partitions: partitions.into(),
@@ -1271,6 +1705,7 @@ impl TQueueSpec {
       when_full: when_full.into(),
       keep_unread: keep_unread.into(),
       adopt: adopt.into(),
+      dedup_window_ms: dedup_window_ms.into(),
     }
   }
 }
@@ -1286,6 +1721,7 @@ impl TSerializable for TQueueSpec {
     let mut f_6: Option<String> = None;
     let mut f_7: Option<bool> = None;
     let mut f_8: Option<bool> = None;
+    let mut f_9: Option<i64> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -1309,9 +1745,9 @@ impl TSerializable for TQueueSpec {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_10 = i_prot.read_string()?;
-            let map_val_11 = i_prot.read_string()?;
-            val.insert(map_key_10, map_val_11);
+            let map_key_12 = i_prot.read_string()?;
+            let map_val_13 = i_prot.read_string()?;
+            val.insert(map_key_12, map_val_13);
           }
           i_prot.read_map_end()?;
           f_4 = Some(val);
@@ -1332,6 +1768,10 @@ impl TSerializable for TQueueSpec {
           let val = i_prot.read_bool()?;
           f_8 = Some(val);
         },
+        9 => {
+          let val = i_prot.read_i64()?;
+          f_9 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -1348,6 +1788,7 @@ impl TSerializable for TQueueSpec {
       when_full: f_6,
       keep_unread: f_7,
       adopt: f_8,
+      dedup_window_ms: f_9,
     };
     Ok(ret)
   }
@@ -1399,6 +1840,11 @@ impl TSerializable for TQueueSpec {
       o_prot.write_bool(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.dedup_window_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("dedupWindowMs", TType::I64, 9))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -1415,6 +1861,7 @@ impl Default for TQueueSpec {
       when_full: Some("".to_owned()),
       keep_unread: Some(false),
       adopt: Some(false),
+      dedup_window_ms: Some(0),
     }
   }
 }
@@ -1441,10 +1888,12 @@ pub struct TQueueDescription {
   pub keep_unread: Option<bool>,
   /// What the store has of it, where that is HBase: table, regions, TTL, compression, attributes. Only in the answer of describeQueue.
   pub stored: Option<BTreeMap<String, String>>,
+  /// As in TQueueSpec.
+  pub dedup_window_ms: Option<i64>,
 }
 
 impl TQueueDescription {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11>(name: F1, partitions: F2, ttl_seconds: F3, state: F4, configuration: F5, created_ms: F6, notices: F7, max_bytes: F8, when_full: F9, keep_unread: F10, stored: F11) -> TQueueDescription where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i64>>, F4: Into<Option<String>>, F5: Into<Option<BTreeMap<String, String>>>, F6: Into<Option<i64>>, F7: Into<Option<Vec<String>>>, F8: Into<Option<i64>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<BTreeMap<String, String>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12>(name: F1, partitions: F2, ttl_seconds: F3, state: F4, configuration: F5, created_ms: F6, notices: F7, max_bytes: F8, when_full: F9, keep_unread: F10, stored: F11, dedup_window_ms: F12) -> TQueueDescription where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i64>>, F4: Into<Option<String>>, F5: Into<Option<BTreeMap<String, String>>>, F6: Into<Option<i64>>, F7: Into<Option<Vec<String>>>, F8: Into<Option<i64>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<BTreeMap<String, String>>>, F12: Into<Option<i64>> {
     TQueueDescription {
       name: name.into(),
       partitions: partitions.into(),
@@ -1457,6 +1906,7 @@ impl TQueueDescription {
       when_full: when_full.into(),
       keep_unread: keep_unread.into(),
       stored: stored.into(),
+      dedup_window_ms: dedup_window_ms.into(),
     }
   }
 }
@@ -1475,6 +1925,7 @@ impl TSerializable for TQueueDescription {
     let mut f_9: Option<String> = None;
     let mut f_10: Option<bool> = None;
     let mut f_11: Option<BTreeMap<String, String>> = None;
+    let mut f_12: Option<i64> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -1502,9 +1953,9 @@ impl TSerializable for TQueueDescription {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_12 = i_prot.read_string()?;
-            let map_val_13 = i_prot.read_string()?;
-            val.insert(map_key_12, map_val_13);
+            let map_key_14 = i_prot.read_string()?;
+            let map_val_15 = i_prot.read_string()?;
+            val.insert(map_key_14, map_val_15);
           }
           i_prot.read_map_end()?;
           f_5 = Some(val);
@@ -1517,8 +1968,8 @@ impl TSerializable for TQueueDescription {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_14 = i_prot.read_string()?;
-            val.push(list_elem_14);
+            let list_elem_16 = i_prot.read_string()?;
+            val.push(list_elem_16);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -1539,12 +1990,16 @@ impl TSerializable for TQueueDescription {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_15 = i_prot.read_string()?;
-            let map_val_16 = i_prot.read_string()?;
-            val.insert(map_key_15, map_val_16);
+            let map_key_17 = i_prot.read_string()?;
+            let map_val_18 = i_prot.read_string()?;
+            val.insert(map_key_17, map_val_18);
           }
           i_prot.read_map_end()?;
           f_11 = Some(val);
+        },
+        12 => {
+          let val = i_prot.read_i64()?;
+          f_12 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -1565,6 +2020,7 @@ impl TSerializable for TQueueDescription {
       when_full: f_9,
       keep_unread: f_10,
       stored: f_11,
+      dedup_window_ms: f_12,
     };
     Ok(ret)
   }
@@ -1640,6 +2096,11 @@ impl TSerializable for TQueueDescription {
       o_prot.write_map_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.dedup_window_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("dedupWindowMs", TType::I64, 12))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -1659,6 +2120,7 @@ impl Default for TQueueDescription {
       when_full: Some("".to_owned()),
       keep_unread: Some(false),
       stored: Some(BTreeMap::new()),
+      dedup_window_ms: Some(0),
     }
   }
 }
@@ -1679,10 +2141,12 @@ pub struct TSubscriberSpec {
   pub start_position: Option<String>,
   /// Option names and values as on the command line, without the dashes: "call-timeout" -> "5s".
   pub options: Option<BTreeMap<String, String>>,
+  /// Signing secrets for webhook addresses (whsec_...). Never returned by any method.
+  pub secrets: Option<Vec<String>>,
 }
 
 impl TSubscriberSpec {
-  pub fn new<F1, F2, F3, F4, F5, F6>(name: F1, addresses: F2, topics: F3, partitions: F4, start_position: F5, options: F6) -> TSubscriberSpec where F1: Into<Option<Text>>, F2: Into<Option<Vec<String>>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<String, String>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7>(name: F1, addresses: F2, topics: F3, partitions: F4, start_position: F5, options: F6, secrets: F7) -> TSubscriberSpec where F1: Into<Option<Text>>, F2: Into<Option<Vec<String>>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<String, String>>>, F7: Into<Option<Vec<String>>> {
     TSubscriberSpec {
       name: name.into(),
       addresses: addresses.into(),
@@ -1690,6 +2154,7 @@ impl TSubscriberSpec {
       partitions: partitions.into(),
       start_position: start_position.into(),
       options: options.into(),
+      secrets: secrets.into(),
     }
   }
 }
@@ -1703,6 +2168,7 @@ impl TSerializable for TSubscriberSpec {
     let mut f_4: Option<Vec<i16>> = Some(Vec::new());
     let mut f_5: Option<String> = None;
     let mut f_6: Option<BTreeMap<String, String>> = Some(BTreeMap::new());
+    let mut f_7: Option<Vec<String>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -1718,8 +2184,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_17 = i_prot.read_string()?;
-            val.push(list_elem_17);
+            let list_elem_19 = i_prot.read_string()?;
+            val.push(list_elem_19);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -1728,8 +2194,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_18 = i_prot.read_bytes()?;
-            val.push(list_elem_18);
+            let list_elem_20 = i_prot.read_bytes()?;
+            val.push(list_elem_20);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -1738,8 +2204,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_19 = i_prot.read_i16()?;
-            val.push(list_elem_19);
+            let list_elem_21 = i_prot.read_i16()?;
+            val.push(list_elem_21);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -1752,12 +2218,22 @@ impl TSerializable for TSubscriberSpec {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_20 = i_prot.read_string()?;
-            let map_val_21 = i_prot.read_string()?;
-            val.insert(map_key_20, map_val_21);
+            let map_key_22 = i_prot.read_string()?;
+            let map_val_23 = i_prot.read_string()?;
+            val.insert(map_key_22, map_val_23);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
+        },
+        7 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_24 = i_prot.read_string()?;
+            val.push(list_elem_24);
+          }
+          i_prot.read_list_end()?;
+          f_7 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -1773,6 +2249,7 @@ impl TSerializable for TSubscriberSpec {
       partitions: f_4,
       start_position: f_5,
       options: f_6,
+      secrets: f_7,
     };
     Ok(ret)
   }
@@ -1826,6 +2303,15 @@ impl TSerializable for TSubscriberSpec {
       o_prot.write_map_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.secrets {
+      o_prot.write_field_begin(&TFieldIdentifier::new("secrets", TType::List, 7))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -1840,6 +2326,7 @@ impl Default for TSubscriberSpec {
       partitions: Some(Vec::new()),
       start_position: Some("".to_owned()),
       options: Some(BTreeMap::new()),
+      secrets: Some(Vec::new()),
     }
   }
 }
@@ -2265,8 +2752,8 @@ impl TSerializable for TMessageStanding {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCallDetails> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_22 = TCallDetails::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_22);
+            let list_elem_25 = TCallDetails::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_25);
           }
           i_prot.read_list_end()?;
           f_13 = Some(val);
@@ -2472,8 +2959,8 @@ impl TSerializable for TExplanation {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageStanding> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_23 = TMessageStanding::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_23);
+            let list_elem_26 = TMessageStanding::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_26);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -2671,10 +3158,16 @@ pub struct TSubscriptionStatus {
   pub blocked_keys: Option<Vec<Vec<u8>>>,
   /// Connections in use, over all endpoints.
   pub connections: Option<i32>,
+  /// The options in effect, named as in TSubscriberSpec.
+  pub options: Option<BTreeMap<String, String>>,
+  /// The average duration of recent calls, in milliseconds.
+  pub call_latency_ms: Option<OrderedFloat<f64>>,
+  /// The endpoints that were configured, as opposed to registered.
+  pub addresses: Option<Vec<String>>,
 }
 
 impl TSubscriptionStatus {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19>(name: F1, state: F2, endpoints: F3, topics: F4, lag_messages: F5, lag_exact: F6, lag_seconds: F7, in_flight: F8, attempts: F9, delivered: F10, failed: F11, expired_messages: F12, dead_lettered: F13, last_error: F14, last_error_time: F15, checkpoints: F16, warnings: F17, blocked_keys: F18, connections: F19) -> TSubscriptionStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<Vec<Vec<u8>>>>, F5: Into<Option<i64>>, F6: Into<Option<bool>>, F7: Into<Option<OrderedFloat<f64>>>, F8: Into<Option<i64>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<i64>>, F13: Into<Option<i64>>, F14: Into<Option<String>>, F15: Into<Option<String>>, F16: Into<Option<Vec<TCheckpoint>>>, F17: Into<Option<Vec<String>>>, F18: Into<Option<Vec<Vec<u8>>>>, F19: Into<Option<i32>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20, F21, F22>(name: F1, state: F2, endpoints: F3, topics: F4, lag_messages: F5, lag_exact: F6, lag_seconds: F7, in_flight: F8, attempts: F9, delivered: F10, failed: F11, expired_messages: F12, dead_lettered: F13, last_error: F14, last_error_time: F15, checkpoints: F16, warnings: F17, blocked_keys: F18, connections: F19, options: F20, call_latency_ms: F21, addresses: F22) -> TSubscriptionStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<Vec<Vec<u8>>>>, F5: Into<Option<i64>>, F6: Into<Option<bool>>, F7: Into<Option<OrderedFloat<f64>>>, F8: Into<Option<i64>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<i64>>, F13: Into<Option<i64>>, F14: Into<Option<String>>, F15: Into<Option<String>>, F16: Into<Option<Vec<TCheckpoint>>>, F17: Into<Option<Vec<String>>>, F18: Into<Option<Vec<Vec<u8>>>>, F19: Into<Option<i32>>, F20: Into<Option<BTreeMap<String, String>>>, F21: Into<Option<OrderedFloat<f64>>>, F22: Into<Option<Vec<String>>> {
     TSubscriptionStatus {
       name: name.into(),
       state: state.into(),
@@ -2695,6 +3188,9 @@ impl TSubscriptionStatus {
       warnings: warnings.into(),
       blocked_keys: blocked_keys.into(),
       connections: connections.into(),
+      options: options.into(),
+      call_latency_ms: call_latency_ms.into(),
+      addresses: addresses.into(),
     }
   }
 }
@@ -2721,6 +3217,9 @@ impl TSerializable for TSubscriptionStatus {
     let mut f_17: Option<Vec<String>> = None;
     let mut f_18: Option<Vec<Vec<u8>>> = None;
     let mut f_19: Option<i32> = None;
+    let mut f_20: Option<BTreeMap<String, String>> = None;
+    let mut f_21: Option<OrderedFloat<f64>> = None;
+    let mut f_22: Option<Vec<String>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -2740,8 +3239,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_24 = i_prot.read_string()?;
-            val.push(list_elem_24);
+            let list_elem_27 = i_prot.read_string()?;
+            val.push(list_elem_27);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -2750,8 +3249,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_25 = i_prot.read_bytes()?;
-            val.push(list_elem_25);
+            let list_elem_28 = i_prot.read_bytes()?;
+            val.push(list_elem_28);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -2804,8 +3303,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCheckpoint> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_26 = TCheckpoint::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_26);
+            let list_elem_29 = TCheckpoint::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_29);
           }
           i_prot.read_list_end()?;
           f_16 = Some(val);
@@ -2814,8 +3313,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_27 = i_prot.read_string()?;
-            val.push(list_elem_27);
+            let list_elem_30 = i_prot.read_string()?;
+            val.push(list_elem_30);
           }
           i_prot.read_list_end()?;
           f_17 = Some(val);
@@ -2824,8 +3323,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_28 = i_prot.read_bytes()?;
-            val.push(list_elem_28);
+            let list_elem_31 = i_prot.read_bytes()?;
+            val.push(list_elem_31);
           }
           i_prot.read_list_end()?;
           f_18 = Some(val);
@@ -2833,6 +3332,31 @@ impl TSerializable for TSubscriptionStatus {
         19 => {
           let val = i_prot.read_i32()?;
           f_19 = Some(val);
+        },
+        20 => {
+          let map_ident = i_prot.read_map_begin()?;
+          let mut val: BTreeMap<String, String> = BTreeMap::new();
+          for _ in 0..map_ident.size {
+            let map_key_32 = i_prot.read_string()?;
+            let map_val_33 = i_prot.read_string()?;
+            val.insert(map_key_32, map_val_33);
+          }
+          i_prot.read_map_end()?;
+          f_20 = Some(val);
+        },
+        21 => {
+          let val = OrderedFloat::from(i_prot.read_double()?);
+          f_21 = Some(val);
+        },
+        22 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_34 = i_prot.read_string()?;
+            val.push(list_elem_34);
+          }
+          i_prot.read_list_end()?;
+          f_22 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -2861,6 +3385,9 @@ impl TSerializable for TSubscriptionStatus {
       warnings: f_17,
       blocked_keys: f_18,
       connections: f_19,
+      options: f_20,
+      call_latency_ms: f_21,
+      addresses: f_22,
     };
     Ok(ret)
   }
@@ -2982,6 +3509,30 @@ impl TSerializable for TSubscriptionStatus {
       o_prot.write_i32(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.options {
+      o_prot.write_field_begin(&TFieldIdentifier::new("options", TType::Map, 20))?;
+      o_prot.write_map_begin(&TMapIdentifier::new(TType::String, TType::String, fld_var.len() as i32))?;
+      for (k, v) in fld_var {
+        o_prot.write_string(k)?;
+        o_prot.write_string(v)?;
+      }
+      o_prot.write_map_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.call_latency_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("callLatencyMs", TType::Double, 21))?;
+      o_prot.write_double(fld_var.into())?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.addresses {
+      o_prot.write_field_begin(&TFieldIdentifier::new("addresses", TType::List, 22))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3009,6 +3560,9 @@ impl Default for TSubscriptionStatus {
       warnings: Some(Vec::new()),
       blocked_keys: Some(Vec::new()),
       connections: Some(0),
+      options: Some(BTreeMap::new()),
+      call_latency_ms: Some(OrderedFloat::from(0.0)),
+      addresses: Some(Vec::new()),
     }
   }
 }
@@ -3190,16 +3744,21 @@ pub struct TQueueStatus {
   pub subscriptions: Option<Vec<TSubscriptionStatus>>,
   /// Conditions that need an operator's attention, as sentences.
   pub warnings: Option<Vec<String>>,
+  /// Delayed messages that have not entered their partitions yet.
+  pub delayed_messages: Option<i64>,
+  pub delayed_bytes: Option<i64>,
 }
 
 impl TQueueStatus {
-  pub fn new<F1, F2, F3, F4, F5>(name: F1, state: F2, partitions: F3, subscriptions: F4, warnings: F5) -> TQueueStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<TPartitionStatus>>>, F4: Into<Option<Vec<TSubscriptionStatus>>>, F5: Into<Option<Vec<String>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7>(name: F1, state: F2, partitions: F3, subscriptions: F4, warnings: F5, delayed_messages: F6, delayed_bytes: F7) -> TQueueStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<TPartitionStatus>>>, F4: Into<Option<Vec<TSubscriptionStatus>>>, F5: Into<Option<Vec<String>>>, F6: Into<Option<i64>>, F7: Into<Option<i64>> {
     TQueueStatus {
       name: name.into(),
       state: state.into(),
       partitions: partitions.into(),
       subscriptions: subscriptions.into(),
       warnings: warnings.into(),
+      delayed_messages: delayed_messages.into(),
+      delayed_bytes: delayed_bytes.into(),
     }
   }
 }
@@ -3212,6 +3771,8 @@ impl TSerializable for TQueueStatus {
     let mut f_3: Option<Vec<TPartitionStatus>> = Some(Vec::new());
     let mut f_4: Option<Vec<TSubscriptionStatus>> = Some(Vec::new());
     let mut f_5: Option<Vec<String>> = None;
+    let mut f_6: Option<i64> = None;
+    let mut f_7: Option<i64> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -3231,8 +3792,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPartitionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_29 = TPartitionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_29);
+            let list_elem_35 = TPartitionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_35);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -3241,8 +3802,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_30 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_30);
+            let list_elem_36 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_36);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -3251,11 +3812,19 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_31 = i_prot.read_string()?;
-            val.push(list_elem_31);
+            let list_elem_37 = i_prot.read_string()?;
+            val.push(list_elem_37);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
+        },
+        6 => {
+          let val = i_prot.read_i64()?;
+          f_6 = Some(val);
+        },
+        7 => {
+          let val = i_prot.read_i64()?;
+          f_7 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -3270,6 +3839,8 @@ impl TSerializable for TQueueStatus {
       partitions: f_3,
       subscriptions: f_4,
       warnings: f_5,
+      delayed_messages: f_6,
+      delayed_bytes: f_7,
     };
     Ok(ret)
   }
@@ -3313,6 +3884,16 @@ impl TSerializable for TQueueStatus {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.delayed_messages {
+      o_prot.write_field_begin(&TFieldIdentifier::new("delayedMessages", TType::I64, 6))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.delayed_bytes {
+      o_prot.write_field_begin(&TFieldIdentifier::new("delayedBytes", TType::I64, 7))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3326,6 +3907,8 @@ impl Default for TQueueStatus {
       partitions: Some(Vec::new()),
       subscriptions: Some(Vec::new()),
       warnings: Some(Vec::new()),
+      delayed_messages: Some(0),
+      delayed_bytes: Some(0),
     }
   }
 }
@@ -3480,16 +4063,24 @@ pub struct TQueueSummary {
   pub offline: Option<i32>,
   pub subscriptions: Option<i32>,
   pub lag_messages: Option<i64>,
+  /// Messages stored and delivered since the brokers opened the queue. Sample them to get rates.
+  pub put_messages: Option<i64>,
+  pub delivered_messages: Option<i64>,
+  /// Subscriptions that need attention, without their checkpoints.
+  pub unhealthy: Option<Vec<TSubscriptionStatus>>,
 }
 
 impl TQueueSummary {
-  pub fn new<F1, F2, F3, F4, F5>(name: F1, partitions: F2, offline: F3, subscriptions: F4, lag_messages: F5) -> TQueueSummary where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i32>>, F4: Into<Option<i32>>, F5: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8>(name: F1, partitions: F2, offline: F3, subscriptions: F4, lag_messages: F5, put_messages: F6, delivered_messages: F7, unhealthy: F8) -> TQueueSummary where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i32>>, F4: Into<Option<i32>>, F5: Into<Option<i64>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<Vec<TSubscriptionStatus>>> {
     TQueueSummary {
       name: name.into(),
       partitions: partitions.into(),
       offline: offline.into(),
       subscriptions: subscriptions.into(),
       lag_messages: lag_messages.into(),
+      put_messages: put_messages.into(),
+      delivered_messages: delivered_messages.into(),
+      unhealthy: unhealthy.into(),
     }
   }
 }
@@ -3502,6 +4093,9 @@ impl TSerializable for TQueueSummary {
     let mut f_3: Option<i32> = Some(0);
     let mut f_4: Option<i32> = Some(0);
     let mut f_5: Option<i64> = Some(0);
+    let mut f_6: Option<i64> = None;
+    let mut f_7: Option<i64> = None;
+    let mut f_8: Option<Vec<TSubscriptionStatus>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -3529,6 +4123,24 @@ impl TSerializable for TQueueSummary {
           let val = i_prot.read_i64()?;
           f_5 = Some(val);
         },
+        6 => {
+          let val = i_prot.read_i64()?;
+          f_6 = Some(val);
+        },
+        7 => {
+          let val = i_prot.read_i64()?;
+          f_7 = Some(val);
+        },
+        8 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_38 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_38);
+          }
+          i_prot.read_list_end()?;
+          f_8 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -3542,6 +4154,9 @@ impl TSerializable for TQueueSummary {
       offline: f_3,
       subscriptions: f_4,
       lag_messages: f_5,
+      put_messages: f_6,
+      delivered_messages: f_7,
+      unhealthy: f_8,
     };
     Ok(ret)
   }
@@ -3573,6 +4188,25 @@ impl TSerializable for TQueueSummary {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.put_messages {
+      o_prot.write_field_begin(&TFieldIdentifier::new("putMessages", TType::I64, 6))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.delivered_messages {
+      o_prot.write_field_begin(&TFieldIdentifier::new("deliveredMessages", TType::I64, 7))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.unhealthy {
+      o_prot.write_field_begin(&TFieldIdentifier::new("unhealthy", TType::List, 8))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3586,6 +4220,9 @@ impl Default for TQueueSummary {
       offline: Some(0),
       subscriptions: Some(0),
       lag_messages: Some(0),
+      put_messages: Some(0),
+      delivered_messages: Some(0),
+      unhealthy: Some(Vec::new()),
     }
   }
 }
@@ -3633,8 +4270,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBrokerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_32 = TBrokerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_32);
+            let list_elem_39 = TBrokerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_39);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -3643,8 +4280,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueSummary> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_33 = TQueueSummary::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_33);
+            let list_elem_40 = TQueueSummary::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_40);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -3657,8 +4294,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_34 = i_prot.read_string()?;
-            val.push(list_elem_34);
+            let list_elem_41 = i_prot.read_string()?;
+            val.push(list_elem_41);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -3769,8 +4406,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_35 = i_prot.read_i16()?;
-            val.push(list_elem_35);
+            let list_elem_42 = i_prot.read_i16()?;
+            val.push(list_elem_42);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -3815,6 +4452,391 @@ impl Default for TLostPartitions {
     TLostPartitions{
       queue_name: Some(Vec::new()),
       partitions: Some(Vec::new()),
+    }
+  }
+}
+
+//
+// TQueueChanges
+//
+
+/// New settings for a queue, as in TQueueSpec. Absent fields keep their values.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TQueueChanges {
+  /// Can only grow.
+  pub partitions: Option<i32>,
+  pub ttl_seconds: Option<i64>,
+  /// 0 removes the limit.
+  pub max_bytes: Option<i64>,
+  pub when_full: Option<String>,
+  pub keep_unread: Option<bool>,
+  pub dedup_window_ms: Option<i64>,
+}
+
+impl TQueueChanges {
+  pub fn new<F1, F2, F3, F4, F5, F6>(partitions: F1, ttl_seconds: F2, max_bytes: F3, when_full: F4, keep_unread: F5, dedup_window_ms: F6) -> TQueueChanges where F1: Into<Option<i32>>, F2: Into<Option<i64>>, F3: Into<Option<i64>>, F4: Into<Option<String>>, F5: Into<Option<bool>>, F6: Into<Option<i64>> {
+    TQueueChanges {
+      partitions: partitions.into(),
+      ttl_seconds: ttl_seconds.into(),
+      max_bytes: max_bytes.into(),
+      when_full: when_full.into(),
+      keep_unread: keep_unread.into(),
+      dedup_window_ms: dedup_window_ms.into(),
+    }
+  }
+}
+
+impl TSerializable for TQueueChanges {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TQueueChanges> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<i32> = None;
+    let mut f_2: Option<i64> = None;
+    let mut f_3: Option<i64> = None;
+    let mut f_4: Option<String> = None;
+    let mut f_5: Option<bool> = None;
+    let mut f_6: Option<i64> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_i32()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i64()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i64()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_string()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_bool()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let val = i_prot.read_i64()?;
+          f_6 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TQueueChanges {
+      partitions: f_1,
+      ttl_seconds: f_2,
+      max_bytes: f_3,
+      when_full: f_4,
+      keep_unread: f_5,
+      dedup_window_ms: f_6,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TQueueChanges");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.partitions {
+      o_prot.write_field_begin(&TFieldIdentifier::new("partitions", TType::I32, 1))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.ttl_seconds {
+      o_prot.write_field_begin(&TFieldIdentifier::new("ttlSeconds", TType::I64, 2))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.max_bytes {
+      o_prot.write_field_begin(&TFieldIdentifier::new("maxBytes", TType::I64, 3))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.when_full {
+      o_prot.write_field_begin(&TFieldIdentifier::new("whenFull", TType::String, 4))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.keep_unread {
+      o_prot.write_field_begin(&TFieldIdentifier::new("keepUnread", TType::Bool, 5))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.dedup_window_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("dedupWindowMs", TType::I64, 6))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TQueueChanges {
+  fn default() -> Self {
+    TQueueChanges{
+      partitions: Some(0),
+      ttl_seconds: Some(0),
+      max_bytes: Some(0),
+      when_full: Some("".to_owned()),
+      keep_unread: Some(false),
+      dedup_window_ms: Some(0),
+    }
+  }
+}
+
+//
+// TSubscriberChanges
+//
+
+/// New settings for a subscriber, as in TSubscriberSpec. Absent fields keep their values; a list replaces the old one.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TSubscriberChanges {
+  pub addresses: Option<Vec<String>>,
+  pub topics: Option<Vec<Vec<u8>>>,
+  pub options: Option<BTreeMap<String, String>>,
+  pub secrets: Option<Vec<String>>,
+}
+
+impl TSubscriberChanges {
+  pub fn new<F1, F2, F3, F4>(addresses: F1, topics: F2, options: F3, secrets: F4) -> TSubscriberChanges where F1: Into<Option<Vec<String>>>, F2: Into<Option<Vec<Vec<u8>>>>, F3: Into<Option<BTreeMap<String, String>>>, F4: Into<Option<Vec<String>>> {
+    TSubscriberChanges {
+      addresses: addresses.into(),
+      topics: topics.into(),
+      options: options.into(),
+      secrets: secrets.into(),
+    }
+  }
+}
+
+impl TSerializable for TSubscriberChanges {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TSubscriberChanges> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Vec<String>> = None;
+    let mut f_2: Option<Vec<Vec<u8>>> = None;
+    let mut f_3: Option<BTreeMap<String, String>> = None;
+    let mut f_4: Option<Vec<String>> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_43 = i_prot.read_string()?;
+            val.push(list_elem_43);
+          }
+          i_prot.read_list_end()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_44 = i_prot.read_bytes()?;
+            val.push(list_elem_44);
+          }
+          i_prot.read_list_end()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let map_ident = i_prot.read_map_begin()?;
+          let mut val: BTreeMap<String, String> = BTreeMap::new();
+          for _ in 0..map_ident.size {
+            let map_key_45 = i_prot.read_string()?;
+            let map_val_46 = i_prot.read_string()?;
+            val.insert(map_key_45, map_val_46);
+          }
+          i_prot.read_map_end()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_47 = i_prot.read_string()?;
+            val.push(list_elem_47);
+          }
+          i_prot.read_list_end()?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TSubscriberChanges {
+      addresses: f_1,
+      topics: f_2,
+      options: f_3,
+      secrets: f_4,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TSubscriberChanges");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.addresses {
+      o_prot.write_field_begin(&TFieldIdentifier::new("addresses", TType::List, 1))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.topics {
+      o_prot.write_field_begin(&TFieldIdentifier::new("topics", TType::List, 2))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_bytes(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.options {
+      o_prot.write_field_begin(&TFieldIdentifier::new("options", TType::Map, 3))?;
+      o_prot.write_map_begin(&TMapIdentifier::new(TType::String, TType::String, fld_var.len() as i32))?;
+      for (k, v) in fld_var {
+        o_prot.write_string(k)?;
+        o_prot.write_string(v)?;
+      }
+      o_prot.write_map_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.secrets {
+      o_prot.write_field_begin(&TFieldIdentifier::new("secrets", TType::List, 4))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TSubscriberChanges {
+  fn default() -> Self {
+    TSubscriberChanges{
+      addresses: Some(Vec::new()),
+      topics: Some(Vec::new()),
+      options: Some(BTreeMap::new()),
+      secrets: Some(Vec::new()),
+    }
+  }
+}
+
+//
+// TSeekPreview
+//
+
+/// The effect that a seek would have.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TSeekPreview {
+  /// Messages that would be delivered again.
+  pub replayed: Option<i64>,
+  /// Messages that would never be delivered.
+  pub skipped: Option<i64>,
+  /// False: the counts are upper bounds.
+  pub exact: Option<bool>,
+}
+
+impl TSeekPreview {
+  pub fn new<F1, F2, F3>(replayed: F1, skipped: F2, exact: F3) -> TSeekPreview where F1: Into<Option<i64>>, F2: Into<Option<i64>>, F3: Into<Option<bool>> {
+    TSeekPreview {
+      replayed: replayed.into(),
+      skipped: skipped.into(),
+      exact: exact.into(),
+    }
+  }
+}
+
+impl TSerializable for TSeekPreview {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TSeekPreview> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<i64> = Some(0);
+    let mut f_2: Option<i64> = Some(0);
+    let mut f_3: Option<bool> = Some(false);
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_i64()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i64()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bool()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TSeekPreview {
+      replayed: f_1,
+      skipped: f_2,
+      exact: f_3,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TSeekPreview");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.replayed {
+      o_prot.write_field_begin(&TFieldIdentifier::new("replayed", TType::I64, 1))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.skipped {
+      o_prot.write_field_begin(&TFieldIdentifier::new("skipped", TType::I64, 2))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.exact {
+      o_prot.write_field_begin(&TFieldIdentifier::new("exact", TType::Bool, 3))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TSeekPreview {
+  fn default() -> Self {
+    TSeekPreview{
+      replayed: Some(0),
+      skipped: Some(0),
+      exact: Some(false),
     }
   }
 }
@@ -4113,8 +5135,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_36 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_36);
+            let list_elem_48 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_48);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -4252,6 +5274,14 @@ pub trait THQueueServiceSyncClient {
   fn unsubscribe(&mut self, registration_i_d: i64) -> thrift::Result<()>;
   /// What the scanner has passed over. For those who have to know that they read everything: ask behind the list, on the same connection.
   fn message_scanner_report(&mut self, id: ScannerID) -> thrift::Result<TScanReport>;
+  /// Identifies the caller for the rest of this connection. Not needed with a client certificate.
+  fn authenticate(&mut self, token: String) -> thrift::Result<()>;
+  /// Stores messages, with optional key partitioning, deduplication and delay. Durable when it returns.
+  fn publish(&mut self, queue_name: Text, request: TPublishRequest) -> thrift::Result<TPublishResult>;
+  /// Up to `limit` pending delayed puts, earliest first. `afterHandle` is the last handle of the previous page, or empty.
+  fn list_delayed(&mut self, queue_name: Text, after_handle: String, limit: i32) -> thrift::Result<Vec<TDelayedPut>>;
+  /// Cancels a delayed put. NOT_FOUND: it was already released or cancelled.
+  fn cancel_delayed(&mut self, queue_name: Text, handle: String) -> thrift::Result<()>;
 }
 
 pub trait THQueueServiceSyncClientMarker {}
@@ -4737,6 +5767,114 @@ impl <C: TThriftClient + THQueueServiceSyncClientMarker> THQueueServiceSyncClien
       result.ok_or()
     }
   }
+  fn authenticate(&mut self, token: String) -> thrift::Result<()> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("authenticate", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServiceAuthenticateArgs { token };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("authenticate", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServiceAuthenticateResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn publish(&mut self, queue_name: Text, request: TPublishRequest) -> thrift::Result<TPublishResult> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("publish", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServicePublishArgs { queue_name, request };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("publish", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServicePublishResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn list_delayed(&mut self, queue_name: Text, after_handle: String, limit: i32) -> thrift::Result<Vec<TDelayedPut>> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("listDelayed", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServiceListDelayedArgs { queue_name, after_handle, limit };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("listDelayed", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServiceListDelayedResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn cancel_delayed(&mut self, queue_name: Text, handle: String) -> thrift::Result<()> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("cancelDelayed", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServiceCancelDelayedArgs { queue_name, handle };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("cancelDelayed", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServiceCancelDelayedResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -4781,6 +5919,14 @@ pub trait HQueueServiceSyncHandler {
   fn handle_unsubscribe(&self, registration_i_d: i64) -> thrift::Result<()>;
   /// What the scanner has passed over. For those who have to know that they read everything: ask behind the list, on the same connection.
   fn handle_message_scanner_report(&self, id: ScannerID) -> thrift::Result<TScanReport>;
+  /// Identifies the caller for the rest of this connection. Not needed with a client certificate.
+  fn handle_authenticate(&self, token: String) -> thrift::Result<()>;
+  /// Stores messages, with optional key partitioning, deduplication and delay. Durable when it returns.
+  fn handle_publish(&self, queue_name: Text, request: TPublishRequest) -> thrift::Result<TPublishResult>;
+  /// Up to `limit` pending delayed puts, earliest first. `afterHandle` is the last handle of the previous page, or empty.
+  fn handle_list_delayed(&self, queue_name: Text, after_handle: String, limit: i32) -> thrift::Result<Vec<TDelayedPut>>;
+  /// Cancels a delayed put. NOT_FOUND: it was already released or cancelled.
+  fn handle_cancel_delayed(&self, queue_name: Text, handle: String) -> thrift::Result<()>;
 }
 
 pub struct HQueueServiceSyncProcessor<H: HQueueServiceSyncHandler> {
@@ -4843,6 +5989,18 @@ impl <H: HQueueServiceSyncHandler> HQueueServiceSyncProcessor<H> {
   }
   fn process_message_scanner_report(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueServiceProcessFunctions::process_message_scanner_report(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_authenticate(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_authenticate(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_publish(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_publish(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_list_delayed(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_list_delayed(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_cancel_delayed(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_cancel_delayed(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -5869,6 +7027,246 @@ impl THQueueServiceProcessFunctions {
       },
     }
   }
+  pub fn process_authenticate<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueServiceAuthenticateArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_authenticate(args.token) {
+      Ok(_) => {
+        let message_ident = TMessageIdentifier::new("authenticate", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServiceAuthenticateResult { error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServiceAuthenticateResult{ error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("authenticate", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("authenticate", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("authenticate", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("authenticate", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_publish<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueServicePublishArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_publish(args.queue_name, args.request) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("publish", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServicePublishResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServicePublishResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("publish", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("publish", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("publish", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("publish", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_list_delayed<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueServiceListDelayedArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_list_delayed(args.queue_name, args.after_handle, args.limit) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("listDelayed", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServiceListDelayedResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServiceListDelayedResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("listDelayed", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("listDelayed", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("listDelayed", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("listDelayed", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_cancel_delayed<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueServiceCancelDelayedArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_cancel_delayed(args.queue_name, args.handle) {
+      Ok(_) => {
+        let message_ident = TMessageIdentifier::new("cancelDelayed", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServiceCancelDelayedResult { error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServiceCancelDelayedResult{ error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("cancelDelayed", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("cancelDelayed", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("cancelDelayed", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("cancelDelayed", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> {
@@ -5925,6 +7323,18 @@ impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> 
       },
       "messageScannerReport" => {
         self.process_message_scanner_report(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "authenticate" => {
+        self.process_authenticate(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "publish" => {
+        self.process_publish(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "listDelayed" => {
+        self.process_list_delayed(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "cancelDelayed" => {
+        self.process_cancel_delayed(message_ident.sequence_number, i_prot, o_prot)
       },
       method => {
         Err(
@@ -6314,8 +7724,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_37 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_37);
+            let list_elem_49 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_49);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -6608,8 +8018,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_38 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_38);
+            let list_elem_50 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_50);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -6865,8 +8275,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_39 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_39);
+            let list_elem_51 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_51);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -7055,8 +8465,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_40 = i_prot.read_bytes()?;
-            val.push(list_elem_40);
+            let list_elem_52 = i_prot.read_bytes()?;
+            val.push(list_elem_52);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -7190,8 +8600,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_41 = i_prot.read_bytes()?;
-            val.push(list_elem_41);
+            let list_elem_53 = i_prot.read_bytes()?;
+            val.push(list_elem_53);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -7271,8 +8681,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_42 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_42);
+            let list_elem_54 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_54);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -8146,6 +9556,518 @@ impl HQueueServiceMessageScannerReportResult {
 }
 
 //
+// HQueueServiceAuthenticateArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceAuthenticateArgs {
+  token: String,
+}
+
+impl HQueueServiceAuthenticateArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceAuthenticateArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<String> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_string()?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueServiceAuthenticateArgs.token", &f_1)?;
+    let ret = HQueueServiceAuthenticateArgs {
+      token: f_1.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("authenticate_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("token", TType::String, 1))?;
+    o_prot.write_string(&self.token)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceAuthenticateResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceAuthenticateResult {
+  error: Option<HQueueError>,
+}
+
+impl HQueueServiceAuthenticateResult {
+  fn ok_or(self) -> thrift::Result<()> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else {
+      Ok(())
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceAuthenticateResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServiceAuthenticateResult {
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServiceAuthenticateResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServicePublishArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServicePublishArgs {
+  queue_name: Text,
+  request: TPublishRequest,
+}
+
+impl HQueueServicePublishArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePublishArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<TPublishRequest> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = TPublishRequest::read_from_in_protocol(i_prot)?;
+          f_2 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueServicePublishArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueServicePublishArgs.request", &f_2)?;
+    let ret = HQueueServicePublishArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      request: f_2.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("publish_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("request", TType::Struct, 2))?;
+    self.request.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServicePublishResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServicePublishResult {
+  result_value: Option<TPublishResult>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueServicePublishResult {
+  fn ok_or(self) -> thrift::Result<TPublishResult> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueServicePublish"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePublishResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TPublishResult> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TPublishResult::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServicePublishResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServicePublishResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceListDelayedArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceListDelayedArgs {
+  queue_name: Text,
+  after_handle: String,
+  limit: i32,
+}
+
+impl HQueueServiceListDelayedArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceListDelayedArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<String> = None;
+    let mut f_3: Option<i32> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_string()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i32()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueServiceListDelayedArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueServiceListDelayedArgs.after_handle", &f_2)?;
+    verify_required_field_exists("HQueueServiceListDelayedArgs.limit", &f_3)?;
+    let ret = HQueueServiceListDelayedArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      after_handle: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      limit: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("listDelayed_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("afterHandle", TType::String, 2))?;
+    o_prot.write_string(&self.after_handle)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("limit", TType::I32, 3))?;
+    o_prot.write_i32(self.limit)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceListDelayedResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceListDelayedResult {
+  result_value: Option<Vec<TDelayedPut>>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueServiceListDelayedResult {
+  fn ok_or(self) -> thrift::Result<Vec<TDelayedPut>> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueServiceListDelayed"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceListDelayedResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<Vec<TDelayedPut>> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_55 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_55);
+          }
+          i_prot.read_list_end()?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServiceListDelayedResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServiceListDelayedResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::List, 0))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceCancelDelayedArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceCancelDelayedArgs {
+  queue_name: Text,
+  handle: String,
+}
+
+impl HQueueServiceCancelDelayedArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCancelDelayedArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<String> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_string()?;
+          f_2 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueServiceCancelDelayedArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueServiceCancelDelayedArgs.handle", &f_2)?;
+    let ret = HQueueServiceCancelDelayedArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      handle: f_2.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("cancelDelayed_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("handle", TType::String, 2))?;
+    o_prot.write_string(&self.handle)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceCancelDelayedResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceCancelDelayedResult {
+  error: Option<HQueueError>,
+}
+
+impl HQueueServiceCancelDelayedResult {
+  fn ok_or(self) -> thrift::Result<()> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else {
+      Ok(())
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCancelDelayedResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServiceCancelDelayedResult {
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServiceCancelDelayedResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
 // HQueueAdminService service client
 //
 
@@ -8193,6 +10115,12 @@ pub trait THQueueAdminServiceSyncClient {
   /// Removes a broker that is permanently down and reassigns its partitions. Messages in its log are lost: the partitions restart empty, and
   /// their ids keep rising. Returns those partitions. With dryRun nothing is changed.
   fn decommission_broker(&mut self, broker: String, dry_run: bool) -> thrift::Result<Vec<TLostPartitions>>;
+  /// Changes a queue while it is in use. Returns the consequences, such as messages that expire, as sentences. With dryRun nothing is changed.
+  fn alter_queue(&mut self, queue_name: Text, changes: TQueueChanges, dry_run: bool) -> thrift::Result<Vec<String>>;
+  /// Like setSubscriber, but can also change addresses, topics and secrets. Checkpoints are kept.
+  fn update_subscriber(&mut self, queue_name: Text, subscriber: Text, changes: TSubscriberChanges) -> thrift::Result<()>;
+  /// Counts what seekSubscriber would replay and skip. Changes nothing.
+  fn preview_seek(&mut self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<TSeekPreview>;
 }
 
 pub trait THQueueAdminServiceSyncClientMarker {}
@@ -8840,6 +10768,87 @@ impl <C: TThriftClient + THQueueAdminServiceSyncClientMarker> THQueueAdminServic
       result.ok_or()
     }
   }
+  fn alter_queue(&mut self, queue_name: Text, changes: TQueueChanges, dry_run: bool) -> thrift::Result<Vec<String>> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("alterQueue", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceAlterQueueArgs { queue_name, changes, dry_run };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("alterQueue", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceAlterQueueResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn update_subscriber(&mut self, queue_name: Text, subscriber: Text, changes: TSubscriberChanges) -> thrift::Result<()> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("updateSubscriber", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceUpdateSubscriberArgs { queue_name, subscriber, changes };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("updateSubscriber", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceUpdateSubscriberResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn preview_seek(&mut self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<TSeekPreview> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("previewSeek", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServicePreviewSeekArgs { queue_name, subscriber, position, partitions };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("previewSeek", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServicePreviewSeekResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -8890,6 +10899,12 @@ pub trait HQueueAdminServiceSyncHandler {
   /// Removes a broker that is permanently down and reassigns its partitions. Messages in its log are lost: the partitions restart empty, and
   /// their ids keep rising. Returns those partitions. With dryRun nothing is changed.
   fn handle_decommission_broker(&self, broker: String, dry_run: bool) -> thrift::Result<Vec<TLostPartitions>>;
+  /// Changes a queue while it is in use. Returns the consequences, such as messages that expire, as sentences. With dryRun nothing is changed.
+  fn handle_alter_queue(&self, queue_name: Text, changes: TQueueChanges, dry_run: bool) -> thrift::Result<Vec<String>>;
+  /// Like setSubscriber, but can also change addresses, topics and secrets. Checkpoints are kept.
+  fn handle_update_subscriber(&self, queue_name: Text, subscriber: Text, changes: TSubscriberChanges) -> thrift::Result<()>;
+  /// Counts what seekSubscriber would replay and skip. Changes nothing.
+  fn handle_preview_seek(&self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<TSeekPreview>;
 }
 
 pub struct HQueueAdminServiceSyncProcessor<H: HQueueAdminServiceSyncHandler> {
@@ -8970,6 +10985,15 @@ impl <H: HQueueAdminServiceSyncHandler> HQueueAdminServiceSyncProcessor<H> {
   }
   fn process_decommission_broker(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_decommission_broker(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_alter_queue(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_alter_queue(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_update_subscriber(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_update_subscriber(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_preview_seek(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_preview_seek(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -10356,6 +12380,186 @@ impl THQueueAdminServiceProcessFunctions {
       },
     }
   }
+  pub fn process_alter_queue<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceAlterQueueArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_alter_queue(args.queue_name, args.changes, args.dry_run) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("alterQueue", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceAlterQueueResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceAlterQueueResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("alterQueue", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("alterQueue", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("alterQueue", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("alterQueue", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_update_subscriber<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceUpdateSubscriberArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_update_subscriber(args.queue_name, args.subscriber, args.changes) {
+      Ok(_) => {
+        let message_ident = TMessageIdentifier::new("updateSubscriber", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceUpdateSubscriberResult { error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceUpdateSubscriberResult{ error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("updateSubscriber", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("updateSubscriber", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("updateSubscriber", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("updateSubscriber", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_preview_seek<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServicePreviewSeekArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_preview_seek(args.queue_name, args.subscriber, args.position, args.partitions) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("previewSeek", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServicePreviewSeekResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServicePreviewSeekResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("previewSeek", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("previewSeek", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("previewSeek", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("previewSeek", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncProcessor<H> {
@@ -10430,6 +12634,15 @@ impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncPro
       },
       "decommissionBroker" => {
         self.process_decommission_broker(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "alterQueue" => {
+        self.process_alter_queue(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "updateSubscriber" => {
+        self.process_update_subscriber(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "previewSeek" => {
+        self.process_preview_seek(message_ident.sequence_number, i_prot, o_prot)
       },
       method => {
         Err(
@@ -10536,8 +12749,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_43 = i_prot.read_string()?;
-            val.push(list_elem_43);
+            let list_elem_56 = i_prot.read_string()?;
+            val.push(list_elem_56);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -10659,8 +12872,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_44 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_44);
+            let list_elem_57 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_57);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -11511,9 +13724,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_45 = i_prot.read_string()?;
-            let map_val_46 = i_prot.read_string()?;
-            val.insert(map_key_45, map_val_46);
+            let map_key_58 = i_prot.read_string()?;
+            let map_val_59 = i_prot.read_string()?;
+            val.insert(map_key_58, map_val_59);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -11885,8 +14098,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_47 = i_prot.read_i16()?;
-            val.push(list_elem_47);
+            let list_elem_60 = i_prot.read_i16()?;
+            val.push(list_elem_60);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -12026,8 +14239,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_48 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_48);
+            let list_elem_61 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_61);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -12183,8 +14396,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_49 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_49);
+            let list_elem_62 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_62);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -12552,8 +14765,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_50 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_50);
+            let list_elem_63 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_63);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -13279,8 +15492,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_51 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_51);
+            let list_elem_64 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_64);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -13312,6 +15525,457 @@ impl HQueueAdminServiceDecommissionBrokerResult {
         e.write_to_out_protocol(o_prot)?;
       }
       o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceAlterQueueArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceAlterQueueArgs {
+  queue_name: Text,
+  changes: TQueueChanges,
+  dry_run: bool,
+}
+
+impl HQueueAdminServiceAlterQueueArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceAlterQueueArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<TQueueChanges> = None;
+    let mut f_3: Option<bool> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = TQueueChanges::read_from_in_protocol(i_prot)?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bool()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceAlterQueueArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceAlterQueueArgs.changes", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceAlterQueueArgs.dry_run", &f_3)?;
+    let ret = HQueueAdminServiceAlterQueueArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      changes: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      dry_run: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("alterQueue_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("changes", TType::Struct, 2))?;
+    self.changes.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("dryRun", TType::Bool, 3))?;
+    o_prot.write_bool(self.dry_run)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceAlterQueueResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceAlterQueueResult {
+  result_value: Option<Vec<String>>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceAlterQueueResult {
+  fn ok_or(self) -> thrift::Result<Vec<String>> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceAlterQueue"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceAlterQueueResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<Vec<String>> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_65 = i_prot.read_string()?;
+            val.push(list_elem_65);
+          }
+          i_prot.read_list_end()?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceAlterQueueResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceAlterQueueResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::List, 0))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceUpdateSubscriberArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceUpdateSubscriberArgs {
+  queue_name: Text,
+  subscriber: Text,
+  changes: TSubscriberChanges,
+}
+
+impl HQueueAdminServiceUpdateSubscriberArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceUpdateSubscriberArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<TSubscriberChanges> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = TSubscriberChanges::read_from_in_protocol(i_prot)?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceUpdateSubscriberArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceUpdateSubscriberArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceUpdateSubscriberArgs.changes", &f_3)?;
+    let ret = HQueueAdminServiceUpdateSubscriberArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      changes: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("updateSubscriber_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("changes", TType::Struct, 3))?;
+    self.changes.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceUpdateSubscriberResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceUpdateSubscriberResult {
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceUpdateSubscriberResult {
+  fn ok_or(self) -> thrift::Result<()> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else {
+      Ok(())
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceUpdateSubscriberResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceUpdateSubscriberResult {
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceUpdateSubscriberResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServicePreviewSeekArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServicePreviewSeekArgs {
+  queue_name: Text,
+  subscriber: Text,
+  position: String,
+  partitions: Vec<i16>,
+}
+
+impl HQueueAdminServicePreviewSeekArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServicePreviewSeekArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<String> = None;
+    let mut f_4: Option<Vec<i16>> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_string()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_66 = i_prot.read_i16()?;
+            val.push(list_elem_66);
+          }
+          i_prot.read_list_end()?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServicePreviewSeekArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServicePreviewSeekArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServicePreviewSeekArgs.position", &f_3)?;
+    verify_required_field_exists("HQueueAdminServicePreviewSeekArgs.partitions", &f_4)?;
+    let ret = HQueueAdminServicePreviewSeekArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      position: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      partitions: f_4.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("previewSeek_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("position", TType::String, 3))?;
+    o_prot.write_string(&self.position)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("partitions", TType::List, 4))?;
+    o_prot.write_list_begin(&TListIdentifier::new(TType::I16, self.partitions.len() as i32))?;
+    for e in &self.partitions {
+      o_prot.write_i16(*e)?;
+    }
+    o_prot.write_list_end()?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServicePreviewSeekResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServicePreviewSeekResult {
+  result_value: Option<TSeekPreview>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServicePreviewSeekResult {
+  fn ok_or(self) -> thrift::Result<TSeekPreview> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServicePreviewSeek"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServicePreviewSeekResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TSeekPreview> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TSeekPreview::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServicePreviewSeekResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServicePreviewSeekResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
       o_prot.write_field_end()?
     }
     if let Some(ref fld_var) = self.error {
@@ -13850,8 +16514,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_52 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_52);
+            let list_elem_67 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_67);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -14088,8 +16752,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_53 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_53);
+            let list_elem_68 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_68);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);

@@ -79,6 +79,10 @@ methods! {
     Renew = "renew" RenewArgs(1: registration_id: i64) -> ();
     Unsubscribe = "unsubscribe" UnsubscribeArgs(1: registration_id: i64) -> ();
     MessageScannerReport = "messageScannerReport" MessageScannerReportArgs(1: id: ScannerID) -> TScanReport;
+    Authenticate = "authenticate" AuthenticateArgs(1: token: String) -> ();
+    Publish = "publish" PublishArgs(1: queue_name: Text, 2: request: TPublishRequest) -> TPublishResult;
+    ListDelayed = "listDelayed" ListDelayedArgs(1: queue_name: Text, 2: after_handle: String, 3: limit: i32) -> Vec<TDelayedPut>;
+    CancelDelayed = "cancelDelayed" CancelDelayedArgs(1: queue_name: Text, 2: handle: String) -> ();
 }
 
 // HQueueAdminService
@@ -111,6 +115,11 @@ methods! {
     SwitchBalancer = "switchBalancer" SwitchBalancerArgs(1: on: bool) -> ();
     IsBalancerOn = "isBalancerOn" IsBalancerOnArgs() -> bool;
     DecommissionBroker = "decommissionBroker" DecommissionBrokerArgs(1: broker: String, 2: dry_run: bool) -> Vec<TLostPartitions>;
+    AlterQueue = "alterQueue" AlterQueueArgs(1: queue_name: Text, 2: changes: TQueueChanges, 3: dry_run: bool) -> Vec<String>;
+    UpdateSubscriber = "updateSubscriber"
+        UpdateSubscriberArgs(1: queue_name: Text, 2: subscriber: Text, 3: changes: TSubscriberChanges) -> ();
+    PreviewSeek = "previewSeek"
+        PreviewSeekArgs(1: queue_name: Text, 2: subscriber: Text, 3: position: String, 4: partitions: Vec<i16>) -> TSeekPreview;
 }
 
 // HQueueBrokerService

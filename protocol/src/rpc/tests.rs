@@ -39,6 +39,12 @@ samples! {
     TMessageScan = TMessageScan::new(TMessageID::sample(), None, texts());
     TScanReport = TScanReport::new(7, 1 << 40);
     TPutResult = TPutResult::new(5, vec![TMessageID::sample()]);
+    TPublishRequest = TPublishRequest { messages: Some(Vec::sample()), delay_ms: Some(5), ..Default::default() };
+    TPublishResult = TPublishResult { duplicate: Some(true), ..Default::default() };
+    Vec<TDelayedPut> = vec![TDelayedPut { handle: Some("h".to_owned()), ..Default::default() }];
+    TQueueChanges = TQueueChanges { partitions: Some(4), ..Default::default() };
+    TSubscriberChanges = TSubscriberChanges { topics: Some(texts()), ..Default::default() };
+    TSeekPreview = TSeekPreview::new(3, 4, true);
     TRegistered = TRegistered::new(9, 10_000);
     TRegistration = TRegistration { start_position: Some("latest".to_owned()), partitions: Some(vec![1, 2]), ..Default::default() };
     TQueueSpec = TQueueSpec { ttl_seconds: Some(3), ..Default::default() };
@@ -153,6 +159,11 @@ same_bytes! {
     Renew renew handle_renew RenewArgs(registration_id: i64) -> ();
     Unsubscribe unsubscribe handle_unsubscribe UnsubscribeArgs(registration_id: i64) -> ();
     MessageScannerReport message_scanner_report handle_message_scanner_report MessageScannerReportArgs(id: ScannerID) -> TScanReport;
+    Authenticate authenticate handle_authenticate AuthenticateArgs(token: String) -> ();
+    Publish publish handle_publish PublishArgs(queue_name: Text, request: TPublishRequest) -> TPublishResult;
+    ListDelayed list_delayed handle_list_delayed
+        ListDelayedArgs(queue_name: Text, after_handle: String, limit: i32) -> Vec<TDelayedPut>;
+    CancelDelayed cancel_delayed handle_cancel_delayed CancelDelayedArgs(queue_name: Text, handle: String) -> ();
 }
 
 same_bytes! {
@@ -189,6 +200,11 @@ same_bytes! {
     IsBalancerOn is_balancer_on handle_is_balancer_on IsBalancerOnArgs() -> bool;
     DecommissionBroker decommission_broker handle_decommission_broker
         DecommissionBrokerArgs(broker: String, dry_run: bool) -> Vec<TLostPartitions>;
+    AlterQueue alter_queue handle_alter_queue AlterQueueArgs(queue_name: Text, changes: TQueueChanges, dry_run: bool) -> Vec<String>;
+    UpdateSubscriber update_subscriber handle_update_subscriber
+        UpdateSubscriberArgs(queue_name: Text, subscriber: Text, changes: TSubscriberChanges) -> ();
+    PreviewSeek preview_seek handle_preview_seek
+        PreviewSeekArgs(queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> TSeekPreview;
 }
 
 same_bytes! {

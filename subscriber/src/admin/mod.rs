@@ -116,6 +116,7 @@ impl Admin {
                 .then(|| spec.when_full.name().to_owned()),
             keep_unread: spec.keep_unread.then_some(true),
             adopt: adopt.then_some(true),
+            dedup_window_ms: None,
         };
         Ok(self.client.with_call_timeout(timeout).call::<rpc::CreateQueue>(&rpc::CreateQueueArgs { spec }).await?)
     }
@@ -160,6 +161,7 @@ impl Admin {
             partitions: Some(spec.partitions.clone()),
             start_position: spec.start.map(position_text),
             options: Some(spec.options.clone()),
+            secrets: None,
         };
         let args = rpc::AddSubscriberArgs { queue_name: queue.into(), spec };
         Ok(self.client.call::<rpc::AddSubscriber>(&args).await?)
