@@ -1,5 +1,6 @@
 //! HQueue's contract on the wire.
 
+mod address;
 pub mod client;
 pub mod dial;
 pub mod duration;
@@ -15,4 +16,5 @@ pub mod server;
 pub mod size;
 pub mod stored;
 pub mod text;
+pub mod tls;
 pub mod wire;

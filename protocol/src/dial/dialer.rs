@@ -13,11 +13,13 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::options::DialOptions;
 use super::targets::Targets;
+use crate::address::{host_of, split_tls};
+use crate::tls::{Stream, TlsConnector};
 
 /// If an address does not respond within this time, the next one is tried in parallel.
 const STAGGER: Duration = Duration::from_millis(250);
 
-/// Opens connections to one `host:port` and spreads them over its addresses. Clones share their state.
+/// Opens connections to one `[tls://]host:port` and spreads them over its addresses. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct Dialer {
     shared: Arc<Shared>,
@@ -60,7 +62,7 @@ impl State {
 impl Dialer {
     #[must_use]
     pub fn new(name: impl Into<String>, options: DialOptions) -> Self {
-        let name = name.into();
+        let name: String = name.into();
         let state = State {
             targets: Targets::default(),
             looked_up_at: Instant::now(),
@@ -68,10 +70,10 @@ impl Dialer {
             lookup_failed: false,
             lookup: JoinSet::new(),
         };
-        Self { shared: Arc::new(Shared { literal: name.parse().ok(), name, options, state: Mutex::new(state) }) }
+        Self { shared: Arc::new(Shared { literal: split_tls(&name).1.parse().ok(), name, options, state: Mutex::new(state) }) }
     }
 
-    /// `host:port`, as given.
+    /// `[tls://]host:port`, as given.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.shared.name
@@ -83,14 +85,54 @@ impl Dialer {
         self.shared.state.lock().targets.hosts()
     }
 
-    /// Resolves the name and connects, both within `timeout`. Keep the lease as long as the stream. Cancel-safe.
+    #[must_use]
+    pub fn is_tls(&self) -> bool {
+        split_tls(self.name()).0
+    }
+
+    /// Resolves the name, connects and performs any TLS handshake, all within `timeout`. Keep the lease as long as the stream.
+    /// Cancel-safe.
+    pub async fn connect_stream(&self, timeout: Duration) -> io::Result<(Stream, Lease)> {
+        let deadline = Instant::now() + timeout;
+        let (socket, lease) = self.connect_tcp(timeout).await?;
+        let stream = self.secure(socket, deadline).await.inspect_err(|_| lease.report_failure())?;
+        Ok((stream, lease))
+    }
+
+    /// Like [`connect_stream`](Self::connect_stream), for callers that support only plaintext.
     pub async fn connect(&self, timeout: Duration) -> io::Result<(TcpStream, Lease)> {
+        if self.is_tls() {
+            return Err(io::Error::new(io::ErrorKind::Unsupported, "TLS is not supported for this connection"));
+        }
+        self.connect_tcp(timeout).await
+    }
+
+    async fn secure(&self, socket: TcpStream, deadline: Instant) -> io::Result<Stream> {
+        if !self.is_tls() {
+            return Ok(socket.into());
+        }
+        let connector = self.shared.options.tls.clone().map_or_else(TlsConnector::system, Ok).map_err(io::Error::other)?;
+        let silent = "TLS handshake failed: no answer (timeout); the peer may be busy or expect plaintext";
+        let connected = timeout_at(deadline, connector.connect(self.name(), socket)).await;
+        connected.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, silent))?
+    }
+
+    async fn open_if_allowed(&self, address: SocketAddr) -> io::Result<TcpStream> {
+        let Some(allow) = &self.shared.options.allow else { return open(address).await };
+        let denied = |denied| io::Error::new(io::ErrorKind::PermissionDenied, denied);
+        allow.check(host_of(self.name()), address).map_err(denied)?;
+        let socket = open(address).await?;
+        allow.check_connected(socket.local_addr()?, address).map_err(denied)?;
+        Ok(socket)
+    }
+
+    async fn connect_tcp(&self, timeout: Duration) -> io::Result<(TcpStream, Lease)> {
         let deadline = Instant::now() + timeout;
         let has_fallback = self.shared.state.lock().resolved_within(self.shared.options.stale_after);
         let lookup_deadline = if has_fallback { deadline - timeout / 2 } else { deadline };
         let resolved = match self.shared.literal {
             Some(address) => Ok(vec![address]),
-            None => match timeout_at(lookup_deadline, self.shared.options.resolver.resolve(self.name())).await {
+            None => match timeout_at(lookup_deadline, self.shared.options.resolver.resolve(split_tls(self.name()).1)).await {
                 Ok(found) => found.map_err(|error| io::Error::new(error.kind(), format!("cannot resolve the name: {error}"))),
                 Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "cannot resolve the name in time (timeout)")),
             },
@@ -111,7 +153,7 @@ impl Dialer {
                         self.avoid(*previous);
                     }
                     tried.push(lease.address);
-                    attempts.push(async move { open(lease.address).await.map(|stream| (stream, lease)) });
+                    attempts.push(async move { self.open_if_allowed(lease.address).await.map(|stream| (stream, lease)) });
                 }
                 None if attempts.is_empty() => return Err(last_error),
                 None => {}
@@ -147,7 +189,7 @@ impl Dialer {
             let (name, resolver) = (self.shared.name.clone(), Arc::clone(&self.shared.options.resolver));
             let shared = Arc::downgrade(&self.shared);
             state.lookup.spawn(async move {
-                let resolved = resolver.resolve(&name).await;
+                let resolved = resolver.resolve(split_tls(&name).1).await;
                 if let Some(Err(error)) = shared.upgrade().map(|shared| shared.state.lock().record(resolved)) {
                     tracing::debug!(name, %error, "cannot resolve the name; keeping its open connections");
                 }
@@ -208,8 +250,10 @@ impl Lease {
     }
 
     /// Connects to the same address again, after the lease's connection was closed.
-    pub(crate) async fn redial(self, timeout: Duration) -> io::Result<(TcpStream, Self)> {
-        let stream = tokio::time::timeout(timeout, open(self.address)).await.map_err(|_| timed_out(timeout))??;
+    pub(crate) async fn redial(self, timeout: Duration) -> io::Result<(Stream, Self)> {
+        let deadline = Instant::now() + timeout;
+        let socket = timeout_at(deadline, self.dialer.open_if_allowed(self.address)).await.map_err(|_| timed_out(timeout))??;
+        let stream = self.dialer.secure(socket, deadline).await?;
         Ok((stream, self))
     }
 

@@ -8,6 +8,9 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
+use super::allow::AllowList;
+use crate::tls::TlsConnector;
+
 /// Turns `host:port` into addresses.
 pub trait Resolver: Debug + Send + Sync {
     /// All addresses of the name, the preferred IP version first.
@@ -38,6 +41,10 @@ pub struct DialOptions {
     pub failure_backoff: Duration,
     /// How long the last known addresses are dialed while lookups fail. Later they may belong to someone else. Default 60 s.
     pub stale_after: Duration,
+    /// For `tls://` names. Default: the system's CAs and no client certificate.
+    pub tls: Option<TlsConnector>,
+    /// Default: every address is allowed.
+    pub allow: Option<Arc<AllowList>>,
 }
 
 impl Default for DialOptions {
@@ -48,6 +55,8 @@ impl Default for DialOptions {
             max_age: Duration::from_secs(60),
             failure_backoff: Duration::from_secs(30),
             stale_after: Duration::from_secs(60),
+            tls: None,
+            allow: None,
         }
     }
 }

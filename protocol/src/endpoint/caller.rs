@@ -14,7 +14,7 @@ use super::memory::{DIALECTS, EndpointMemory};
 use super::options::EndpointOptions;
 use super::payload::Payload;
 use super::reply::Answer;
-use crate::dial::Lease;
+use crate::dial::{Lease, split_tls};
 use crate::pieces::Pieces;
 use crate::stored::{StoredSlice, consume_call};
 use crate::wire::{Dialect, Protocol, Transport, WireError};
@@ -57,7 +57,7 @@ impl EndpointCaller {
     /// Waits until the connection of the last call cannot be used again, because the endpoint closed it or sent what nobody asked for, and
     /// closes it: the next call makes another. `None` at once if there is none. Cancel-safe.
     pub async fn idle_ends(&mut self) -> Option<IdleEnd> {
-        let end = self.idle.as_ref()?.ends().await;
+        let end = self.idle.as_mut()?.ends().await;
         self.idle = None;
         Some(end)
     }
@@ -106,7 +106,7 @@ impl EndpointCaller {
         }
     }
 
-    /// The text of `error`, which the last call returned, with a hint if an explicit transport or protocol is a likely cause.
+    /// The text of `error`, which the last call returned, with a hint if an explicit transport or protocol, or TLS, is a likely cause.
     ///
     /// The other dialects are not tried to confirm it, because some servers exit when they receive one.
     #[must_use]
@@ -120,6 +120,10 @@ impl EndpointCaller {
             _ => false,
         };
         let flags = self.options.dialect_flags();
+        // Many TLS servers close a plaintext connection without an alert.
+        if error.is_undetected() && flags.is_empty() && !self.memory.has_answered() && !split_tls(&self.options.address).0 {
+            return format!("{error}; if the server requires TLS, use tls://{}", self.options.address);
+        }
         if !is_suspect || flags.is_empty() {
             return error.to_string();
         }
@@ -140,7 +144,7 @@ impl EndpointCaller {
                 return Ok(());
             }
             Ok(Err(Broken::Ended { error, .. })) => ended(error.as_ref()),
-            Ok(Err(Broken::BadReply(reason))) => reason,
+            Ok(Err(Broken::BadReply(reason) | Broken::Rejected(reason))) => reason,
             Err(_) => format!("no answer within {within:?} (timeout)"),
         };
         connection.lease.report_failure();
@@ -153,7 +157,7 @@ impl EndpointCaller {
 
     /// The connection of the last call, if it can be used again.
     fn usable(&mut self) -> Option<Connection> {
-        let connection = self.idle.take()?;
+        let mut connection = self.idle.take()?;
         let left = connection.idle_for() >= IDLE_CLOSE && self.memory.leaves_idle();
         (!left && connection.is_quiet()).then_some(connection)
     }
@@ -205,6 +209,10 @@ impl EndpointCaller {
                 }
                 Ok(Err(Broken::Ended { error, .. })) => ended(error.as_ref()),
                 Ok(Err(Broken::BadReply(reason))) => reason,
+                Ok(Err(Broken::Rejected(reason))) => {
+                    connection.lease.report_failure();
+                    return Err(CallError::Connect { address: self.options.address.clone(), reason });
+                }
                 Err(_) => {
                     silent = true;
                     format!("no answer within {within:?}")
@@ -223,7 +231,7 @@ impl EndpointCaller {
         let address = &self.options.address;
         let connected = match host {
             Some(lease) => lease.redial(self.options.connect_timeout).await,
-            None => self.memory.dialer(address).connect(self.options.connect_timeout).await,
+            None => self.memory.dialer(address).connect_stream(self.options.connect_timeout).await,
         };
         let (stream, lease) =
             connected.map_err(|error| CallError::Connect { address: address.clone(), reason: error.to_string() })?;
@@ -246,7 +254,7 @@ impl EndpointCaller {
         if called.is_ok() {
             self.memory.works(connection.dialect);
             self.idle = Some(connection);
-        } else if batch.is_empty() {
+        } else if batch.is_empty() || matches!(called, Err(Broken::Rejected(_))) {
             connection.lease.report_failure();
         }
         Ok(called)
@@ -278,6 +286,7 @@ impl EndpointCaller {
                 Err(CallError::Reset { address: address(), sent, size })
             }
             Err(Broken::Ended { error, .. }) => Err(CallError::Closed { address: address(), reason: ended(error.as_ref()) }),
+            Err(Broken::Rejected(reason)) => Err(CallError::Connect { address: address(), reason }),
             Err(Broken::BadReply(reason)) => Err(CallError::BadReply { address: address(), reason }),
         }
     }

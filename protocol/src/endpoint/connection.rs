@@ -7,13 +7,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use tokio::io::AsyncReadExt;
-use tokio::net::TcpStream;
+use futures_util::FutureExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
 use super::reply::{Answer, ReplyReader};
 use crate::dial::Lease;
 use crate::pieces::Pieces;
+use crate::tls::{self, Stream};
 use crate::wire::Dialect;
 
 /// Room for a reply of the usual size, in bytes.
@@ -21,7 +22,7 @@ const REPLY_BYTES: usize = 512;
 
 #[derive(Debug)]
 pub(super) struct Connection {
-    stream: TcpStream,
+    stream: Stream,
     pub(super) lease: Lease,
     pub(super) dialect: Dialect,
     received: BytesMut,
@@ -49,10 +50,16 @@ pub(super) enum Broken {
         replied: bool,
     },
     BadReply(String),
+    /// The peer's TLS layer rejected the connection, so its handler saw nothing.
+    Rejected(String),
+}
+
+fn rejected(alert: &io::Error) -> Broken {
+    Broken::Rejected(format!("TLS handshake failed: {alert}"))
 }
 
 impl Connection {
-    pub(super) fn new(stream: TcpStream, lease: Lease, dialect: Dialect) -> Self {
+    pub(super) fn new(stream: Stream, lease: Lease, dialect: Dialect) -> Self {
         Self { stream, lease, dialect, received: BytesMut::new(), used: Instant::now() }
     }
 
@@ -62,19 +69,26 @@ impl Connection {
 
     /// May it be used again? Not if the peer has closed it or sent what nobody asked for: then it can only be closed, since a byte of that
     /// is gone. Needs no system call as long as nothing came.
-    pub(super) fn is_quiet(&self) -> bool {
-        self.received.is_empty()
-            && matches!(self.stream.try_read(&mut [0]), Err(error) if error.kind() == io::ErrorKind::WouldBlock)
+    pub(super) fn is_quiet(&mut self) -> bool {
+        self.received.is_empty() && self.stream.is_quiet()
     }
 
     /// Waits until it is not quiet any more. Cancel-safe: what came stays where it is.
-    pub(super) async fn ends(&self) -> IdleEnd {
+    pub(super) async fn ends(&mut self) -> IdleEnd {
         if !self.received.is_empty() {
             return IdleEnd::Spoke;
         }
-        match self.stream.peek(&mut [0]).await {
-            Ok(0) | Err(_) => IdleEnd::Closed,
-            Ok(_) => IdleEnd::Spoke,
+        match poll_fn(|cx| self.stream.poll_peek(cx)).await {
+            Ok(false) | Err(_) => IdleEnd::Closed,
+            Ok(true) => IdleEnd::Spoke,
+        }
+    }
+
+    /// A peer that rejects our certificate resets a large call, but its alert may have arrived first.
+    fn write_failed(&mut self, error: io::Error, sent: usize, size: usize) -> Broken {
+        match poll_fn(|cx| self.stream.poll_peek(cx)).now_or_never() {
+            Some(Err(alert)) if tls::is_rejection(&alert) => rejected(&alert),
+            _ => Broken::Ended { error: Some(error), sent, size, replied: false },
         }
     }
 
@@ -84,9 +98,10 @@ impl Connection {
         while !call.is_empty() {
             let written = poll_fn(|cx| call.poll_write(Pin::new(&mut self.stream), cx)).await;
             let sent = size - call.len();
-            written.map_err(|error| Broken::Ended { error: Some(error), sent, size, replied: false })?;
+            written.map_err(|error| self.write_failed(error, sent, size))?;
         }
         drop(call);
+        self.stream.flush().await.map_err(|error| self.write_failed(error, size, size))?;
         written.inspect(|written| written.store(true, Ordering::Release));
         let mut reader = ReplyReader::new(self.dialect, sequence);
         loop {
@@ -95,8 +110,12 @@ impl Connection {
             let replied = !self.received.is_empty();
             let ended = |error| Broken::Ended { error, sent: size, size, replied };
             match read {
+                Err(error) if tls::is_rejection(&error) => return Err(rejected(&error)),
                 Err(error) => return Err(ended(Some(error))),
                 Ok(0) => return Err(ended(None)),
+                Ok(_) if tls::is_alert(&self.received) => {
+                    return Err(Broken::Rejected("the peer requires TLS, not plaintext: use tls://host:port".to_owned()));
+                }
                 Ok(_) => {}
             }
             if let Some((answer, end)) = reader.advance(&self.received).map_err(Broken::BadReply)? {

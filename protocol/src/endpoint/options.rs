@@ -7,7 +7,7 @@ use crate::wire::{Dialect, Protocol, Transport};
 /// How an endpoint is called.
 #[derive(Clone, Debug)]
 pub struct EndpointOptions {
-    /// `host:port`.
+    /// `host:port` or `tls://host:port`.
     pub address: String,
     /// `None`: found out by an empty call.
     pub transport: Option<Transport>,

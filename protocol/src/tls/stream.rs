@@ -1,0 +1,155 @@
+//! A TCP connection with or without TLS.
+
+use std::io::{self, IoSlice};
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
+
+use rustls::pki_types::CertificateDer;
+use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsStream;
+
+use super::certificate::{Certificate, Chain};
+use super::error::explain;
+use super::read_ahead::ReadAhead;
+
+/// Bytes that are encrypted for one write to the socket.
+const WRITE_BYTES: usize = 256 << 10;
+
+/// A connection with or without TLS. Plaintext goes straight to the socket; TLS buffers writes, so flush before waiting for a reply.
+#[derive(Debug)]
+pub struct Stream(Inner);
+
+#[derive(Debug)]
+enum Inner {
+    Plain(TcpStream),
+    Tls(Box<TlsStream<ReadAhead>>),
+}
+
+impl Stream {
+    pub(super) fn tls(mut stream: TlsStream<ReadAhead>) -> Self {
+        match &mut stream {
+            TlsStream::Client(stream) => stream.get_mut().1.set_buffer_limit(Some(WRITE_BYTES)),
+            TlsStream::Server(stream) => stream.get_mut().1.set_buffer_limit(Some(WRITE_BYTES)),
+        }
+        Self(Inner::Tls(Box::new(stream)))
+    }
+
+    #[must_use]
+    pub const fn is_tls(&self) -> bool {
+        matches!(self.0, Inner::Tls(_))
+    }
+
+    /// The certificate that the handshake verified.
+    #[must_use]
+    pub fn peer_certificate(&self) -> Option<Certificate> {
+        Certificate::from_der(self.peer_certificates().first()?).ok()
+    }
+
+    #[must_use]
+    pub fn peer_chain(&self) -> Chain {
+        Chain(self.peer_certificates().to_vec())
+    }
+
+    fn peer_certificates(&self) -> &[CertificateDer<'static>] {
+        match &self.0 {
+            Inner::Plain(_) => &[],
+            Inner::Tls(stream) => stream.get_ref().1.peer_certificates().unwrap_or_default(),
+        }
+    }
+
+    pub fn local_addr(&self) -> io::Result<SocketAddr> {
+        match &self.0 {
+            Inner::Plain(socket) => socket.local_addr(),
+            Inner::Tls(stream) => stream.get_ref().0.socket().local_addr(),
+        }
+    }
+
+    /// Ready when a read is likely to return data or the end of the stream.
+    pub(crate) fn poll_read_ready(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match &self.0 {
+            Inner::Plain(socket) => socket.poll_read_ready(cx),
+            Inner::Tls(_) => self.poll_peek(cx).map_ok(|_| ()),
+        }
+    }
+
+    /// Waits for data (true) or the end of the stream (false). TLS's own messages, such as session tickets, are not data.
+    pub(crate) fn poll_peek(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
+        match &mut self.0 {
+            Inner::Plain(socket) => socket.poll_peek(cx, &mut ReadBuf::new(&mut [0])).map_ok(|read| read > 0),
+            Inner::Tls(stream) => Pin::new(stream).poll_fill_buf(cx).map_ok(|data| !data.is_empty()).map(tolerate_eof),
+        }
+    }
+
+    /// Whether the peer has neither sent data nor closed. If false, a byte may have been consumed.
+    pub(crate) fn is_quiet(&mut self) -> bool {
+        match &self.0 {
+            Inner::Plain(socket) => matches!(socket.try_read(&mut [0]), Err(error) if error.kind() == io::ErrorKind::WouldBlock),
+            Inner::Tls(_) => self.poll_peek(&mut Context::from_waker(Waker::noop())).is_pending(),
+        }
+    }
+}
+
+/// Most Thrift libraries close without `close_notify`. Messages delimit themselves, so truncation is detected anyway.
+fn tolerate_eof<T: Default>(read: io::Result<T>) -> io::Result<T> {
+    read.or_else(|error| if error.kind() == io::ErrorKind::UnexpectedEof { Ok(T::default()) } else { Err(explain(error)) })
+}
+
+impl From<TcpStream> for Stream {
+    fn from(socket: TcpStream) -> Self {
+        Self(Inner::Plain(socket))
+    }
+}
+
+impl Drop for Stream {
+    /// Sends `close_notify` if that needs no waiting. Some peers log an error without it.
+    fn drop(&mut self) {
+        if let Inner::Tls(stream) = &mut self.0 {
+            let _ = Pin::new(stream).poll_shutdown(&mut Context::from_waker(Waker::noop()));
+        }
+    }
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, out: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        match &mut self.0 {
+            Inner::Plain(socket) => Pin::new(socket).poll_read(cx, out),
+            Inner::Tls(stream) => Pin::new(stream).poll_read(cx, out).map(tolerate_eof),
+        }
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        match &mut self.0 {
+            Inner::Plain(socket) => Pin::new(socket).poll_write(cx, bytes),
+            Inner::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
+        }
+    }
+
+    fn poll_write_vectored(mut self: Pin<&mut Self>, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
+        match &mut self.0 {
+            Inner::Plain(socket) => Pin::new(socket).poll_write_vectored(cx, slices),
+            Inner::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match &mut self.0 {
+            Inner::Plain(socket) => Pin::new(socket).poll_flush(cx),
+            Inner::Tls(stream) => Pin::new(stream).poll_flush(cx),
+        }
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match &mut self.0 {
+            Inner::Plain(socket) => Pin::new(socket).poll_shutdown(cx),
+            Inner::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
+        }
+    }
+}
