@@ -8,16 +8,16 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use super::frame::{self, Arrived};
 use super::{ClientError, MAX_OUTSTANDING};
 use crate::dial::{Dialer, Lease};
-use crate::rpc::{Method, Renew, Subscribe};
+use crate::rpc::{Authenticate, AuthenticateArgs, Method, Renew, Subscribe};
+use crate::tls::{self, Stream};
+use crate::wire::Protocol;
 
 /// Arguments up to this size are copied next to their header so that several calls leave in one write; larger ones are not copied.
 const COPIED_ARGS: usize = 16 * 1024;
@@ -63,9 +63,41 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) async fn open(dialer: &Dialer, timeout: Duration, max_reply: usize) -> io::Result<Self> {
-        let (stream, lease) = dialer.connect(timeout).await?;
-        let address = dialer.name();
+    /// Connects and, given a token, authenticates; each within `timeout`. Fails only with `Connect` or `Refused`.
+    pub(super) async fn open(
+        address: &str,
+        dialer: &Dialer,
+        token: Option<&str>,
+        timeout: Duration,
+        max_reply: usize,
+    ) -> Result<Self, ClientError> {
+        if token.is_some() && !dialer.is_tls() {
+            return Err(ClientError::unauthenticated("a token requires TLS and is never sent in plaintext".to_owned()));
+        }
+        let failed = |reason| ClientError::Connect { address: address.to_owned(), reason };
+        let connection = Self::connect(address, dialer, timeout, max_reply).await.map_err(|error| failed(error.to_string()))?;
+        let Some(token) = token else { return Ok(connection) };
+        let error = match tokio::time::timeout(timeout, connection.authenticate(token)).await {
+            Ok(Ok(())) => return Ok(connection),
+            Ok(Err(refused @ ClientError::Refused { .. })) => refused,
+            Ok(Err(ClientError::Lost { reason, .. })) => failed(format!("connection lost during authentication: {reason}")),
+            Ok(Err(other)) => failed(format!("cannot authenticate: {other}")),
+            Err(_) => failed(format!("no reply to authenticate within {timeout:?} (timeout)")),
+        };
+        connection.lease.report_failure();
+        Err(error)
+    }
+
+    async fn authenticate(&self, token: &str) -> Result<(), ClientError> {
+        let args = Authenticate::encode_args(Protocol::Binary, &AuthenticateArgs { token: token.to_owned() });
+        let receiver = self.start(Authenticate::NAME, args.into()).await?;
+        let result = Authenticate::decode_result(Protocol::Binary, &self.reply(receiver).await?)
+            .map_err(|error| ClientError::BadReply { address: self.address.clone(), reason: error.to_string() })?;
+        Ok(result?)
+    }
+
+    async fn connect(address: &str, dialer: &Dialer, timeout: Duration, max_reply: usize) -> io::Result<Self> {
+        let (stream, lease) = dialer.connect_stream(timeout).await?;
         let local = stream.local_addr()?;
         let (requests, receiver) = mpsc::channel(MAX_OUTSTANDING);
         let given_up = Arc::new(Notify::new());
@@ -157,20 +189,27 @@ enum End {
 }
 
 impl Task {
-    async fn run(self, mut stream: TcpStream, mut requests: mpsc::Receiver<Request>, given_up: Arc<Notify>) {
-        let (reader, writer) = stream.split();
+    async fn run(self, stream: Stream, mut requests: mpsc::Receiver<Request>, given_up: Arc<Notify>) {
+        let (reader, writer) = tokio::io::split(stream);
         let end = tokio::select! {
             biased;
             () = given_up.notified() => End::Bad("it was given up after another call had timed out".to_owned()),
             end = self.read_replies(reader) => end,
             end = self.write_requests(writer, &mut requests) => end,
         };
+        let is_rejected = matches!(&end, End::Io(error) if tls::is_rejection(error));
         let reason = match end {
             End::Io(error) => error.to_string(),
             End::Closed => "the broker closed it".to_owned(),
             End::Bad(reason) => reason,
         };
-        let lost = |sent| ClientError::Lost { address: self.address.clone(), reason: reason.clone(), sent };
+        let lost = |sent| {
+            if is_rejected {
+                ClientError::unauthenticated(format!("TLS handshake with {} failed: {reason}", self.address))
+            } else {
+                ClientError::Lost { address: self.address.clone(), reason: reason.clone(), sent }
+            }
+        };
         for call in self.lock().drain(..) {
             let _ = call.reply.send(Err(lost(true)));
         }
@@ -184,7 +223,7 @@ impl Task {
         self.outstanding.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn write_requests(&self, mut writer: WriteHalf<'_>, requests: &mut mpsc::Receiver<Request>) -> End {
+    async fn write_requests(&self, mut writer: WriteHalf<Stream>, requests: &mut mpsc::Receiver<Request>) -> End {
         let (mut out, mut sequence) = (BytesMut::new(), 0i32);
         while let Some(first) = requests.recv().await {
             let mut next = Some(first);
@@ -206,12 +245,15 @@ impl Task {
             if let Err(error) = writer.write_all_buf(&mut out).await {
                 return End::Io(error);
             }
+            if let Err(error) = writer.flush().await {
+                return End::Io(error);
+            }
             out.clear();
         }
         End::Closed
     }
 
-    async fn read_replies(&self, mut reader: ReadHalf<'_>) -> End {
+    async fn read_replies(&self, mut reader: ReadHalf<Stream>) -> End {
         let mut arrived = BytesMut::new();
         loop {
             match frame::take_frame(&mut arrived, self.max_reply) {
@@ -240,6 +282,7 @@ impl Task {
     fn too_long(&self, length: usize, begin: &[u8]) -> String {
         match begin.get(..4).and_then(|b| std::str::from_utf8(b).ok()).filter(|t| t.bytes().all(|b| b.is_ascii_graphic())) {
             Some(text) => format!("what came begins with {text:?}, this is no broker"),
+            None if tls::is_alert(begin) => "the peer requires TLS, but the connection is plaintext".to_owned(),
             None => format!("a reply of {length} bytes is above the limit of {}", self.max_reply),
         }
     }

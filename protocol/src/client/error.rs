@@ -28,6 +28,10 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    pub(super) const fn unauthenticated(message: String) -> Self {
+        Self::Refused { code: TErrorCode::UNAUTHENTICATED, message }
+    }
+
     /// Nobody knows whether the broker did what it was asked to.
     #[must_use]
     pub const fn may_have_been_carried_out(&self) -> bool {

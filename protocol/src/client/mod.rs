@@ -1,4 +1,4 @@
-//! Calling a broker: an async client for framed binary Thrift over TCP.
+//! Calling a broker: an async client for framed binary Thrift over TCP or TLS.
 //!
 //! One connection carries many calls. They are written in the order in which they were made and answered in that order, each reply
 //! known by its sequence number. A connection is made by the first call that needs one, and again after it broke.
@@ -12,6 +12,7 @@
 
 mod addresses;
 mod connection;
+mod credentials;
 mod error;
 mod frame;
 mod rpc_client;
@@ -19,6 +20,7 @@ mod rpc_client;
 mod tests;
 
 pub use addresses::ChangingAddresses;
+pub use credentials::Credentials;
 pub use error::ClientError;
 pub use rpc_client::{ClientOptions, PendingCall, RpcClient};
 

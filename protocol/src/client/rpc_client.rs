@@ -13,6 +13,7 @@ use tokio::time::{Instant, timeout_at};
 use super::ClientError;
 use super::addresses::{Addresses, ChangingAddresses};
 use super::connection::{Connection, ReplyReceiver};
+use super::credentials::Credentials;
 use crate::dial::{DialOptions, Dialer};
 use crate::rpc::Method;
 use crate::wire::Protocol;
@@ -73,6 +74,7 @@ impl PendingCall {
 struct Shared {
     addresses: Addresses,
     dial: DialOptions,
+    credentials: Credentials,
     connect_timeout: Duration,
     max_reply_bytes: usize,
     slot: Mutex<Slot>,
@@ -114,7 +116,23 @@ impl RpcClient {
     fn of(addresses: Addresses, options: &ClientOptions, dial: DialOptions) -> Self {
         let ClientOptions { connect_timeout, call_timeout, max_reply_bytes, .. } = *options;
         let (slot, failures) = (Mutex::default(), AtomicU64::new(0));
-        Self { shared: Arc::new(Shared { addresses, dial, connect_timeout, max_reply_bytes, slot, failures }), call_timeout }
+        let credentials = Credentials::default();
+        let shared = Shared { addresses, dial, credentials, connect_timeout, max_reply_bytes, slot, failures };
+        Self { shared: Arc::new(shared), call_timeout }
+    }
+
+    /// A client with the same options and its own connection, which uses `credentials`.
+    #[must_use]
+    pub fn with_credentials(&self, credentials: Credentials) -> Self {
+        let shared = Shared {
+            addresses: self.shared.addresses.clone(),
+            dial: self.shared.dial.clone(),
+            credentials,
+            slot: Mutex::default(),
+            failures: AtomicU64::new(0),
+            ..*self.shared
+        };
+        Self { shared: Arc::new(shared), call_timeout: self.call_timeout }
     }
 
     /// The same connection with another time for a call.
@@ -237,9 +255,9 @@ impl RpcClient {
 
     /// Tries the addresses in turn, from the preferred one on, or from the one behind it. Each may use its share of the time that is left.
     async fn connect(&self, slot: &mut Slot) -> Result<Connection, ClientError> {
-        let Shared { addresses, dial, connect_timeout, max_reply_bytes, .. } = &*self.shared;
+        let Shared { addresses, dial, credentials, connect_timeout, max_reply_bytes, .. } = &*self.shared;
         let deadline = Instant::now() + *connect_timeout;
-        let mut reasons = Vec::new();
+        let (mut reasons, mut refused) = (Vec::new(), None);
         let mut list = addresses.to_try(deadline).await;
         if let Some(first) = list.iter().position(|address| Some(address) == slot.preferred.as_ref()) {
             let begin = (first + usize::from(slot.left)) % list.len();
@@ -249,15 +267,17 @@ impl RpcClient {
         for (tried, address) in list.iter().enumerate() {
             let left = u32::try_from(list.len() - tried).unwrap_or(u32::MAX);
             let share = deadline.saturating_duration_since(Instant::now()) / left;
-            let dialer = slot.dialers.entry(address.clone()).or_insert_with(|| Dialer::new(address, dial.clone()));
-            match Connection::open(dialer, share, *max_reply_bytes).await {
+            let dialer = slot.dialers.entry(address.clone()).or_insert_with(|| credentials.dialer(address, dial));
+            match Connection::open(address, dialer, credentials.token(), share, *max_reply_bytes).await {
                 Ok(connection) => return Ok(connection),
-                Err(error) => reasons.push(error.to_string()),
+                Err(ClientError::Connect { reason, .. }) => reasons.push(reason),
+                // Another broker may already know a new token.
+                Err(error) => refused = Some(error),
             }
         }
         reasons.dedup();
         let reason = if reasons.is_empty() { "there is no address".to_owned() } else { reasons.join("; ") };
         let address = if list.is_empty() { addresses.name() } else { list.join(", ") };
-        Err(ClientError::Connect { address, reason })
+        Err(refused.unwrap_or(ClientError::Connect { address, reason }))
     }
 }

@@ -9,19 +9,20 @@ use std::task::{Context, Poll};
 
 use bytes::BufMut;
 use tokio::io::{AsyncReadExt, AsyncWrite};
-use tokio::net::TcpStream;
 
 use super::budget::Share;
+use super::handshake::{Established, Probation};
 use super::pace::Pace;
 use super::pipeline::{Limits, Pipeline};
 use super::reply;
 use super::request::{Cut, Head, Input, Request};
-use super::service::{Call, Hurry, Reply};
+use super::service::{Call, Hurry, Reply, Service};
 use super::shared::Shared;
 use super::throttle::Allowance;
 use super::watch::{NEVER, Watch};
 use crate::pieces::Pieces;
-use crate::wire::Foreign;
+use crate::tls::Stream;
+use crate::wire::{Foreign, Protocol};
 
 /// While so many bytes of replies wait to be written, no further call begins.
 const OUTPUT_HIGH: usize = 1 << 20;
@@ -38,7 +39,9 @@ const LINGER_READ_BYTES: usize = 64 << 10;
 pub(super) struct Connection {
     shared: Arc<Shared>,
     watch: Arc<Watch>,
-    socket: TcpStream,
+    socket: Stream,
+    service: Arc<dyn Service>,
+    probation: Probation,
     peer: SocketAddr,
     input: Input,
     /// A request that may not begin yet.
@@ -90,7 +93,8 @@ pub(super) enum End {
 }
 
 impl Connection {
-    pub(super) fn new(shared: Arc<Shared>, watch: Arc<Watch>, socket: TcpStream, peer: SocketAddr) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, watch: Arc<Watch>, established: Established, peer: SocketAddr) -> Self {
+        let Established { stream: socket, service, probation } = established;
         let now = shared.clock.now();
         let limits = Limits { calls: shared.options.pipeline, bytes: shared.options.max_request_bytes };
         Self {
@@ -101,6 +105,8 @@ impl Connection {
             shared,
             watch,
             socket,
+            service,
+            probation,
             peer,
             parked: None,
             output: Pieces::default(),
@@ -122,7 +128,7 @@ impl Connection {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         self.watch.register(cx.waker());
         let now = self.shared.clock.now();
-        if self.phase == Phase::Serving && self.shared.is_stopping() {
+        if self.phase == Phase::Serving && (self.shared.is_stopping() || self.watch.is_closed()) {
             self.phase = Phase::Finishing { refused: false };
         }
         match self.advance(cx, now).and_then(|()| self.await_until(now)) {
@@ -143,21 +149,37 @@ impl Connection {
                 self.pipeline.poll(cx);
             }
             first = false;
-            self.collect(now)?;
+            let collected = self.collect(now)?;
             let written = self.write(cx, now)?;
             let unthrottled = self.update_allowance();
-            if !(read || begun || written || unthrottled) {
+            if !(read || begun || collected || written || unthrottled) {
                 break;
             }
         }
-        if self.pipeline.is_empty() && self.output.is_empty() {
+        if self.is_drained() {
             self.finish(cx, now)?;
         }
         Ok(())
     }
 
+    /// Whether every call is answered and every reply has reached the socket.
+    fn is_drained(&self) -> bool {
+        self.pipeline.is_empty() && self.output.is_empty() && self.leaving.is_none()
+    }
+
+    /// An unauthenticated peer gets one call at a time, so that its replies never use the memory that all connections share.
+    fn takes_calls(&self) -> bool {
+        let has_room = if self.watch.is_authenticated() { self.output.len() < OUTPUT_HIGH } else { self.is_drained() };
+        has_room && self.phase == Phase::Serving && !self.watch.is_closed()
+    }
+
+    /// How many more bytes may be buffered before authentication. `None` after it.
+    fn unauthenticated_room(&self) -> Option<usize> {
+        (!self.watch.is_authenticated()).then(|| self.probation.max_bytes.saturating_sub(self.input.buffer.len()))
+    }
+
     fn takes_input(&self) -> bool {
-        self.phase == Phase::Serving && !self.peer_ended && self.parked.is_none() && self.output.len() < OUTPUT_HIGH
+        self.takes_calls() && !self.peer_ended && self.parked.is_none() && self.unauthenticated_room() != Some(0)
     }
 
     /// Tells the throttle what this connection holds. Returns true if reading may be possible again.
@@ -171,6 +193,9 @@ impl Connection {
 
     /// How many bytes the throttle lets this connection read.
     fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<usize> {
+        if let Some(room) = self.unauthenticated_room() {
+            return Poll::Ready(room);
+        }
         // Brokers whose memory is full of puts for each other would deadlock if forwarded calls had to wait.
         if self.is_broker {
             return Poll::Ready(usize::MAX);
@@ -221,11 +246,18 @@ impl Connection {
     /// Begins the calls that have arrived and may begin; true if there was one.
     fn begin_calls(&mut self, now: u64) -> Result<bool, End> {
         let mut begun = false;
-        while self.phase == Phase::Serving && self.output.len() < OUTPUT_HIGH {
+        while self.takes_calls() {
             let request = match self.parked.take() {
                 Some(parked) => parked,
                 None => match self.input.cut() {
                     Cut::Request(request) => request,
+                    Cut::NeedMore if self.unauthenticated_room() == Some(0) => {
+                        let protocol = self.input.dialect().map_or(Protocol::Binary, |dialect| dialect.protocol);
+                        self.shared.counters.protocol_error();
+                        self.shared.log_protocol_error(self.peer, "too large for an unauthenticated connection");
+                        self.refuse(self.input.head(), self.probation.too_large(protocol, self.socket.is_tls()));
+                        break;
+                    }
                     Cut::NeedMore => break,
                     Cut::Foreign(foreign) => return Err(End::Foreign(foreign)),
                     Cut::Refused { head, reason } => {
@@ -239,7 +271,7 @@ impl Connection {
             self.arriving = None;
             self.allowance.request_complete();
             self.is_broker |= request.head.is_forwarded();
-            let overlaps = self.shared.service.overlaps(&request.head.method);
+            let overlaps = self.service.overlaps(&request.head.method);
             if !self.pipeline.may_begin(overlaps, request.args.len()) {
                 self.parked = Some(request);
                 break;
@@ -268,9 +300,9 @@ impl Connection {
         self.shared.counters.request();
         let Request { head, args } = request;
         let bytes = args.len();
-        let hurry = if self.shared.service.waits(&head.method) { Hurry::new() } else { Hurry::default() };
+        let hurry = if self.service.waits(&head.method) { Hurry::new() } else { Hurry::default() };
         let call = Call { method: head.method.clone(), protocol: dialect.protocol, args, peer: self.peer, hurry: hurry.clone() };
-        let reply = self.shared.service.call(call);
+        let reply = self.service.call(call);
         self.pipeline.begin(head, overlaps, bytes, hurry, reply);
     }
 
@@ -284,15 +316,17 @@ impl Connection {
         self.share.hold(self.output.len());
     }
 
-    /// Puts ready replies behind what is to be written.
-    fn collect(&mut self, now: u64) -> Result<(), End> {
+    /// Appends ready replies to the output; true if a call has finished.
+    fn collect(&mut self, now: u64) -> Result<bool, End> {
+        let mut any = false;
         while let Some((head, reply)) = self.pipeline.pop() {
+            any = true;
             self.quiet_since = now;
             if let Some(dialect) = self.input.dialect().filter(|_| !head.oneway) {
                 reply::encode(&mut self.output, dialect, &head, reply);
             }
         }
-        if self.share.hold(self.input.buffer.len() + self.output.len()) { Ok(()) } else { Err(End::OverBudget) }
+        if self.share.hold(self.input.buffer.len() + self.output.len()) { Ok(any) } else { Err(End::OverBudget) }
     }
 
     /// Writes while the socket takes something; true if it did.
@@ -305,7 +339,9 @@ impl Connection {
             leaving.advance(now, written);
             any = true;
         }
-        if self.leaving.take().is_some() {
+        if self.leaving.is_some() && Pin::new(&mut self.socket).poll_flush(cx)?.is_ready() {
+            self.leaving = None;
+            any = true;
             self.quiet_since = now;
         }
         Ok(any)
@@ -320,7 +356,7 @@ impl Connection {
                 if !refused && self.socket.poll_read_ready(cx)?.is_pending() {
                     return Err(End::Stopped);
                 }
-                // A socket's shutdown is done at once.
+                // Pending only if the peer does not read, and then the linger deadline closes the socket.
                 let _ = Pin::new(&mut self.socket).poll_shutdown(cx)?;
                 let linger = if refused { LINGER_REFUSED_MS } else { LINGER_STOPPED_MS };
                 self.phase = Phase::Lingering { until: now + linger, left: LINGER_BYTES };
@@ -366,7 +402,9 @@ impl Connection {
             let end = if silent { End::Idle } else { End::Late("its request did not arrive whole in time") };
             (pace.deadline(self.shared.request_pace), end)
         });
-        let first = leaving.into_iter().chain(arriving).min_by_key(|(deadline, _)| *deadline);
+        let probation =
+            (!self.watch.is_authenticated()).then_some((self.probation.deadline, End::Late("it did not authenticate in time")));
+        let first = leaving.into_iter().chain(arriving).chain(probation).min_by_key(|(deadline, _)| *deadline);
         first.unwrap_or_else(|| {
             let idle = super::pace::millis(self.shared.options.idle_timeout);
             if self.pipeline.is_empty() { (self.quiet_since.saturating_add(idle), End::Idle) } else { (NEVER, End::Idle) }

@@ -14,6 +14,7 @@ pub struct ServerCounters {
     foreign: AtomicU64,
     protocol_errors: AtomicU64,
     expired: AtomicU64,
+    failed_handshakes: AtomicU64,
 }
 
 macro_rules! counters {
@@ -43,6 +44,8 @@ counters! {
     protocol_errors, protocol_errors;
     /// Connections closed because a deadline had passed, the idle ones among them.
     expired_connections, expired;
+    /// Connections whose TLS handshake failed, or that used plaintext where TLS is required.
+    failed_handshakes, failed_handshakes;
 }
 
 impl ServerCounters {
@@ -77,6 +80,10 @@ impl ServerCounters {
 
     pub(super) fn protocol_error(&self) {
         add(&self.protocol_errors, 1);
+    }
+
+    pub(super) fn handshake_failed(&self) {
+        add(&self.failed_handshakes, 1);
     }
 
     pub(super) fn expired(&self) {

@@ -14,6 +14,7 @@ use super::connections::Connections;
 use super::counters::ServerCounters;
 use super::log_gate::LogGate;
 use super::options::{BadServerOption, ServerOptions};
+use super::security::ServerSecurity;
 use super::service::Service;
 use super::shared::Shared;
 use super::throttle::RequestThrottle;
@@ -25,7 +26,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// A Thrift server, not running yet.
 #[derive(Debug)]
 pub struct Server {
-    shared: Arc<Shared>,
+    shared: Shared,
 }
 
 /// How a server came to its end.
@@ -48,7 +49,14 @@ impl Server {
         throttle: Arc<RequestThrottle>,
     ) -> Result<Self, BadServerOption> {
         options.check()?;
-        Ok(Self { shared: Arc::new(Shared::new(options, service, throttle)) })
+        Ok(Self { shared: Shared::new(options, service, throttle) })
+    }
+
+    /// Serves TLS, and limits each connection until the service marks its [`Session`](super::Session) as authenticated.
+    #[must_use]
+    pub fn secured(mut self, security: ServerSecurity) -> Self {
+        self.shared.security = Some(security);
+        self
     }
 
     /// To be read at any time, also after the end.
@@ -63,11 +71,12 @@ impl Server {
     /// Dropped half-way, it cuts all connections off.
     pub async fn run(self, listener: TcpListener, stop: impl Future<Output = ()>) -> Stopped {
         let mut stop = pin!(stop);
-        let grace = self.shared.options.stop_grace;
-        let mut connections = Connections::new(self.shared.clone());
+        let shared = Arc::new(self.shared);
+        let grace = shared.options.stop_grace;
+        let mut connections = Connections::new(shared.clone());
         let mut accepting =
-            Accepting { shared: &self.shared, listener, pause: None, errors: LogGate::default(), full: LogGate::default() };
-        let mut sweeps = interval(self.shared.options.sweep_period());
+            Accepting { shared: &shared, listener, pause: None, errors: LogGate::default(), full: LogGate::default() };
+        let mut sweeps = interval(shared.options.sweep_period());
         sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
@@ -130,7 +139,7 @@ impl Accepting<'_> {
 
     fn admit(&self, connections: &mut Connections, socket: TcpStream, peer: SocketAddr) {
         let limit = self.shared.options.max_connections;
-        if connections.len() >= limit {
+        if connections.len() >= limit && !connections.evict_unauthenticated() {
             self.shared.counters.refused();
             if let Some(suppressed) = self.full.pass(self.shared.clock.now()) {
                 tracing::warn!(%peer, suppressed, limit, "connection refused: the server has as many as it may have");

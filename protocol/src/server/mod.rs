@@ -1,7 +1,7 @@
 //! A Thrift server on tokio: it tells each connection's dialect from the first bytes and answers in kind.
 //!
 //! ```text
-//! Server::run ── accepts, sweeps deadlines, owns and joins ──> Connection, a task each
+//! Server::run ── accepts, sweeps deadlines, owns and joins ──> handshake ──> Connection, a task each
 //!
 //! socket ──> Input ──cut──> Request ──> Service::call ──> Pipeline ──in order──> reply::encode ──> Pieces ──> socket
 //! ```
@@ -12,6 +12,7 @@ mod budget;
 mod connection;
 mod connections;
 mod counters;
+mod handshake;
 mod listen;
 mod log_gate;
 mod options;
@@ -19,7 +20,9 @@ mod pace;
 mod pipeline;
 mod reply;
 mod request;
+mod security;
 mod service;
+mod session;
 mod shared;
 mod throttle;
 mod watch;
@@ -28,5 +31,7 @@ pub use budget::FREE_BYTES;
 pub use counters::ServerCounters;
 pub use listen::{Server, Stopped};
 pub use options::{BadServerOption, ServerOptions};
+pub use security::{Plaintext, ServerSecurity};
 pub use service::{Call, Hurry, Reply, ReplyFuture, Service};
+pub use session::Session;
 pub use throttle::RequestThrottle;

@@ -10,6 +10,7 @@ use std::task::Poll;
 
 use bytes::Bytes;
 
+use super::session::Session;
 use crate::wire::Protocol;
 
 /// The answer under way.
@@ -17,6 +18,12 @@ pub type ReplyFuture = Pin<Box<dyn Future<Output = Reply> + Send>>;
 
 /// Answers the calls of all connections of a server.
 pub trait Service: Debug + Send + Sync + 'static {
+    /// Called once per connection, after any TLS handshake. A returned service answers that connection's calls instead of this one
+    /// and is dropped with the connection, so it can hold state such as the caller's identity.
+    fn open(self: Arc<Self>, _session: &Session) -> Option<Arc<dyn Service>> {
+        None
+    }
+
     /// May calls of this method be under way together on one connection? `call` is made in the order of arrival, replies leave in
     /// that order; of a method that does not overlap, `call` waits until every earlier reply is ready, and no other `call` of that
     /// connection is made before its own is.

@@ -9,6 +9,7 @@ use super::counters::ServerCounters;
 use super::log_gate::LogGate;
 use super::options::ServerOptions;
 use super::pace::PaceLimits;
+use super::security::ServerSecurity;
 use super::service::Service;
 use super::throttle::RequestThrottle;
 use super::watch::Clock;
@@ -24,6 +25,7 @@ pub(super) struct Shared {
     pub(super) request_pace: PaceLimits,
     pub(super) reply_pace: PaceLimits,
     pub(super) options: ServerOptions,
+    pub(super) security: Option<ServerSecurity>,
     stopping: AtomicBool,
     logs: Logs,
 }
@@ -33,6 +35,7 @@ pub(super) struct Shared {
 struct Logs {
     foreign: [LogGate; 6],
     protocol_error: LogGate,
+    handshake: LogGate,
     late: LogGate,
     over_budget: LogGate,
 }
@@ -48,6 +51,7 @@ impl Shared {
             request_pace: PaceLimits::new(options.request_stall, options.transfer_time, options.min_rate),
             reply_pace: PaceLimits::new(options.write_stall, options.transfer_time, options.min_rate),
             options,
+            security: None,
             stopping: AtomicBool::new(false),
             logs: Logs::default(),
         }
@@ -78,6 +82,13 @@ impl Shared {
     pub(super) fn log_protocol_error(&self, peer: SocketAddr, reason: &str) {
         if let Some(suppressed) = self.logs.protocol_error.pass(self.clock.now()) {
             tracing::warn!(%peer, suppressed, "connection closed after a request that is refused: {reason}");
+        }
+    }
+
+    pub(super) fn handshake_failed(&self, peer: SocketAddr, error: &std::io::Error) {
+        self.counters.handshake_failed();
+        if let Some(suppressed) = self.logs.handshake.pass(self.clock.now()) {
+            tracing::warn!(%peer, suppressed, "TLS handshake failed: {error}");
         }
     }
 

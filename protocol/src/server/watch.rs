@@ -1,6 +1,6 @@
 //! Deadlines of connections without a timer each: a connection stamps its own, one sweep looks at all of them.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use futures_util::task::AtomicWaker;
 use tokio::time::Instant;
@@ -31,11 +31,36 @@ pub(super) const NEVER: u64 = u64::MAX;
 pub(super) struct Watch {
     deadline: AtomicU64,
     task: AtomicWaker,
+    authenticated: AtomicBool,
+    closed: AtomicBool,
 }
 
 impl Watch {
-    pub(super) fn new() -> Self {
-        Self { deadline: AtomicU64::new(NEVER), task: AtomicWaker::new() }
+    pub(super) fn new(authenticated: bool) -> Self {
+        Self {
+            deadline: AtomicU64::new(NEVER),
+            task: AtomicWaker::new(),
+            authenticated: authenticated.into(),
+            closed: false.into(),
+        }
+    }
+
+    pub(super) fn is_authenticated(&self) -> bool {
+        self.authenticated.load(Ordering::Acquire)
+    }
+
+    pub(super) fn set_authenticated(&self) {
+        self.authenticated.store(true, Ordering::Release);
+        self.wake();
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::Acquire)
+    }
+
+    pub(super) fn close(&self) {
+        self.closed.store(true, Ordering::Release);
+        self.wake();
     }
 
     /// Whom `wake` and `wake_if_due` wake.

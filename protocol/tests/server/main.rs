@@ -9,3 +9,4 @@ mod pipeline;
 mod stop;
 mod support;
 mod throttle;
+mod tls;

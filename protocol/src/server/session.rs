@@ -1,0 +1,67 @@
+//! A service's handle to one connection.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use super::watch::Watch;
+use crate::tls::{Certificate, Chain, Stream};
+
+/// Describes and controls one connection. Cheap to clone; does not keep the connection open.
+#[derive(Clone, Debug)]
+pub struct Session {
+    peer: Arc<Peer>,
+    watch: Arc<Watch>,
+}
+
+#[derive(Debug)]
+struct Peer {
+    address: SocketAddr,
+    is_tls: bool,
+    certificate: Option<Certificate>,
+    chain: Chain,
+}
+
+impl Session {
+    pub(super) fn new(stream: &Stream, address: SocketAddr, watch: Arc<Watch>) -> Self {
+        let peer = Peer { address, is_tls: stream.is_tls(), certificate: stream.peer_certificate(), chain: stream.peer_chain() };
+        Self { peer: Arc::new(peer), watch }
+    }
+
+    #[must_use]
+    pub fn peer(&self) -> SocketAddr {
+        self.peer.address
+    }
+
+    #[must_use]
+    pub fn is_tls(&self) -> bool {
+        self.peer.is_tls
+    }
+
+    /// The client certificate that the handshake verified.
+    #[must_use]
+    pub fn certificate(&self) -> Option<&Certificate> {
+        self.peer.certificate.as_ref()
+    }
+
+    /// For verifying the client again with [`TlsAcceptor::trusts`](crate::tls::TlsAcceptor::trusts).
+    #[must_use]
+    pub fn peer_chain(&self) -> &Chain {
+        &self.peer.chain
+    }
+
+    /// Lifts the limits of [`ServerSecurity`](super::ServerSecurity). Checking each call's permissions is up to the service.
+    pub fn set_authenticated(&self) {
+        self.watch.set_authenticated();
+    }
+
+    /// Starts no further call, interrupts long polls, and closes the connection after the replies in flight.
+    pub fn close(&self) {
+        self.watch.close();
+    }
+
+    /// Whether the connection has ended or [`close`](Self::close) was called.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.watch.is_closed()
+    }
+}
