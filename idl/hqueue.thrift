@@ -1,14 +1,13 @@
 /**
- * HQueue on the wire: every service, for every language.
+ * The HQueue wire protocol.
  *
- * Fields 1 to 4 of TMessage, the service HQueueSubscriberService and the first nine methods of HQueueService are those of the
- * original HQueue and never change. What HQueue adds stands behind them as new optional fields and new methods: a
- * program that was generated from the original IDL goes on working.
+ * Fields 1 to 4 of TMessage, HQueueSubscriberService and the first nine methods of HQueueService come from the original HQueue and
+ * never change. Additions are optional fields and new methods, so programs generated from the original IDL keep working.
  *
- * Transport: every port of a broker takes framed or buffered (unframed) Thrift in the binary or the compact protocol; it
- * finds out per connection and answers in kind. A request of more than 16 MiB is refused.
+ * A broker accepts the framed and buffered (unframed) transports with the binary or compact protocol, and detects them per connection.
+ * THeader and multiplexed Thrift are not supported. Requests over 16 MiB are rejected.
  *
- * Brokers call each other by the same methods, with "owner:" before the name: the one that is called does its own part and asks nobody else.
+ * Brokers call each other with "owner:" before the method name. The receiver handles such a call locally and never forwards it.
  *
  * Rust code is generated from this file by scripts/generate.
  */
@@ -22,10 +21,10 @@ namespace php HQueue
 namespace rb HQueue
 namespace perl HQueue
 
-/** A queue's or a subscriber's name: [A-Za-z0-9_][A-Za-z0-9_.-]{0,127}; a queue's has at most 124 characters and no ending .dlq */
+/** A queue or subscriber name: [A-Za-z0-9_][A-Za-z0-9_.-]{0,127}. A queue name has at most 124 characters and cannot end in .dlq */
 typedef binary Text
 
-/** Names an open scanner of one broker. It is closed when it was not used for 60 s. */
+/** Identifies an open scanner on one broker. The scanner is closed after 60 s without use. */
 typedef i32 ScannerID
 
 /** The position of a message in its partition, assigned by the partition's owner, strictly increasing. */
@@ -45,39 +44,39 @@ struct TMessage {
   3: binary topic,
   /** 0 bytes to the broker's max_message_bytes (4 MiB unless set). */
   4: binary value,
-  /** For the applications; the broker keeps them as they came. */
+  /** Application metadata, stored unchanged. */
   5: optional map<string, binary> headers
 }
 
 /** Which messages a scanner returns. */
 struct TMessageScan {
-  /** The first id wanted (inclusive); absent: from the oldest message. */
+  /** The start of the range (inclusive); absent: from the oldest message. */
   1: optional TMessageID startID,
-  /** The first id no longer wanted (exclusive); absent: up to the newest message. */
+  /** The end of the range (exclusive); absent: up to the newest message. */
   2: optional TMessageID stopID,
   /** Only messages of these topics; absent or empty: all. */
   3: optional list<binary> topics
 }
 
-/** What HQueueError.code may be. New codes may come: treat an unknown one as FAILED. */
+/** Values of HQueueError.code. New codes may be added: treat an unknown one as FAILED. */
 enum TErrorCode {
-  /** The request itself is wrong: a name, a number, a size, a position. Repeating it will not help. */
+  /** A name, number, size or position in the request is invalid. Retrying will not help. */
   INVALID = 1,
   /** There is no such queue, subscriber, scanner or registration. */
   NOT_FOUND = 2,
-  /** What was to be made exists. */
+  /** The queue or subscriber already exists. */
   EXISTS = 3,
   /** The queue is disabled, or has to be for this command. */
   WRONG_STATE = 4,
   /** A limit is reached: a size, a count. The message names it. */
   TOO_LARGE = 5,
-  /** The partition cannot be served now: its owner is away. */
+  /** The partition cannot be served now: its owner is down or unreachable. */
   OFFLINE = 6,
-  /** No space on the broker's disk; a later try may succeed. */
+  /** No space on the broker's disk; a retry may succeed. */
   NO_SPACE = 7,
-  /** The broker is stopping, or too much is waiting; a later try may succeed. */
+  /** The broker is stopping or overloaded; a retry may succeed. */
   BUSY = 8,
-  /** The broker could not do it; its log says more. */
+  /** An internal failure; see the broker's log. */
   FAILED = 9,
   /** The connection has no valid token or client certificate. */
   UNAUTHENTICATED = 10,
@@ -85,11 +84,11 @@ enum TErrorCode {
   FORBIDDEN = 11
 }
 
-/** A refusal. Every method declares it. */
+/** The error that every broker method can throw. */
 exception HQueueError {
   /** A TErrorCode. */
   1: i32 code,
-  /** What, why, and which limit, for people. */
+  /** A human-readable description. */
   2: string message
 }
 
@@ -98,16 +97,16 @@ exception HQueueError {
  */
 service HQueueSubscriberService {
   /**
-   * Takes a batch of messages of one partition, in order. An empty list asks "are you there" and is answered with 0.
+   * Receives a batch of messages from one partition, in order. An empty list is a health check: return 0.
    *
-   * Returns 0: all consumed. 1..n: the first so many are consumed, the next call starts behind them. -1: failed, nothing is
-   * consumed, the call comes again later and counts as an attempt. -2: busy, nothing is consumed, not an attempt. -3: the first message is
-   * refused for good. Anything else, and an exception, is taken as -1.
+   * Returns 0: all were consumed. k (1 to n): the first k were consumed, and the next call starts after them. -1: failed; the batch is
+   * retried and the call counts as an attempt. -2: busy; the batch is retried without counting an attempt. -3: the first message is
+   * permanently rejected. Any other value or an exception counts as -1.
    */
   i32 consumeMessages(1: list<TMessage> messages)
 }
 
-/** Where messages of a put went. */
+/** The partition and ids assigned to a put. */
 struct TPutResult {
   1: i16 partitionID,
   /** The ids in the order of the messages. */
@@ -153,7 +152,7 @@ struct TDelayedPut {
   6: optional binary topic
 }
 
-/** A subscriber that announces itself, for subscribers without a ZooKeeper client. */
+/** Registers an endpoint through a broker, for subscribers without a ZooKeeper client. */
 struct TRegistration {
   1: Text subscriber,
   /** host:port of the subscriber's HQueueSubscriberService, as the broker reaches it. */
@@ -163,11 +162,11 @@ struct TRegistration {
   /** Only these partitions; empty: all. */
   4: list<i16> partitions,
   /**
-   * Where a subscriber whose name is new begins: an id (1700000000000:12), epoch milliseconds, RFC 3339, -10m, earliest or latest.
-   * Absent: latest. Without effect on a name that has a checkpoint.
+   * Where a new subscriber starts: an id (1700000000000:12), epoch milliseconds, RFC 3339, -10m, earliest or latest.
+   * Absent: latest. Ignored if the subscriber has a checkpoint.
    */
   5: optional string startPosition,
-  /** Start positions of single partitions, over startPosition. */
+  /** Per-partition start positions, which override startPosition. */
   6: optional map<i16, string> partitionStartPositions,
   /** auto, buffered or framed. Absent: auto. */
   7: optional string transport,
@@ -178,22 +177,22 @@ struct TRegistration {
 }
 
 struct TRegistered {
-  /** Names this registration in renew and unsubscribe. */
+  /** Identifies this registration in renew and unsubscribe. */
   1: i64 registrationID,
-  /** The registration ends when it was not renewed for so long, in milliseconds. */
+  /** The registration expires unless it is renewed within this many milliseconds. */
   2: i64 lifetimeMs
 }
 
-/** What a pull consumer asks for. */
+/** A pull consumer's request. */
 struct TFetch {
   /**
-   * Where to begin: an id (inclusive), epoch milliseconds, RFC 3339, -10m, earliest or latest. Absent: behind what the subscriber has
-   * committed.
+   * Where to begin: an id (inclusive), epoch milliseconds, RFC 3339, -10m, earliest or latest. Absent: the subscriber's
+   * checkpoint.
    */
   1: optional string position,
-  /** The subscriber whose checkpoint and topics count; absent: none, then a position has to be given. */
+  /** The subscriber whose checkpoint and topics apply. If absent, a position is required. */
   2: optional Text subscriber,
-  /** Most messages, 1 to 100000. */
+  /** The maximum number of messages, 1 to 100000. */
   3: i32 maxMessages,
   /** How long to wait for the first message if there is none, in milliseconds, 0 to 30000. */
   4: i64 waitMs,
@@ -202,22 +201,22 @@ struct TFetch {
 }
 
 struct TFetched {
-  /** In order. Empty: nothing came in time. At most 8 MiB, unless a single message is larger. */
+  /** In order. Empty: the wait timed out. At most 8 MiB, unless a single message is larger. */
   1: list<TMessage> messages,
-  /** Where the next fetch begins; what to commit when all of these are done. */
+  /** Where the next fetch starts. Commit it after processing these messages. */
   2: TMessageID nextID
 }
 
-/** What a scanner has passed over since it was opened, because it cannot be returned any more. Of all topics, up to where the broker has read ahead. */
+/** Messages that a scanner has skipped because they are no longer readable. Covers all topics and includes the broker's read-ahead. */
 struct TScanReport {
-  /** Messages that have expired, or made room for newer ones. */
+  /** Messages that have expired, or were dropped by the size limit. */
   1: i64 expired,
   /** Messages whose bytes on the broker's disk are damaged. */
   2: i64 damaged
 }
 
 /**
- * The gateway, served by every broker. Any broker takes any call and forwards it to the owner of the partition.
+ * The gateway, served by every broker. Any broker accepts any call and forwards it to the owner of the partition.
  */
 service HQueueService {
   /** Opens a scanner on one partition. */
@@ -239,27 +238,27 @@ service HQueueService {
   /** host:port of the owner of each partition, in the order of the partitions. */
   list<Text> getQueueLocations(1: Text queueName) throws (1: HQueueError error),
   /**
-   * host:port of who has the messages of each partition, in the order of the partitions: of the region server where they are in HBase, else as
-   * getQueueLocations. Batch jobs are best run there.
+   * host:port of the server that stores each partition, in partition order: the region server with HBase, otherwise as in
+   * getQueueLocations. Batch jobs use it for data locality.
    */
   list<Text> getDataLocations(1: Text queueName) throws (1: HQueueError error),
 
   /** As putMessagesWithPid, and returns the ids; partition -1: a random one. */
   TPutResult putMessagesForIds(1: Text queueName, 2: i16 partitionID, 3: list<TMessage> tMessages) throws (1: HQueueError error),
-  /** Announces an endpoint of a subscriber. To be renewed before its lifetime ends. */
+  /** Registers a subscriber's endpoint. Renew the registration before it expires. */
   TRegistered subscribe(1: Text queueName, 2: TRegistration registration) throws (1: HQueueError error),
-  /** Keeps a registration. NOT_FOUND: it has ended, subscribe again. */
+  /** Extends a registration. NOT_FOUND: it has expired, subscribe again. */
   void renew(1: i64 registrationID) throws (1: HQueueError error),
   /**
-   * For a consumer that sets the pace: messages of a partition from a position on, waiting for the first one if there is none. The subscriber is
-   * made beforehand with addSubscriber, without an address.
+   * Pulls messages from a partition, waiting for the first one if there is none. Create the subscriber first with addSubscriber,
+   * without an address.
    */
   TFetched fetch(1: Text queueName, 2: i16 partitionID, 3: TFetch what) throws (1: HQueueError error),
-  /** Everything below `nextID` is done. Never moves back: for that there is seekSubscriber. Durable when it returns. */
+  /** Marks all messages before `nextID` as consumed. Only seekSubscriber moves a checkpoint back. Durable when it returns. */
   void commit(1: Text queueName, 2: Text subscriber, 3: i16 partitionID, 4: TMessageID nextID) throws (1: HQueueError error),
   /** Ends a registration; the checkpoint stays. Returns when no call to its endpoint is in flight any more, or after 10 s. */
   void unsubscribe(1: i64 registrationID) throws (1: HQueueError error),
-  /** What the scanner has passed over. For those who have to know that they read everything: ask behind the list, on the same connection. */
+  /** Counts the messages that the scanner skipped. Call it after messageScannerGetList, on the same connection, to check that a scan is complete. */
   TScanReport messageScannerReport(1: ScannerID id) throws (1: HQueueError error),
   /** Identifies the caller for the rest of this connection. Not needed with a client certificate. */
   void authenticate(1: string token) throws (1: HQueueError error),
@@ -271,20 +270,20 @@ service HQueueService {
   void cancelDelayed(1: Text queueName, 2: string handle) throws (1: HQueueError error)
 }
 
-/** A queue to be made. */
+/** The settings of a new queue. */
 struct TQueueSpec {
   1: Text name,
   /** 1 to 32767. */
   2: i32 partitions,
   /** Seconds, 1 or more: how long a message is kept. */
   3: i64 ttlSeconds,
-  /** Keys of the original (those that begin with hbase. are kept and shown); others are refused. */
+  /** Configuration keys of the original HQueue. Keys that begin with hbase. are stored and shown; others are rejected. */
   4: map<string, string> configuration,
-  /** Bytes of messages that are kept at most, over all partitions; absent: as many as fit on the disk. */
+  /** The size limit in message bytes, over all partitions. Absent: no limit. */
   5: optional i64 maxBytes,
-  /** What happens when that is reached: reject (puts are refused, the default) or drop_oldest. */
+  /** The policy at the size limit: reject (puts fail; the default) or drop_oldest. */
   6: optional string whenFull,
-  /** With drop_oldest: what a subscription has not consumed is not dropped before its time; puts are refused instead. Absent: false. */
+  /** With drop_oldest: keep unconsumed messages until they expire, and reject puts instead. Absent: false. */
   7: optional bool keepUnread,
   /** Take over the stored messages of an earlier queue of this name whose metadata was lost. Absent: false. */
   8: optional bool adopt,
@@ -301,19 +300,19 @@ struct TQueueDescription {
   5: map<string, string> configuration,
   /** Milliseconds since 1970 UTC. */
   6: i64 createdMs,
-  /** What was given at creation and has no effect on the store in use. */
+  /** Settings that have no effect on the store in use. */
   7: list<string> notices,
   /** As in TQueueSpec. */
   8: optional i64 maxBytes,
   9: optional string whenFull,
   10: optional bool keepUnread,
-  /** What the store has of it, where that is HBase: table, regions, TTL, compression, attributes. Only in the answer of describeQueue. */
+  /** With HBase: the table, regions, TTL, compression and attributes. Only describeQueue sets it. */
   11: optional map<string, string> stored,
   /** As in TQueueSpec. */
   12: optional i64 dedupWindowMs
 }
 
-/** A subscription to be made. Absent options have the defaults that `hqueue add_subscriber --help` shows. */
+/** The settings of a new subscription. Absent options have the defaults that `hqueue add_subscriber --help` shows. */
 struct TSubscriberSpec {
   1: Text name,
   /** host:port of fixed endpoints; empty: it waits for one that registers. */
@@ -328,7 +327,7 @@ struct TSubscriberSpec {
   7: optional list<string> secrets
 }
 
-/** A message that a subscriber could not consume, by where it was in its queue. */
+/** Identifies a dead letter by its original partition and id. */
 struct TDeadLetterID {
   1: i16 partition,
   2: TMessageID id
@@ -339,52 +338,52 @@ struct TRedriven {
   1: i32 accepted,
   /** There are more to be redriven: call again. */
   2: bool more,
-  /** Why it stopped before the end; what was not accepted is still there. */
+  /** Why the redrive stopped early. Dead letters that were not accepted are kept. */
   3: optional string error
 }
 
-/** A call that carried a message, or was to. */
+/** One attempt to deliver a message. */
 struct TCallDetails {
   /** When it ended, RFC 3339. */
   1: string time,
   /** host:port */
   2: string endpoint,
-  /** Which attempt of its batch it was; one that did not count has the number of those before it. */
+  /** The batch's attempt number. A call that did not count as an attempt repeats the previous number. */
   3: i32 attempt,
-  /** What came of it for this message, for people. */
+  /** The human-readable result for this message. */
   4: string result
 }
 
-/** Where a message stands with one subscription. */
+/** The delivery status of a message for one subscription. */
 struct TMessageStanding {
   1: Text subscriber,
   /**
-   * delivered, in_flight, waiting, filtered (its topic is not wanted), dead_lettered, redriven (a dead letter that was accepted later), letter_gone (it
-   * was dead-lettered, and the letter is not there any more), passed_over (by a seek), below_checkpoint (finished; how is not known any more),
-   * before_start (of the subscription), not_read (the subscription does not read the partition); or expired, truncated, dropped, damaged: before it
-   * could be delivered. More may come.
+   * delivered, in_flight, waiting, filtered (by topic), dead_lettered, redriven (a dead letter that was accepted later), letter_gone (a dead
+   * letter that was dropped or has expired), passed_over (skipped by a seek), below_checkpoint (finished, with no details available),
+   * before_start (of the subscription), not_read (the subscription does not read the partition); or expired, truncated, dropped or damaged
+   * before delivery. New values may be added.
    */
   2: string state,
   /**
    * Why it waits: disabled, paused, broken, changing, dead_letter_queue, blocked, no_endpoint, endpoint_away, failing, retrying, busy, rate_limit,
-   * linger, call, span, window, messages (that lie before it) or next. More may come. Absent: it does not wait.
+   * linger, call, span, window, messages (others are ahead of it) or next. New values may be added. Absent: it does not wait.
    */
   3: optional string reason,
-  /** All of that in a sentence, for people. */
+  /** A human-readable summary. */
   4: string text,
-  /** When it came to be so: the end of the call, the beginning of one under way. RFC 3339. */
+  /** When it entered this state: the end of a finished call, or the start of one in flight. RFC 3339. */
   5: optional string time,
-  /** Of that call, or the one that is waited for. */
+  /** The endpoint of that call, or the one that it waits for. */
   6: optional string endpoint,
-  /** How often it was tried, with the call that is under way. */
+  /** The number of attempts, including a call in flight. */
   7: optional i32 attempts,
-  /** What went wrong last. */
+  /** The most recent error. */
   8: optional string lastError,
   /** The oldest message that it waits behind. */
   9: optional TMessageID behind,
-  /** So many messages that the subscription wants lie before it; an upper bound where topics are many. */
+  /** The number of matching messages ahead of it; an upper bound if there are many topics. */
   10: optional i64 ahead,
-  /** When it is tried again at the latest, unless something changes: milliseconds from now. */
+  /** The longest expected wait until the next attempt, in milliseconds. */
   11: optional i64 waitMs,
   /** Its dead letter in <queue>.dlq. */
   12: optional TMessageID letterID,
@@ -392,21 +391,21 @@ struct TMessageStanding {
   13: list<TCallDetails> calls
 }
 
-/** What became of a message. */
+/** The storage and delivery status of a message. */
 struct TExplanation {
   1: Text queueName,
   2: i16 partition,
   3: TMessageID id,
   /**
-   * stored; never (there is none and was none); expired, truncated, dropped (to make room), damaged; gone (one of these, or never). More may
-   * come.
+   * stored; never (no message had this id); expired, truncated, dropped (to make room), damaged; gone (one of these, or never). New values
+   * may be added.
    */
   4: string state,
-  /** The same in a sentence, for people. */
+  /** A human-readable summary. */
   5: string text,
-  /** Absent: the message is not there. */
+  /** Absent: the message is not stored. */
   6: optional binary topic,
-  /** In the order of their names. */
+  /** Sorted by name. */
   7: list<TMessageStanding> subscriptions
 }
 
@@ -418,15 +417,15 @@ struct TCheckpoint {
 
 struct TSubscriptionStatus {
   1: Text name,
-  /** active, waiting (no endpoint), retrying, failing (fails at everything), blocked (by a message), paused or broken. */
+  /** active, waiting (no endpoint), retrying, failing (on every message), blocked (by a message), paused or broken. */
   2: string state,
   3: list<string> endpoints,
   4: list<binary> topics,
-  /** Messages that it wants and has not finished. */
+  /** Matching messages that are not consumed yet. */
   5: i64 lagMessages,
   /** False: lagMessages is an upper bound. */
   6: bool lagExact,
-  /** Age of the oldest message that it wants and has not finished. */
+  /** Age of the oldest matching message that is not consumed yet. */
   7: double lagSeconds,
   8: i64 inFlight,
   /** How often the oldest unfinished batch was tried. */
@@ -483,11 +482,11 @@ struct TBrokerStatus {
   2: string address,
   /** online or offline */
   3: string state,
-  /** Of its session with ZooKeeper, as ZooKeeper's own tools show it; absent without ZooKeeper. */
+  /** Its ZooKeeper session id, as ZooKeeper's own tools show it; absent without ZooKeeper. */
   4: optional string session,
-  /** Partitions that it was given, of all queues. */
+  /** The number of partitions assigned to it, over all queues. */
   5: optional i32 partitions,
-  /** It gives partitions to brokers. */
+  /** Whether it is the broker that assigns partitions. */
   6: optional bool balancer
 }
 
@@ -507,7 +506,7 @@ struct TQueueSummary {
 struct TClusterStatus {
   1: list<TBrokerStatus> brokers,
   2: list<TQueueSummary> queues,
-  /** What is wrong with coordination, as the broker that was asked sees it; absent: nothing. */
+  /** A problem with the metadata store, as seen by the broker that answered. */
   3: optional string trouble,
   /** Conditions that need an operator's attention, as sentences. */
   4: optional list<string> warnings
@@ -557,45 +556,45 @@ service HQueueAdminService {
   list<string> createQueue(1: TQueueSpec spec) throws (1: HQueueError error),
   list<TQueueDescription> listQueues() throws (1: HQueueError error),
   TQueueDescription describeQueue(1: Text queueName) throws (1: HQueueError error),
-  /** Refuses puts and holds pushes; scans go on. */
+  /** Rejects puts and suspends delivery. Scans still work. */
   void disableQueue(1: Text queueName) throws (1: HQueueError error),
   void enableQueue(1: Text queueName) throws (1: HQueueError error),
   /** Removes a disabled queue with its messages and subscribers. */
   void dropQueue(1: Text queueName) throws (1: HQueueError error),
-  /** Removes all messages; subscribers stay, ids go on rising. */
+  /** Removes all messages; subscribers are kept, and ids keep increasing. */
   void truncateQueue(1: Text queueName) throws (1: HQueueError error),
   void addSubscriber(1: Text queueName, 2: TSubscriberSpec spec) throws (1: HQueueError error),
   /** Removes a subscriber with its checkpoints. */
   void deleteSubscriber(1: Text queueName, 2: Text subscriber) throws (1: HQueueError error),
   /**
-   * Changes options of a subscriber while it is served; those that are not named keep their values. All are checked before anything is written.
-   * Calls under way end by the old ones; the next one goes by the new ones.
+   * Changes the options of a running subscriber; omitted options keep their values. All are validated before anything is written.
+   * Calls in flight finish with the old options.
    */
   void setSubscriber(1: Text queueName, 2: Text subscriber, 3: map<string, string> options) throws (1: HQueueError error),
-  /** No more calls until it is resumed; those under way end. */
+  /** Suspends delivery until resumeSubscriber. Calls in flight finish. */
   void pauseSubscriber(1: Text queueName, 2: Text subscriber) throws (1: HQueueError error),
-  /** Ends a pause, and has a message that blocks tried again from 0 attempts. */
+  /** Resumes delivery, and retries a blocking message with its attempt count reset. */
   void resumeSubscriber(1: Text queueName, 2: Text subscriber) throws (1: HQueueError error),
-  /** Moves checkpoints, forward or back: the next message is the first at or behind the position. No partitions: all. */
+  /** Moves checkpoints, forward or back: the next message is the first at or after the position. No partitions: all. */
   void seekSubscriber(1: Text queueName, 2: Text subscriber, 3: string position, 4: list<i16> partitions) throws (1: HQueueError error),
   /**
    * Pushes dead letters to their subscriber again, in the order in which they failed, and removes those that it accepts. No ids: all. Returns
-   * after some seconds at the latest; to be repeated while there are more.
+   * within a few seconds; call it again while `more` is true.
    */
   TRedriven redriveDeadLetters(1: Text queueName, 2: Text subscriber, 3: list<TDeadLetterID> ids) throws (1: HQueueError error),
   /** Removes dead letters; returns how many. No ids: all of the subscriber. */
   i32 dropDeadLetters(1: Text queueName, 2: Text subscriber, 3: list<TDeadLetterID> ids) throws (1: HQueueError error),
   /**
-   * Tells what became of one message, for each subscription or for one; an empty name: each. The owner of the partition answers. Details are known of
-   * the last 10,000 calls of that broker since it was started.
+   * Reports what happened to a message, for one subscription or, with an empty name, for all. The partition's owner answers, and has
+   * details of its last 10,000 calls since startup.
    */
   TExplanation explainMessage(1: Text queueName, 2: i16 partitionID, 3: TMessageID id, 4: Text subscriber) throws (1: HQueueError error),
   list<TSubscriptionStatus> listSubscribers(1: Text queueName) throws (1: HQueueError error),
   TQueueStatus queueStatus(1: Text queueName) throws (1: HQueueError error),
   TClusterStatus clusterStatus() throws (1: HQueueError error),
-  /** Gives a partition to a broker (its name, or host:port). Returns when that one owns it. Refused where messages are in the brokers' logs. */
+  /** Moves a partition to a broker (a name or host:port) and returns once that broker owns it. Requires the HBase store. */
   void movePartition(1: Text queueName, 2: i16 partitionID, 3: string broker) throws (1: HQueueError error),
-  /** Off, the balancer gives away new queues and what gone brokers had, and moves nothing else. */
+  /** While off, the balancer assigns only new partitions and those of brokers that have left. */
   void switchBalancer(1: bool on) throws (1: HQueueError error),
   bool isBalancerOn() throws (1: HQueueError error),
   /**
@@ -611,7 +610,7 @@ service HQueueAdminService {
   TSeekPreview previewSeek(1: Text queueName, 2: Text subscriber, 3: string position, 4: list<i16> partitions) throws (1: HQueueError error)
 }
 
-/** A dead letter that is there. */
+/** A stored dead letter. */
 struct TKeptLetter {
   1: Text subscriber,
   /** In the dead-letter queue. */
@@ -622,13 +621,13 @@ struct TKeptLetter {
 }
 
 /**
- * What brokers ask of each other beside their own parts of the calls above. On the same port.
+ * Internal calls between brokers, on the same port.
  */
 service HQueueBrokerService {
-  /** Keeps a dead letter; one that is there already (same subscriber, partition and id) is not kept twice. Durable when it returns. */
+  /** Stores a dead letter, unless one with the same subscriber, partition and id exists. Durable when it returns. */
   void addDeadLetter(1: Text queueName, 2: TMessage letter) throws (1: HQueueError error),
-  /** Pushes messages of a partition to a subscriber outside of the order; returns how many it accepted, from the first one on. */
+  /** Pushes messages of a partition to a subscriber out of order; returns the length of the prefix that it accepted. */
   i32 redeliver(1: Text queueName, 2: Text subscriber, 3: i16 partitionID, 4: list<TMessage> messages) throws (1: HQueueError error),
-  /** The dead letters that a dead-letter queue has of one message of its queue, by whichever subscriber. */
+  /** Finds every subscriber's dead letter for one message in a dead-letter queue. */
   list<TKeptLetter> findDeadLetters(1: Text queueName, 2: i16 partitionID, 3: TMessageID id) throws (1: HQueueError error)
 }

@@ -25,28 +25,28 @@ use thrift::protocol::verify_expected_service_call;
 use thrift::protocol::verify_required_field_exists;
 use thrift::server::TProcessor;
 
-/// What HQueueError.code may be. New codes may come: treat an unknown one as FAILED.
+/// Values of HQueueError.code. New codes may be added: treat an unknown one as FAILED.
 #[derive(Copy, Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TErrorCode(pub i32);
 
 impl TErrorCode {
-  /// The request itself is wrong: a name, a number, a size, a position. Repeating it will not help.
+  /// A name, number, size or position in the request is invalid. Retrying will not help.
   pub const INVALID: TErrorCode = TErrorCode(1);
   /// There is no such queue, subscriber, scanner or registration.
   pub const NOT_FOUND: TErrorCode = TErrorCode(2);
-  /// What was to be made exists.
+  /// The queue or subscriber already exists.
   pub const EXISTS: TErrorCode = TErrorCode(3);
   /// The queue is disabled, or has to be for this command.
   pub const WRONG_STATE: TErrorCode = TErrorCode(4);
   /// A limit is reached: a size, a count. The message names it.
   pub const TOO_LARGE: TErrorCode = TErrorCode(5);
-  /// The partition cannot be served now: its owner is away.
+  /// The partition cannot be served now: its owner is down or unreachable.
   pub const OFFLINE: TErrorCode = TErrorCode(6);
-  /// No space on the broker's disk; a later try may succeed.
+  /// No space on the broker's disk; a retry may succeed.
   pub const NO_SPACE: TErrorCode = TErrorCode(7);
-  /// The broker is stopping, or too much is waiting; a later try may succeed.
+  /// The broker is stopping or overloaded; a retry may succeed.
   pub const BUSY: TErrorCode = TErrorCode(8);
-  /// The broker could not do it; its log says more.
+  /// An internal failure; see the broker's log.
   pub const FAILED: TErrorCode = TErrorCode(9);
   /// The connection has no valid token or client certificate.
   pub const UNAUTHENTICATED: TErrorCode = TErrorCode(10);
@@ -215,7 +215,7 @@ pub struct TMessage {
   pub topic: Option<Vec<u8>>,
   /// 0 bytes to the broker's max_message_bytes (4 MiB unless set).
   pub value: Option<Vec<u8>>,
-  /// For the applications; the broker keeps them as they came.
+  /// Application metadata, stored unchanged.
   pub headers: Option<BTreeMap<String, Vec<u8>>>,
 }
 
@@ -346,9 +346,9 @@ impl Default for TMessage {
 /// Which messages a scanner returns.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TMessageScan {
-  /// The first id wanted (inclusive); absent: from the oldest message.
+  /// The start of the range (inclusive); absent: from the oldest message.
   pub start_i_d: Option<TMessageID>,
-  /// The first id no longer wanted (exclusive); absent: up to the newest message.
+  /// The end of the range (exclusive); absent: up to the newest message.
   pub stop_i_d: Option<TMessageID>,
   /// Only messages of these topics; absent or empty: all.
   pub topics: Option<Vec<Vec<u8>>>,
@@ -450,12 +450,12 @@ impl Default for TMessageScan {
 // HQueueError
 //
 
-/// A refusal. Every method declares it.
+/// The error that every broker method can throw.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct HQueueError {
   /// A TErrorCode.
   pub code: Option<i32>,
-  /// What, why, and which limit, for people.
+  /// A human-readable description.
   pub message: Option<String>,
 }
 
@@ -546,7 +546,7 @@ impl Display for HQueueError {
 // TPutResult
 //
 
-/// Where messages of a put went.
+/// The partition and ids assigned to a put.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TPutResult {
   pub partition_i_d: Option<i16>,
@@ -1061,7 +1061,7 @@ impl Default for TDelayedPut {
 // TRegistration
 //
 
-/// A subscriber that announces itself, for subscribers without a ZooKeeper client.
+/// Registers an endpoint through a broker, for subscribers without a ZooKeeper client.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TRegistration {
   pub subscriber: Option<Text>,
@@ -1071,10 +1071,10 @@ pub struct TRegistration {
   pub topics: Option<Vec<Vec<u8>>>,
   /// Only these partitions; empty: all.
   pub partitions: Option<Vec<i16>>,
-  /// Where a subscriber whose name is new begins: an id (1700000000000:12), epoch milliseconds, RFC 3339, -10m, earliest or latest.
-  /// Absent: latest. Without effect on a name that has a checkpoint.
+  /// Where a new subscriber starts: an id (1700000000000:12), epoch milliseconds, RFC 3339, -10m, earliest or latest.
+  /// Absent: latest. Ignored if the subscriber has a checkpoint.
   pub start_position: Option<String>,
-  /// Start positions of single partitions, over startPosition.
+  /// Per-partition start positions, which override startPosition.
   pub partition_start_positions: Option<BTreeMap<i16, String>>,
   /// auto, buffered or framed. Absent: auto.
   pub transport: Option<String>,
@@ -1282,9 +1282,9 @@ impl Default for TRegistration {
 
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TRegistered {
-  /// Names this registration in renew and unsubscribe.
+  /// Identifies this registration in renew and unsubscribe.
   pub registration_i_d: Option<i64>,
-  /// The registration ends when it was not renewed for so long, in milliseconds.
+  /// The registration expires unless it is renewed within this many milliseconds.
   pub lifetime_ms: Option<i64>,
 }
 
@@ -1361,15 +1361,15 @@ impl Default for TRegistered {
 // TFetch
 //
 
-/// What a pull consumer asks for.
+/// A pull consumer's request.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TFetch {
-  /// Where to begin: an id (inclusive), epoch milliseconds, RFC 3339, -10m, earliest or latest. Absent: behind what the subscriber has
-  /// committed.
+  /// Where to begin: an id (inclusive), epoch milliseconds, RFC 3339, -10m, earliest or latest. Absent: the subscriber's
+  /// checkpoint.
   pub position: Option<String>,
-  /// The subscriber whose checkpoint and topics count; absent: none, then a position has to be given.
+  /// The subscriber whose checkpoint and topics apply. If absent, a position is required.
   pub subscriber: Option<Text>,
-  /// Most messages, 1 to 100000.
+  /// The maximum number of messages, 1 to 100000.
   pub max_messages: Option<i32>,
   /// How long to wait for the first message if there is none, in milliseconds, 0 to 30000.
   pub wait_ms: Option<i64>,
@@ -1501,9 +1501,9 @@ impl Default for TFetch {
 
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TFetched {
-  /// In order. Empty: nothing came in time. At most 8 MiB, unless a single message is larger.
+  /// In order. Empty: the wait timed out. At most 8 MiB, unless a single message is larger.
   pub messages: Option<Vec<TMessage>>,
-  /// Where the next fetch begins; what to commit when all of these are done.
+  /// Where the next fetch starts. Commit it after processing these messages.
   pub next_i_d: Option<TMessageID>,
 }
 
@@ -1590,10 +1590,10 @@ impl Default for TFetched {
 // TScanReport
 //
 
-/// What a scanner has passed over since it was opened, because it cannot be returned any more. Of all topics, up to where the broker has read ahead.
+/// Messages that a scanner has skipped because they are no longer readable. Covers all topics and includes the broker's read-ahead.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TScanReport {
-  /// Messages that have expired, or made room for newer ones.
+  /// Messages that have expired, or were dropped by the size limit.
   pub expired: Option<i64>,
   /// Messages whose bytes on the broker's disk are damaged.
   pub damaged: Option<i64>,
@@ -1672,7 +1672,7 @@ impl Default for TScanReport {
 // TQueueSpec
 //
 
-/// A queue to be made.
+/// The settings of a new queue.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TQueueSpec {
   pub name: Option<Text>,
@@ -1680,13 +1680,13 @@ pub struct TQueueSpec {
   pub partitions: Option<i32>,
   /// Seconds, 1 or more: how long a message is kept.
   pub ttl_seconds: Option<i64>,
-  /// Keys of the original (those that begin with hbase. are kept and shown); others are refused.
+  /// Configuration keys of the original HQueue. Keys that begin with hbase. are stored and shown; others are rejected.
   pub configuration: Option<BTreeMap<String, String>>,
-  /// Bytes of messages that are kept at most, over all partitions; absent: as many as fit on the disk.
+  /// The size limit in message bytes, over all partitions. Absent: no limit.
   pub max_bytes: Option<i64>,
-  /// What happens when that is reached: reject (puts are refused, the default) or drop_oldest.
+  /// The policy at the size limit: reject (puts fail; the default) or drop_oldest.
   pub when_full: Option<String>,
-  /// With drop_oldest: what a subscription has not consumed is not dropped before its time; puts are refused instead. Absent: false.
+  /// With drop_oldest: keep unconsumed messages until they expire, and reject puts instead. Absent: false.
   pub keep_unread: Option<bool>,
   /// Take over the stored messages of an earlier queue of this name whose metadata was lost. Absent: false.
   pub adopt: Option<bool>,
@@ -1880,13 +1880,13 @@ pub struct TQueueDescription {
   pub configuration: Option<BTreeMap<String, String>>,
   /// Milliseconds since 1970 UTC.
   pub created_ms: Option<i64>,
-  /// What was given at creation and has no effect on the store in use.
+  /// Settings that have no effect on the store in use.
   pub notices: Option<Vec<String>>,
   /// As in TQueueSpec.
   pub max_bytes: Option<i64>,
   pub when_full: Option<String>,
   pub keep_unread: Option<bool>,
-  /// What the store has of it, where that is HBase: table, regions, TTL, compression, attributes. Only in the answer of describeQueue.
+  /// With HBase: the table, regions, TTL, compression and attributes. Only describeQueue sets it.
   pub stored: Option<BTreeMap<String, String>>,
   /// As in TQueueSpec.
   pub dedup_window_ms: Option<i64>,
@@ -2129,7 +2129,7 @@ impl Default for TQueueDescription {
 // TSubscriberSpec
 //
 
-/// A subscription to be made. Absent options have the defaults that `hqueue add_subscriber --help` shows.
+/// The settings of a new subscription. Absent options have the defaults that `hqueue add_subscriber --help` shows.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TSubscriberSpec {
   pub name: Option<Text>,
@@ -2335,7 +2335,7 @@ impl Default for TSubscriberSpec {
 // TDeadLetterID
 //
 
-/// A message that a subscriber could not consume, by where it was in its queue.
+/// Identifies a dead letter by its original partition and id.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TDeadLetterID {
   pub partition: Option<i16>,
@@ -2421,7 +2421,7 @@ pub struct TRedriven {
   pub accepted: Option<i32>,
   /// There are more to be redriven: call again.
   pub more: Option<bool>,
-  /// Why it stopped before the end; what was not accepted is still there.
+  /// Why the redrive stopped early. Dead letters that were not accepted are kept.
   pub error: Option<String>,
 }
 
@@ -2511,16 +2511,16 @@ impl Default for TRedriven {
 // TCallDetails
 //
 
-/// A call that carried a message, or was to.
+/// One attempt to deliver a message.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TCallDetails {
   /// When it ended, RFC 3339.
   pub time: Option<String>,
   /// host:port
   pub endpoint: Option<String>,
-  /// Which attempt of its batch it was; one that did not count has the number of those before it.
+  /// The batch's attempt number. A call that did not count as an attempt repeats the previous number.
   pub attempt: Option<i32>,
-  /// What came of it for this message, for people.
+  /// The human-readable result for this message.
   pub result: Option<String>,
 }
 
@@ -2623,33 +2623,33 @@ impl Default for TCallDetails {
 // TMessageStanding
 //
 
-/// Where a message stands with one subscription.
+/// The delivery status of a message for one subscription.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TMessageStanding {
   pub subscriber: Option<Text>,
-  /// delivered, in_flight, waiting, filtered (its topic is not wanted), dead_lettered, redriven (a dead letter that was accepted later), letter_gone (it
-  /// was dead-lettered, and the letter is not there any more), passed_over (by a seek), below_checkpoint (finished; how is not known any more),
-  /// before_start (of the subscription), not_read (the subscription does not read the partition); or expired, truncated, dropped, damaged: before it
-  /// could be delivered. More may come.
+  /// delivered, in_flight, waiting, filtered (by topic), dead_lettered, redriven (a dead letter that was accepted later), letter_gone (a dead
+  /// letter that was dropped or has expired), passed_over (skipped by a seek), below_checkpoint (finished, with no details available),
+  /// before_start (of the subscription), not_read (the subscription does not read the partition); or expired, truncated, dropped or damaged
+  /// before delivery. New values may be added.
   pub state: Option<String>,
   /// Why it waits: disabled, paused, broken, changing, dead_letter_queue, blocked, no_endpoint, endpoint_away, failing, retrying, busy, rate_limit,
-  /// linger, call, span, window, messages (that lie before it) or next. More may come. Absent: it does not wait.
+  /// linger, call, span, window, messages (others are ahead of it) or next. New values may be added. Absent: it does not wait.
   pub reason: Option<String>,
-  /// All of that in a sentence, for people.
+  /// A human-readable summary.
   pub text: Option<String>,
-  /// When it came to be so: the end of the call, the beginning of one under way. RFC 3339.
+  /// When it entered this state: the end of a finished call, or the start of one in flight. RFC 3339.
   pub time: Option<String>,
-  /// Of that call, or the one that is waited for.
+  /// The endpoint of that call, or the one that it waits for.
   pub endpoint: Option<String>,
-  /// How often it was tried, with the call that is under way.
+  /// The number of attempts, including a call in flight.
   pub attempts: Option<i32>,
-  /// What went wrong last.
+  /// The most recent error.
   pub last_error: Option<String>,
   /// The oldest message that it waits behind.
   pub behind: Option<TMessageID>,
-  /// So many messages that the subscription wants lie before it; an upper bound where topics are many.
+  /// The number of matching messages ahead of it; an upper bound if there are many topics.
   pub ahead: Option<i64>,
-  /// When it is tried again at the latest, unless something changes: milliseconds from now.
+  /// The longest expected wait until the next attempt, in milliseconds.
   pub wait_ms: Option<i64>,
   /// Its dead letter in <queue>.dlq.
   pub letter_i_d: Option<TMessageID>,
@@ -2883,20 +2883,20 @@ impl Default for TMessageStanding {
 // TExplanation
 //
 
-/// What became of a message.
+/// The storage and delivery status of a message.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TExplanation {
   pub queue_name: Option<Text>,
   pub partition: Option<i16>,
   pub id: Option<TMessageID>,
-  /// stored; never (there is none and was none); expired, truncated, dropped (to make room), damaged; gone (one of these, or never). More may
-  /// come.
+  /// stored; never (no message had this id); expired, truncated, dropped (to make room), damaged; gone (one of these, or never). New values
+  /// may be added.
   pub state: Option<String>,
-  /// The same in a sentence, for people.
+  /// A human-readable summary.
   pub text: Option<String>,
-  /// Absent: the message is not there.
+  /// Absent: the message is not stored.
   pub topic: Option<Vec<u8>>,
-  /// In the order of their names.
+  /// Sorted by name.
   pub subscriptions: Option<Vec<TMessageStanding>>,
 }
 
@@ -3131,15 +3131,15 @@ impl Default for TCheckpoint {
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TSubscriptionStatus {
   pub name: Option<Text>,
-  /// active, waiting (no endpoint), retrying, failing (fails at everything), blocked (by a message), paused or broken.
+  /// active, waiting (no endpoint), retrying, failing (on every message), blocked (by a message), paused or broken.
   pub state: Option<String>,
   pub endpoints: Option<Vec<String>>,
   pub topics: Option<Vec<Vec<u8>>>,
-  /// Messages that it wants and has not finished.
+  /// Matching messages that are not consumed yet.
   pub lag_messages: Option<i64>,
   /// False: lagMessages is an upper bound.
   pub lag_exact: Option<bool>,
-  /// Age of the oldest message that it wants and has not finished.
+  /// Age of the oldest matching message that is not consumed yet.
   pub lag_seconds: Option<OrderedFloat<f64>>,
   pub in_flight: Option<i64>,
   /// How often the oldest unfinished batch was tried.
@@ -3923,11 +3923,11 @@ pub struct TBrokerStatus {
   pub address: Option<String>,
   /// online or offline
   pub state: Option<String>,
-  /// Of its session with ZooKeeper, as ZooKeeper's own tools show it; absent without ZooKeeper.
+  /// Its ZooKeeper session id, as ZooKeeper's own tools show it; absent without ZooKeeper.
   pub session: Option<String>,
-  /// Partitions that it was given, of all queues.
+  /// The number of partitions assigned to it, over all queues.
   pub partitions: Option<i32>,
-  /// It gives partitions to brokers.
+  /// Whether it is the broker that assigns partitions.
   pub balancer: Option<bool>,
 }
 
@@ -4235,7 +4235,7 @@ impl Default for TQueueSummary {
 pub struct TClusterStatus {
   pub brokers: Option<Vec<TBrokerStatus>>,
   pub queues: Option<Vec<TQueueSummary>>,
-  /// What is wrong with coordination, as the broker that was asked sees it; absent: nothing.
+  /// A problem with the metadata store, as seen by the broker that answered.
   pub trouble: Option<String>,
   /// Conditions that need an operator's attention, as sentences.
   pub warnings: Option<Vec<String>>,
@@ -4845,7 +4845,7 @@ impl Default for TSeekPreview {
 // TKeptLetter
 //
 
-/// A dead letter that is there.
+/// A stored dead letter.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TKeptLetter {
   pub subscriber: Option<Text>,
@@ -4957,11 +4957,11 @@ impl Default for TKeptLetter {
 
 /// Served by every subscriber, called by the broker.
 pub trait THQueueSubscriberServiceSyncClient {
-  /// Takes a batch of messages of one partition, in order. An empty list asks "are you there" and is answered with 0.
+  /// Receives a batch of messages from one partition, in order. An empty list is a health check: return 0.
   /// 
-  /// Returns 0: all consumed. 1..n: the first so many are consumed, the next call starts behind them. -1: failed, nothing is
-  /// consumed, the call comes again later and counts as an attempt. -2: busy, nothing is consumed, not an attempt. -3: the first message is
-  /// refused for good. Anything else, and an exception, is taken as -1.
+  /// Returns 0: all were consumed. k (1 to n): the first k were consumed, and the next call starts after them. -1: failed; the batch is
+  /// retried and the call counts as an attempt. -2: busy; the batch is retried without counting an attempt. -3: the first message is
+  /// permanently rejected. Any other value or an exception counts as -1.
   fn consume_messages(&mut self, messages: Vec<TMessage>) -> thrift::Result<i32>;
 }
 
@@ -5024,11 +5024,11 @@ impl <C: TThriftClient + THQueueSubscriberServiceSyncClientMarker> THQueueSubscr
 
 /// Served by every subscriber, called by the broker.
 pub trait HQueueSubscriberServiceSyncHandler {
-  /// Takes a batch of messages of one partition, in order. An empty list asks "are you there" and is answered with 0.
+  /// Receives a batch of messages from one partition, in order. An empty list is a health check: return 0.
   /// 
-  /// Returns 0: all consumed. 1..n: the first so many are consumed, the next call starts behind them. -1: failed, nothing is
-  /// consumed, the call comes again later and counts as an attempt. -2: busy, nothing is consumed, not an attempt. -3: the first message is
-  /// refused for good. Anything else, and an exception, is taken as -1.
+  /// Returns 0: all were consumed. k (1 to n): the first k were consumed, and the next call starts after them. -1: failed; the batch is
+  /// retried and the call counts as an attempt. -2: busy; the batch is retried without counting an attempt. -3: the first message is
+  /// permanently rejected. Any other value or an exception counts as -1.
   fn handle_consume_messages(&self, messages: Vec<TMessage>) -> thrift::Result<i32>;
 }
 
@@ -5236,7 +5236,7 @@ impl HQueueSubscriberServiceConsumeMessagesResult {
 // HQueueService service client
 //
 
-/// The gateway, served by every broker. Any broker takes any call and forwards it to the owner of the partition.
+/// The gateway, served by every broker. Any broker accepts any call and forwards it to the owner of the partition.
 pub trait THQueueServiceSyncClient {
   /// Opens a scanner on one partition.
   fn message_scanner_open(&mut self, queue_name: Text, partition_i_d: i16, message_scan: TMessageScan) -> thrift::Result<ScannerID>;
@@ -5256,23 +5256,23 @@ pub trait THQueueServiceSyncClient {
   fn put_messages_with_pid(&mut self, queue_name: Text, partition_i_d: i16, t_messages: Vec<TMessage>) -> thrift::Result<()>;
   /// host:port of the owner of each partition, in the order of the partitions.
   fn get_queue_locations(&mut self, queue_name: Text) -> thrift::Result<Vec<Text>>;
-  /// host:port of who has the messages of each partition, in the order of the partitions: of the region server where they are in HBase, else as
-  /// getQueueLocations. Batch jobs are best run there.
+  /// host:port of the server that stores each partition, in partition order: the region server with HBase, otherwise as in
+  /// getQueueLocations. Batch jobs use it for data locality.
   fn get_data_locations(&mut self, queue_name: Text) -> thrift::Result<Vec<Text>>;
   /// As putMessagesWithPid, and returns the ids; partition -1: a random one.
   fn put_messages_for_ids(&mut self, queue_name: Text, partition_i_d: i16, t_messages: Vec<TMessage>) -> thrift::Result<TPutResult>;
-  /// Announces an endpoint of a subscriber. To be renewed before its lifetime ends.
+  /// Registers a subscriber's endpoint. Renew the registration before it expires.
   fn subscribe(&mut self, queue_name: Text, registration: TRegistration) -> thrift::Result<TRegistered>;
-  /// Keeps a registration. NOT_FOUND: it has ended, subscribe again.
+  /// Extends a registration. NOT_FOUND: it has expired, subscribe again.
   fn renew(&mut self, registration_i_d: i64) -> thrift::Result<()>;
-  /// For a consumer that sets the pace: messages of a partition from a position on, waiting for the first one if there is none. The subscriber is
-  /// made beforehand with addSubscriber, without an address.
+  /// Pulls messages from a partition, waiting for the first one if there is none. Create the subscriber first with addSubscriber,
+  /// without an address.
   fn fetch(&mut self, queue_name: Text, partition_i_d: i16, what: TFetch) -> thrift::Result<TFetched>;
-  /// Everything below `nextID` is done. Never moves back: for that there is seekSubscriber. Durable when it returns.
+  /// Marks all messages before `nextID` as consumed. Only seekSubscriber moves a checkpoint back. Durable when it returns.
   fn commit(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, next_i_d: TMessageID) -> thrift::Result<()>;
   /// Ends a registration; the checkpoint stays. Returns when no call to its endpoint is in flight any more, or after 10 s.
   fn unsubscribe(&mut self, registration_i_d: i64) -> thrift::Result<()>;
-  /// What the scanner has passed over. For those who have to know that they read everything: ask behind the list, on the same connection.
+  /// Counts the messages that the scanner skipped. Call it after messageScannerGetList, on the same connection, to check that a scan is complete.
   fn message_scanner_report(&mut self, id: ScannerID) -> thrift::Result<TScanReport>;
   /// Identifies the caller for the rest of this connection. Not needed with a client certificate.
   fn authenticate(&mut self, token: String) -> thrift::Result<()>;
@@ -5881,7 +5881,7 @@ impl <C: TThriftClient + THQueueServiceSyncClientMarker> THQueueServiceSyncClien
 // HQueueService service processor
 //
 
-/// The gateway, served by every broker. Any broker takes any call and forwards it to the owner of the partition.
+/// The gateway, served by every broker. Any broker accepts any call and forwards it to the owner of the partition.
 pub trait HQueueServiceSyncHandler {
   /// Opens a scanner on one partition.
   fn handle_message_scanner_open(&self, queue_name: Text, partition_i_d: i16, message_scan: TMessageScan) -> thrift::Result<ScannerID>;
@@ -5901,23 +5901,23 @@ pub trait HQueueServiceSyncHandler {
   fn handle_put_messages_with_pid(&self, queue_name: Text, partition_i_d: i16, t_messages: Vec<TMessage>) -> thrift::Result<()>;
   /// host:port of the owner of each partition, in the order of the partitions.
   fn handle_get_queue_locations(&self, queue_name: Text) -> thrift::Result<Vec<Text>>;
-  /// host:port of who has the messages of each partition, in the order of the partitions: of the region server where they are in HBase, else as
-  /// getQueueLocations. Batch jobs are best run there.
+  /// host:port of the server that stores each partition, in partition order: the region server with HBase, otherwise as in
+  /// getQueueLocations. Batch jobs use it for data locality.
   fn handle_get_data_locations(&self, queue_name: Text) -> thrift::Result<Vec<Text>>;
   /// As putMessagesWithPid, and returns the ids; partition -1: a random one.
   fn handle_put_messages_for_ids(&self, queue_name: Text, partition_i_d: i16, t_messages: Vec<TMessage>) -> thrift::Result<TPutResult>;
-  /// Announces an endpoint of a subscriber. To be renewed before its lifetime ends.
+  /// Registers a subscriber's endpoint. Renew the registration before it expires.
   fn handle_subscribe(&self, queue_name: Text, registration: TRegistration) -> thrift::Result<TRegistered>;
-  /// Keeps a registration. NOT_FOUND: it has ended, subscribe again.
+  /// Extends a registration. NOT_FOUND: it has expired, subscribe again.
   fn handle_renew(&self, registration_i_d: i64) -> thrift::Result<()>;
-  /// For a consumer that sets the pace: messages of a partition from a position on, waiting for the first one if there is none. The subscriber is
-  /// made beforehand with addSubscriber, without an address.
+  /// Pulls messages from a partition, waiting for the first one if there is none. Create the subscriber first with addSubscriber,
+  /// without an address.
   fn handle_fetch(&self, queue_name: Text, partition_i_d: i16, what: TFetch) -> thrift::Result<TFetched>;
-  /// Everything below `nextID` is done. Never moves back: for that there is seekSubscriber. Durable when it returns.
+  /// Marks all messages before `nextID` as consumed. Only seekSubscriber moves a checkpoint back. Durable when it returns.
   fn handle_commit(&self, queue_name: Text, subscriber: Text, partition_i_d: i16, next_i_d: TMessageID) -> thrift::Result<()>;
   /// Ends a registration; the checkpoint stays. Returns when no call to its endpoint is in flight any more, or after 10 s.
   fn handle_unsubscribe(&self, registration_i_d: i64) -> thrift::Result<()>;
-  /// What the scanner has passed over. For those who have to know that they read everything: ask behind the list, on the same connection.
+  /// Counts the messages that the scanner skipped. Call it after messageScannerGetList, on the same connection, to check that a scan is complete.
   fn handle_message_scanner_report(&self, id: ScannerID) -> thrift::Result<TScanReport>;
   /// Identifies the caller for the rest of this connection. Not needed with a client certificate.
   fn handle_authenticate(&self, token: String) -> thrift::Result<()>;
@@ -10077,39 +10077,39 @@ pub trait THQueueAdminServiceSyncClient {
   fn create_queue(&mut self, spec: TQueueSpec) -> thrift::Result<Vec<String>>;
   fn list_queues(&mut self) -> thrift::Result<Vec<TQueueDescription>>;
   fn describe_queue(&mut self, queue_name: Text) -> thrift::Result<TQueueDescription>;
-  /// Refuses puts and holds pushes; scans go on.
+  /// Rejects puts and suspends delivery. Scans still work.
   fn disable_queue(&mut self, queue_name: Text) -> thrift::Result<()>;
   fn enable_queue(&mut self, queue_name: Text) -> thrift::Result<()>;
   /// Removes a disabled queue with its messages and subscribers.
   fn drop_queue(&mut self, queue_name: Text) -> thrift::Result<()>;
-  /// Removes all messages; subscribers stay, ids go on rising.
+  /// Removes all messages; subscribers are kept, and ids keep increasing.
   fn truncate_queue(&mut self, queue_name: Text) -> thrift::Result<()>;
   fn add_subscriber(&mut self, queue_name: Text, spec: TSubscriberSpec) -> thrift::Result<()>;
   /// Removes a subscriber with its checkpoints.
   fn delete_subscriber(&mut self, queue_name: Text, subscriber: Text) -> thrift::Result<()>;
-  /// Changes options of a subscriber while it is served; those that are not named keep their values. All are checked before anything is written.
-  /// Calls under way end by the old ones; the next one goes by the new ones.
+  /// Changes the options of a running subscriber; omitted options keep their values. All are validated before anything is written.
+  /// Calls in flight finish with the old options.
   fn set_subscriber(&mut self, queue_name: Text, subscriber: Text, options: BTreeMap<String, String>) -> thrift::Result<()>;
-  /// No more calls until it is resumed; those under way end.
+  /// Suspends delivery until resumeSubscriber. Calls in flight finish.
   fn pause_subscriber(&mut self, queue_name: Text, subscriber: Text) -> thrift::Result<()>;
-  /// Ends a pause, and has a message that blocks tried again from 0 attempts.
+  /// Resumes delivery, and retries a blocking message with its attempt count reset.
   fn resume_subscriber(&mut self, queue_name: Text, subscriber: Text) -> thrift::Result<()>;
-  /// Moves checkpoints, forward or back: the next message is the first at or behind the position. No partitions: all.
+  /// Moves checkpoints, forward or back: the next message is the first at or after the position. No partitions: all.
   fn seek_subscriber(&mut self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<()>;
   /// Pushes dead letters to their subscriber again, in the order in which they failed, and removes those that it accepts. No ids: all. Returns
-  /// after some seconds at the latest; to be repeated while there are more.
+  /// within a few seconds; call it again while `more` is true.
   fn redrive_dead_letters(&mut self, queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>) -> thrift::Result<TRedriven>;
   /// Removes dead letters; returns how many. No ids: all of the subscriber.
   fn drop_dead_letters(&mut self, queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>) -> thrift::Result<i32>;
-  /// Tells what became of one message, for each subscription or for one; an empty name: each. The owner of the partition answers. Details are known of
-  /// the last 10,000 calls of that broker since it was started.
+  /// Reports what happened to a message, for one subscription or, with an empty name, for all. The partition's owner answers, and has
+  /// details of its last 10,000 calls since startup.
   fn explain_message(&mut self, queue_name: Text, partition_i_d: i16, id: TMessageID, subscriber: Text) -> thrift::Result<TExplanation>;
   fn list_subscribers(&mut self, queue_name: Text) -> thrift::Result<Vec<TSubscriptionStatus>>;
   fn queue_status(&mut self, queue_name: Text) -> thrift::Result<TQueueStatus>;
   fn cluster_status(&mut self) -> thrift::Result<TClusterStatus>;
-  /// Gives a partition to a broker (its name, or host:port). Returns when that one owns it. Refused where messages are in the brokers' logs.
+  /// Moves a partition to a broker (a name or host:port) and returns once that broker owns it. Requires the HBase store.
   fn move_partition(&mut self, queue_name: Text, partition_i_d: i16, broker: String) -> thrift::Result<()>;
-  /// Off, the balancer gives away new queues and what gone brokers had, and moves nothing else.
+  /// While off, the balancer assigns only new partitions and those of brokers that have left.
   fn switch_balancer(&mut self, on: bool) -> thrift::Result<()>;
   fn is_balancer_on(&mut self) -> thrift::Result<bool>;
   /// Removes a broker that is permanently down and reassigns its partitions. Messages in its log are lost: the partitions restart empty, and
@@ -10861,39 +10861,39 @@ pub trait HQueueAdminServiceSyncHandler {
   fn handle_create_queue(&self, spec: TQueueSpec) -> thrift::Result<Vec<String>>;
   fn handle_list_queues(&self) -> thrift::Result<Vec<TQueueDescription>>;
   fn handle_describe_queue(&self, queue_name: Text) -> thrift::Result<TQueueDescription>;
-  /// Refuses puts and holds pushes; scans go on.
+  /// Rejects puts and suspends delivery. Scans still work.
   fn handle_disable_queue(&self, queue_name: Text) -> thrift::Result<()>;
   fn handle_enable_queue(&self, queue_name: Text) -> thrift::Result<()>;
   /// Removes a disabled queue with its messages and subscribers.
   fn handle_drop_queue(&self, queue_name: Text) -> thrift::Result<()>;
-  /// Removes all messages; subscribers stay, ids go on rising.
+  /// Removes all messages; subscribers are kept, and ids keep increasing.
   fn handle_truncate_queue(&self, queue_name: Text) -> thrift::Result<()>;
   fn handle_add_subscriber(&self, queue_name: Text, spec: TSubscriberSpec) -> thrift::Result<()>;
   /// Removes a subscriber with its checkpoints.
   fn handle_delete_subscriber(&self, queue_name: Text, subscriber: Text) -> thrift::Result<()>;
-  /// Changes options of a subscriber while it is served; those that are not named keep their values. All are checked before anything is written.
-  /// Calls under way end by the old ones; the next one goes by the new ones.
+  /// Changes the options of a running subscriber; omitted options keep their values. All are validated before anything is written.
+  /// Calls in flight finish with the old options.
   fn handle_set_subscriber(&self, queue_name: Text, subscriber: Text, options: BTreeMap<String, String>) -> thrift::Result<()>;
-  /// No more calls until it is resumed; those under way end.
+  /// Suspends delivery until resumeSubscriber. Calls in flight finish.
   fn handle_pause_subscriber(&self, queue_name: Text, subscriber: Text) -> thrift::Result<()>;
-  /// Ends a pause, and has a message that blocks tried again from 0 attempts.
+  /// Resumes delivery, and retries a blocking message with its attempt count reset.
   fn handle_resume_subscriber(&self, queue_name: Text, subscriber: Text) -> thrift::Result<()>;
-  /// Moves checkpoints, forward or back: the next message is the first at or behind the position. No partitions: all.
+  /// Moves checkpoints, forward or back: the next message is the first at or after the position. No partitions: all.
   fn handle_seek_subscriber(&self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<()>;
   /// Pushes dead letters to their subscriber again, in the order in which they failed, and removes those that it accepts. No ids: all. Returns
-  /// after some seconds at the latest; to be repeated while there are more.
+  /// within a few seconds; call it again while `more` is true.
   fn handle_redrive_dead_letters(&self, queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>) -> thrift::Result<TRedriven>;
   /// Removes dead letters; returns how many. No ids: all of the subscriber.
   fn handle_drop_dead_letters(&self, queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>) -> thrift::Result<i32>;
-  /// Tells what became of one message, for each subscription or for one; an empty name: each. The owner of the partition answers. Details are known of
-  /// the last 10,000 calls of that broker since it was started.
+  /// Reports what happened to a message, for one subscription or, with an empty name, for all. The partition's owner answers, and has
+  /// details of its last 10,000 calls since startup.
   fn handle_explain_message(&self, queue_name: Text, partition_i_d: i16, id: TMessageID, subscriber: Text) -> thrift::Result<TExplanation>;
   fn handle_list_subscribers(&self, queue_name: Text) -> thrift::Result<Vec<TSubscriptionStatus>>;
   fn handle_queue_status(&self, queue_name: Text) -> thrift::Result<TQueueStatus>;
   fn handle_cluster_status(&self) -> thrift::Result<TClusterStatus>;
-  /// Gives a partition to a broker (its name, or host:port). Returns when that one owns it. Refused where messages are in the brokers' logs.
+  /// Moves a partition to a broker (a name or host:port) and returns once that broker owns it. Requires the HBase store.
   fn handle_move_partition(&self, queue_name: Text, partition_i_d: i16, broker: String) -> thrift::Result<()>;
-  /// Off, the balancer gives away new queues and what gone brokers had, and moves nothing else.
+  /// While off, the balancer assigns only new partitions and those of brokers that have left.
   fn handle_switch_balancer(&self, on: bool) -> thrift::Result<()>;
   fn handle_is_balancer_on(&self) -> thrift::Result<bool>;
   /// Removes a broker that is permanently down and reassigns its partitions. Messages in its log are lost: the partitions restart empty, and
@@ -15992,13 +15992,13 @@ impl HQueueAdminServicePreviewSeekResult {
 // HQueueBrokerService service client
 //
 
-/// What brokers ask of each other beside their own parts of the calls above. On the same port.
+/// Internal calls between brokers, on the same port.
 pub trait THQueueBrokerServiceSyncClient {
-  /// Keeps a dead letter; one that is there already (same subscriber, partition and id) is not kept twice. Durable when it returns.
+  /// Stores a dead letter, unless one with the same subscriber, partition and id exists. Durable when it returns.
   fn add_dead_letter(&mut self, queue_name: Text, letter: TMessage) -> thrift::Result<()>;
-  /// Pushes messages of a partition to a subscriber outside of the order; returns how many it accepted, from the first one on.
+  /// Pushes messages of a partition to a subscriber out of order; returns the length of the prefix that it accepted.
   fn redeliver(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, messages: Vec<TMessage>) -> thrift::Result<i32>;
-  /// The dead letters that a dead-letter queue has of one message of its queue, by whichever subscriber.
+  /// Finds every subscriber's dead letter for one message in a dead-letter queue.
   fn find_dead_letters(&mut self, queue_name: Text, partition_i_d: i16, id: TMessageID) -> thrift::Result<Vec<TKeptLetter>>;
 }
 
@@ -16113,13 +16113,13 @@ impl <C: TThriftClient + THQueueBrokerServiceSyncClientMarker> THQueueBrokerServ
 // HQueueBrokerService service processor
 //
 
-/// What brokers ask of each other beside their own parts of the calls above. On the same port.
+/// Internal calls between brokers, on the same port.
 pub trait HQueueBrokerServiceSyncHandler {
-  /// Keeps a dead letter; one that is there already (same subscriber, partition and id) is not kept twice. Durable when it returns.
+  /// Stores a dead letter, unless one with the same subscriber, partition and id exists. Durable when it returns.
   fn handle_add_dead_letter(&self, queue_name: Text, letter: TMessage) -> thrift::Result<()>;
-  /// Pushes messages of a partition to a subscriber outside of the order; returns how many it accepted, from the first one on.
+  /// Pushes messages of a partition to a subscriber out of order; returns the length of the prefix that it accepted.
   fn handle_redeliver(&self, queue_name: Text, subscriber: Text, partition_i_d: i16, messages: Vec<TMessage>) -> thrift::Result<i32>;
-  /// The dead letters that a dead-letter queue has of one message of its queue, by whichever subscriber.
+  /// Finds every subscriber's dead letter for one message in a dead-letter queue.
   fn handle_find_dead_letters(&self, queue_name: Text, partition_i_d: i16, id: TMessageID) -> thrift::Result<Vec<TKeptLetter>>;
 }
 
