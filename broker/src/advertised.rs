@@ -10,9 +10,9 @@ use crate::options::{Coordination, Options};
 /// No address can be told.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdvertiseError {
-    #[error("{0:?} is no address to advertise (host:port)")]
+    #[error("invalid advertised address {0:?}: expected host:port")]
     Invalid(String),
-    #[error("it listens on {0}, which others cannot reach it by, and no other address was found: advertise one")]
+    #[error("the broker listens on {0} and found no address that others can reach: set --advertise")]
     Unknown(SocketAddr),
 }
 

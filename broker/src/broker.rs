@@ -166,7 +166,7 @@ impl Broker {
 
 async fn ended(what: &str, task: JoinHandle<()>) {
     if let Err(error) = task.await {
-        tracing::error!("{what} ended badly: {error}");
+        tracing::error!("{what} failed: {error}");
     }
 }
 

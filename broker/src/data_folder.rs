@@ -24,9 +24,9 @@ pub struct DataFolder {
 /// Why a data folder cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DataFolderError {
-    #[error("the data folder {path} is in use by another process{}", pid.map(|pid| format!(" (pid {pid})")).unwrap_or_default())]
+    #[error("the data directory {path} is in use by another process{}", pid.map(|pid| format!(" (pid {pid})")).unwrap_or_default())]
     InUse { path: PathBuf, pid: Option<u32> },
-    #[error("the data folder {path} cannot be used: {error}")]
+    #[error("the data directory {path} cannot be used: {error}")]
     Io { path: PathBuf, error: io::Error },
 }
 

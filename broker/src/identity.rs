@@ -15,8 +15,9 @@ pub enum IdentityError {
     #[error(transparent)]
     DataFolder(#[from] DataFolderError),
     #[error(
-        "the data folder {folder} belongs to cluster {known}, but this is {found}: check the ZooKeeper address, its root and the mode. \
-         If ZooKeeper's data was lost, remove {file}, start again and restore the queues with create --adopt"
+        "the data directory {folder} belongs to cluster {known}, but this is {found}: check the ZooKeeper address, its \
+         root and the mode. If ZooKeeper's data was lost, remove {file}, start again and restore the queues with create \
+         --adopt"
     )]
     Other { folder: String, file: String, known: String, found: String },
     #[error(

@@ -90,13 +90,13 @@ pub const SMALLEST_TAIL_CACHE: usize = 1 << 20;
 /// An option is outside its limits.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OptionsError {
-    #[error("max_message_bytes is {0}; it can be 1 to {MESSAGE_BYTES_LIMIT}")]
+    #[error("max_message_bytes is {0}; expected 1 to {MESSAGE_BYTES_LIMIT}")]
     MaxMessageBytes(usize),
-    #[error("tail_cache_bytes is {0}; it can be {SMALLEST_TAIL_CACHE} or more")]
+    #[error("tail_cache_bytes is {0}; expected {SMALLEST_TAIL_CACHE} or more")]
     TailCacheBytes(usize),
-    #[error("{0:?} is no address of a gateway of HBase (host:port)")]
+    #[error("invalid HBase gateway address {0:?}: expected host:port")]
     Gateway(String),
-    #[error("no gateway of HBase is named")]
+    #[error("no HBase gateway was given")]
     NoGateway,
     #[error(transparent)]
     ZooKeeper(#[from] ZooKeeperOptionsError),

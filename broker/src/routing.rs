@@ -89,11 +89,11 @@ impl Router {
         };
         let moves = self.placement.partitions_move();
         if let Some(cluster) = self.placement.cluster() {
-            let Some(broker) = queue.assigned_broker(partition) else { return unserved(true, "no broker has it yet") };
+            let Some(broker) = queue.assigned_broker(partition) else { return unserved(true, "no broker owns it yet") };
             if *broker != *cluster.members.name() {
                 return match cluster.members.brokers().get(&*broker) {
                     Some(info) => Route::Remote(info.address.clone()),
-                    None => unserved(moves, &format!("its broker {broker} is away")),
+                    None => unserved(moves, &format!("its broker {broker} is down")),
                 };
             }
         }
@@ -101,7 +101,7 @@ impl Router {
             _ if access == Access::Read && !moves => Route::Local,
             Placement::Standalone => unserved(false, "the broker is stopping"),
             _ if self.has_session() => unserved(true, "it is assigned to this broker, which has not claimed it yet"),
-            _ => unserved(false, "this broker has it, but is cut off from ZooKeeper and may not act"),
+            _ => unserved(false, "this broker owns it, but is cut off from ZooKeeper"),
         }
     }
 
@@ -167,7 +167,7 @@ impl Router {
 /// the sender recognizes this exact value and routes a put again.
 pub fn not_owner(queue: &Queue, partition: i16) -> Refusal {
     let name = &queue.name;
-    Refusal::offline(format!("partition {partition} of queue {name} is offline: the broker that was asked does not hold it"))
+    Refusal::offline(format!("partition {partition} of queue {name} is offline: the broker that was asked does not own it"))
 }
 
 /// A connection to another broker. Calls use the `owner:` method names.

@@ -20,19 +20,19 @@ pub enum StartError {
     Options(#[from] OptionsError),
     #[error(transparent)]
     DataFolder(#[from] DataFolderError),
-    #[error("coordination cannot be opened: {0}")]
+    #[error("the metadata store cannot be opened: {0}")]
     Journal(#[from] JournalError),
     #[error(
-        "the data folder {data} has queues, but what is known of them ({journal}) is gone: put a copy of that file back, or move \
-         {data}/queues away to begin with nothing"
+        "the data directory {data} has queues, but their metadata ({journal}) is missing: restore that file, or move \
+         {data}/queues away to start empty"
     )]
     CoordinationLost { data: String, journal: String },
     #[error(
-        "the data folder {data} has messages of queues, and this broker was started to keep messages in HBase: start it with \
-         --store log, or with another folder"
+        "the data directory {data} contains messages, but this broker was started with --store hbase: start it with \
+         --store log, or with another directory"
     )]
     HasLog { data: String },
-    #[error("coordination cannot be used: {0}")]
+    #[error("the metadata store cannot be used: {0}")]
     Coordination(#[from] CoordinationError),
     #[error(transparent)]
     Identity(#[from] identity::IdentityError),
@@ -44,6 +44,6 @@ pub enum StartError {
     Store(#[from] StoreError),
     #[error("cannot listen on {address}: {error}")]
     Listen { address: SocketAddr, error: io::Error },
-    #[error("the server's options: {0}")]
+    #[error("invalid server options: {0}")]
     Server(#[from] hqueue_protocol::server::BadServerOption),
 }

@@ -55,7 +55,7 @@ pub async fn open_store(
         };
         let late = || StoreError::Remote {
             what: "opening the store",
-            reason: format!("a gateway answers, and HBase behind it does not within {OPEN_PATIENCE:?}"),
+            reason: format!("the gateway is reachable, but HBase did not answer within {OPEN_PATIENCE:?}"),
             retryable: true,
         };
         match tokio::time::timeout(OPEN_PATIENCE, opened).await.unwrap_or_else(|_| Err(late())) {

@@ -22,8 +22,10 @@ pub fn to_i32(count: impl TryInto<i32>) -> i32 {
 pub fn read_id(id: &TMessageID) -> Result<MessageId, Refusal> {
     match (id.timestamp, id.sequence_i_d) {
         (Some(timestamp), Some(sequence)) if timestamp >= 0 && sequence >= 0 => Ok(MessageId::new(timestamp, sequence)),
-        (timestamp, sequence) => {
-            Err(Refusal::invalid(format!("{}:{} is no message id", timestamp.unwrap_or_default(), sequence.unwrap_or_default())))
-        }
+        (timestamp, sequence) => Err(Refusal::invalid(format!(
+            "invalid message id {}:{}",
+            timestamp.unwrap_or_default(),
+            sequence.unwrap_or_default()
+        ))),
     }
 }

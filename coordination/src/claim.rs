@@ -30,7 +30,7 @@ pub async fn claim(
         match coordinator.create(path, payload, NodeKind::Ephemeral).await {
             Ok(created) => match created.session {
                 Some(session) => return Ok(Claim::Held { session }),
-                None => return Err(CoordinationError::Failed(format!("{path} was made without a session"))),
+                None => return Err(CoordinationError::Failed(format!("{path} was created without a session"))),
             },
             Err(CoordinationError::NodeExists(_)) => {}
             Err(error) => return Err(error),

@@ -140,22 +140,22 @@ pub enum CoordinationError {
     /// `found` may be newer than what the call met.
     #[error("node {path} has version {found}, not {wanted}")]
     BadVersion { path: String, wanted: i32, found: i32 },
-    #[error("{path:?} is no valid path here: {why}")]
+    #[error("invalid path {path:?}: {why}")]
     BadPath { path: String, why: &'static str },
     #[error("ephemeral node {0} cannot have children")]
     EphemeralParent(String),
     #[error("a payload of {size} bytes for {path}: the limit is {MAX_PAYLOAD_BYTES}")]
     TooLarge { path: String, size: usize },
     /// No answer in time, or no session: it may have happened or not.
-    #[error("coordination is away: {0}")]
+    #[error("the metadata store is unavailable: {0}")]
     Away(String),
-    #[error("coordination is closed")]
+    #[error("the metadata store is closed")]
     Closed,
     /// Nothing was changed; the same call works once there is space again.
-    #[error("nothing can be kept: {0}")]
+    #[error("metadata cannot be written: {0}")]
     NoSpace(String),
     /// What should keep the nodes failed; it may have happened or not.
-    #[error("coordination failed: {0}")]
+    #[error("the metadata store failed: {0}")]
     Failed(String),
 }
 

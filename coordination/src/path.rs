@@ -67,7 +67,7 @@ fn fault_of(path: &str) -> Option<&'static str> {
     }
     names.split('/').enumerate().find_map(|(depth, name)| match name {
         "" => Some("it has an empty name"),
-        "." | ".." => Some("`.` and `..` are no names"),
+        "." | ".." => Some("`.` and `..` are not allowed as names"),
         "zookeeper" if depth == 0 => Some("`/zookeeper` belongs to ZooKeeper"),
         _ => None,
     })

@@ -18,7 +18,7 @@ use crate::{Node, Observed, SharedCoordinator};
 
 /// The coordinator was closed, or the reader is to stop: nothing more will be seen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("coordination is closed, or the reader is to stop")]
+#[error("the metadata store is closed, or the reader is stopping")]
 pub struct Ended;
 
 /// The nodes and lists of children that a function reads, each with its watch.

@@ -287,7 +287,7 @@ pub async fn why_no_queue(
         match parse_row_key(&key) {
             Some((partition, _)) if (0..partitions).contains(&partition) => {}
             Some((partition, _)) => return Ok(Some(format!("it has rows of a partition {partition}"))),
-            None => return Ok(Some(format!("it has a row whose key, of {} bytes, is no message's", key.len()))),
+            None => return Ok(Some(format!("it has a row key of {} bytes that is not a message key", key.len()))),
         }
     }
     Ok(None)
@@ -349,7 +349,7 @@ pub async fn remove(gateways: &Gateways, table: &TableName, which: Uuid, deadlin
             Ok(_) => return Ok(()),
             Err(error) if Instant::now() >= deadline || matches!(error, GatewayError::Foreign { .. }) => return Err(error),
             Err(error) => {
-                tracing::debug!(%table, %error, "the table is looked at again before it is deleted");
+                tracing::debug!(%table, %error, "rechecking the table before deleting it");
                 tokio::time::sleep(BEFORE_A_REPEAT).await;
             }
         }
@@ -367,7 +367,7 @@ pub async fn set_enabled(gateways: &Gateways, table: &TableName, enabled: bool, 
             Ok(_) => return Ok(()),
             Err(error) if Instant::now() >= deadline || matches!(error, GatewayError::Foreign { .. }) => return Err(error),
             Err(error) => {
-                tracing::debug!(%table, %error, change, "the table is looked at again");
+                tracing::debug!(%table, %error, change, "rechecking the table");
                 tokio::time::sleep(BEFORE_A_REPEAT).await;
             }
         }
@@ -392,7 +392,7 @@ pub async fn truncate(
             set_enabled(gateways, table, false, deadline).await?;
         }
         if !may_go_on() {
-            let message = "it is not certain any more that nobody else writes to the table".to_owned();
+            let message = "exclusive access to the table is no longer guaranteed".to_owned();
             return Err(GatewayError::Failed { message, can_retry: true });
         }
         let call = args().structure(1, &table.for_tables()).flag(2, true).end();
@@ -401,7 +401,7 @@ pub async fn truncate(
             Err(error) if Instant::now() >= deadline || matches!(error, GatewayError::Foreign { .. }) => return Err(error),
             // It may have been done: doing it again does no harm, since nobody writes meanwhile.
             Err(error) => {
-                tracing::debug!(%table, %error, "the table is truncated again");
+                tracing::debug!(%table, %error, "retrying the truncation");
                 tokio::time::sleep(BEFORE_A_REPEAT).await;
             }
         }

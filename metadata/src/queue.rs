@@ -100,7 +100,7 @@ impl Retention {
         }
         let Some(max_bytes) = spec.max_bytes else {
             if spec.when_full.is_some() || keep_unread {
-                return Err("when_full and keep_unread say what happens at max_bytes, which is not given".to_owned());
+                return Err("when_full and keep_unread require max_bytes".to_owned());
             }
             return Ok(Self::default());
         };
@@ -111,7 +111,7 @@ impl Retention {
         let when_full =
             FullPolicy::parse(text).ok_or_else(|| format!("when_full is {text:?}: it must be reject or drop_oldest"))?;
         if keep_unread && when_full == FullPolicy::Reject {
-            return Err("keep_unread goes with drop_oldest: with reject nothing is dropped anyway".to_owned());
+            return Err("keep_unread requires drop_oldest".to_owned());
         }
         Ok(Self { max_bytes: Some(max_bytes), when_full: Some(when_full), keep_unread })
     }
@@ -161,9 +161,7 @@ impl QueueRecord {
         let keys = self.configuration.keys();
         if in_hbase {
             let unknown = keys.filter(|key| !KNOWN_KEYS.contains(&key.as_str()));
-            unknown
-                .map(|key| format!("{key} is kept as an attribute of the table; whether HBase heeds it there is not known"))
-                .collect()
+            unknown.map(|key| format!("{key} is stored as a table attribute; HBase may ignore it")).collect()
         } else {
             keys.map(|key| format!("{key} is kept, but has no effect on the embedded log")).collect()
         }
@@ -173,8 +171,8 @@ impl QueueRecord {
     pub fn check_for_hbase(&self) -> Result<(), String> {
         if let Some(max_bytes) = self.retention.max_bytes {
             return Err(format!(
-                "a queue in HBase has no limit of its size ({max_bytes} bytes were asked for): HBase's own quotas set one for its table, in \
-                 its shell: set_quota TYPE => SPACE, TABLE => 'QUEUE', LIMIT => '{max_bytes}', POLICY => NO_INSERTS"
+                "a queue in HBase cannot have a size limit ({max_bytes} bytes requested); use table quotas in the HBase \
+                 shell: set_quota TYPE => SPACE, TABLE => 'QUEUE', LIMIT => '{max_bytes}', POLICY => NO_INSERTS"
             ));
         }
         let is_unknown = |key: &&String| key.starts_with(OUR_PREFIX) && !KNOWN_KEYS.contains(&key.as_str());

@@ -97,8 +97,8 @@ fn invalid_payloads_name_the_problem() {
         (checkpoint(r#"{"timestamp":1,"sequence":0,"attempts_to":"x"}"#), "\"x\""),
         (queue(Some(0), None, None), "max_bytes is 0"),
         (queue(Some(1), Some("drop_newest"), None), "reject or drop_oldest"),
-        (queue(Some(1), None, Some(true)), "keep_unread goes with drop_oldest"),
-        (queue(None, Some("reject"), None), "max_bytes, which is not given"),
+        (queue(Some(1), None, Some(true)), "keep_unread requires drop_oldest"),
+        (queue(None, Some("reject"), None), "require max_bytes"),
     ] {
         assert!(error.contains(expected), "{error}");
     }

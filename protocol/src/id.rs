@@ -62,7 +62,7 @@ impl fmt::Display for MessageId {
 
 /// The text is no `milliseconds:sequence`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no message id (milliseconds:sequence, such as 1700000000000:12)")]
+#[error("invalid message id {0:?}: expected milliseconds:sequence, such as 1700000000000:12")]
 pub struct BadMessageId(pub String);
 
 impl FromStr for MessageId {

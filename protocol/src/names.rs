@@ -40,15 +40,15 @@ enum NameRule {
     Empty { limit: usize },
     #[error("it has {size} bytes, a name has 1 to {limit} characters")]
     Long { size: usize, limit: usize },
-    #[error("{found:?} at character {place} is none of A-Z a-z 0-9 _ . -, which a name is made of")]
+    #[error("{found:?} at character {place} is not one of A-Z a-z 0-9 _ . -")]
     Character { found: char, place: usize },
-    #[error("a name begins with one of A-Z a-z 0-9 _")]
+    #[error("a name must begin with one of A-Z a-z 0-9 _")]
     First,
     #[error("it is not UTF-8, a name is made of A-Z a-z 0-9 _ . -")]
     NotUtf8,
-    #[error("a name that ends in .dlq belongs to the dead-letter queue of the queue before it")]
+    #[error("the suffix .dlq is reserved for dead-letter queues")]
     DeadLetter,
-    #[error("the name owner stands for the owner of a partition")]
+    #[error("the name owner is reserved for the owner of a partition")]
     Owner,
 }
 
@@ -209,11 +209,8 @@ mod tests {
         for bad in bads {
             assert!(refusal(bad).contains("name"), "{bad:?}");
         }
-        assert_eq!(
-            refusal("a/b"),
-            "the queue name \"a/b\" is not allowed: '/' at character 2 is none of A-Z a-z 0-9 _ . -, which a name is made of"
-        );
-        assert_eq!(refusal(".."), "the queue name \"..\" is not allowed: a name begins with one of A-Z a-z 0-9 _");
+        assert_eq!(refusal("a/b"), "the queue name \"a/b\" is not allowed: '/' at character 2 is not one of A-Z a-z 0-9 _ . -");
+        assert_eq!(refusal(".."), "the queue name \"..\" is not allowed: a name must begin with one of A-Z a-z 0-9 _");
     }
 
     #[test]

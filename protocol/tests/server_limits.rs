@@ -170,7 +170,7 @@ fn with_few_files() {
         peers.push(stream);
     }
     assert!(peers.len() > 10, "{}", peers.len());
-    eventually("the server has noticed", || !logs::lines(Level::ERROR, "no connection can be accepted").is_empty());
+    eventually("the server has noticed", || !logs::lines(Level::ERROR, "cannot accept connections").is_empty());
     let (began, used) = (Instant::now(), processor_time(&stat));
     while began.elapsed() < Duration::from_millis(1500) {
         first.send(&call("echo", 1, &[0]));
@@ -178,7 +178,7 @@ fn with_few_files() {
         std::thread::sleep(Duration::from_millis(20));
     }
     assert!(processor_time(&stat) - used < Duration::from_millis(400));
-    let lines = logs::lines(Level::ERROR, "no connection can be accepted");
+    let lines = logs::lines(Level::ERROR, "cannot accept connections");
     assert!(lines.len() <= 4, "{lines:?}");
     drop(peers);
     eventually("it accepts again", || server.counters.open_connections() == 1);

@@ -13,7 +13,7 @@ type Outcome<T> = Result<T, Box<dyn Error + Send + Sync>>;
 fn main() -> Outcome<()> {
     let folder = std::env::args_os().nth(1).map_or_else(|| std::env::temp_dir().join("hqueue-spool"), PathBuf::from);
     let worked_off = run(&folder, 1000)?;
-    println!("{worked_off} orders worked off; the spool is in {}", folder.display());
+    println!("{worked_off} orders processed; the spool is in {}", folder.display());
     Ok(())
 }
 
@@ -22,7 +22,7 @@ pub fn run(folder: &Path, orders: u32) -> Outcome<u32> {
     // An order that was taken is on the disk. One that was worked off is noted a little later: after a crash the last few come again.
     let options = FileQueueOptions { offers: SyncWhen::Each, ..FileQueueOptions::default() };
     let queue = FileQueue::open_with(folder, options)?;
-    println!("{} orders are left from the time before", queue.len());
+    println!("{} orders are left from the previous run", queue.len());
     let (mut writer, mut reader) = queue.split();
     let worker = thread::spawn(move || work_off(&mut reader));
     for number in 0..orders {
@@ -30,7 +30,7 @@ pub fn run(folder: &Path, orders: u32) -> Outcome<u32> {
     }
     // The worker ends when everything is worked off.
     drop(writer);
-    worker.join().map_err(|_| "the worker has met a bug")?
+    worker.join().map_err(|_| "the worker panicked")?
 }
 
 fn work_off(reader: &mut FileQueueReader) -> Outcome<u32> {

@@ -98,12 +98,12 @@ impl SharedExpiryClock {
         match report {
             Some(ClockReport::Doubted { by_ms }) => tracing::warn!(
                 by_ms,
-                "the wall clock has jumped: messages expire as if it had not, until it has stayed so for 10 minutes"
+                "the wall clock has jumped: expiry ignores the new time until it has been stable for 10 minutes"
             ),
             Some(ClockReport::Believed { by_ms }) => {
-                tracing::warn!(by_ms, "the wall clock has stayed where it jumped to: messages expire by it from now on");
+                tracing::warn!(by_ms, "the wall clock is stable after its jump: expiry now uses the new time");
             }
-            Some(ClockReport::Corrected) => tracing::info!("the wall clock is back where it should be"),
+            Some(ClockReport::Corrected) => tracing::info!("the wall clock has returned to the expected time"),
             None => {}
         }
         now_ms

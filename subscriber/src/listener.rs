@@ -190,7 +190,7 @@ async fn catch_panic<E: From<ConsumeError>>(call: impl Future<Output = Result<()
 
 fn panicked(panic: &(dyn std::any::Any + Send)) -> ConsumeError {
     let text = panic.downcast_ref::<&str>().copied().or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    ConsumeError::Failed(format!("the listener panicked: {}", text.unwrap_or("without a text")))
+    ConsumeError::Failed(format!("the listener panicked: {}", text.unwrap_or("no panic message")))
 }
 
 #[cfg(test)]

@@ -19,10 +19,15 @@ fn what_cannot_be_is_refused_at_once() {
     let cases: Vec<(&str, Vec<&str>, Vec<&str>, &str)> = vec![
         (&address, vec![], count("nothing"), "splits of queue nothing: refused by 127.0.0.1:"),
         (&address, vec![], count("a/b"), "refused by"),
-        (&address, vec!["hqueue.input.start=yesterday"], count("q"), "hqueue.input.start is \"yesterday\", which is no position"),
-        (&address, vec!["hqueue.input.start=202612242306"], count("q"), "which is no position"),
-        (&address, vec!["hqueue.input.start=1700000000000000"], count("q"), "which is no position"),
-        (&address, vec!["hqueue.input.stop=14:05"], count("q"), "hqueue.input.stop is \"14:05\", which is no position"),
+        (
+            &address,
+            vec!["hqueue.input.start=yesterday"],
+            count("q"),
+            "hqueue.input.start is \"yesterday\", which is not a position",
+        ),
+        (&address, vec!["hqueue.input.start=202612242306"], count("q"), "which is not a position"),
+        (&address, vec!["hqueue.input.start=1700000000000000"], count("q"), "which is not a position"),
+        (&address, vec!["hqueue.input.stop=14:05"], count("q"), "hqueue.input.stop is \"14:05\", which is not a position"),
         (
             &address,
             vec!["hqueue.input.start=2026-03-29T02:30:00Z", "hqueue.input.stop=2026-03-29T02:30:00Z"],

@@ -130,7 +130,7 @@ fn a_truncated_queue_fails_the_job() {
     broker.admin().truncate_queue("q".into()).unwrap();
     job.go_on();
     let done = job.end();
-    assert!(!done.is_good && done.errors.contains("was the queue truncated, or made anew?"), "{done:?}");
+    assert!(!done.is_good && done.errors.contains("was the queue truncated, or recreated?"), "{done:?}");
 }
 
 /// A put that gets no answer is put again at another address. That arrives, and the first one does, late: the job has counted what may be there

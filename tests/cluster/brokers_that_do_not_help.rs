@@ -36,5 +36,5 @@ fn a_queue_that_waits_for_a_broker_says_for_which() {
     cluster.brokers[dies].kill();
     let done = cluster.brokers[1 - dies].run(&["create", "q", "--partitions", "3", "--ttl", "60"]);
     // The reason that follows depends on whether the dead broker's session has expired by now.
-    done.refused(1, &["queue q is made, but not open yet", &format!("it waits for broker {name}, which")]);
+    done.refused(1, &["queue q is created, but not open yet", &format!("it waits for broker {name}, which")]);
 }

@@ -65,14 +65,14 @@ fn refuses_in_time_and_comes_back() {
         println!("round {round}: works again {:?} after the cut is over", opened.elapsed());
     }
     let log = cluster.brokers[0].log();
-    for said in ["offline: this broker cannot be sure of its session", "sure of a session with ZooKeeper again"] {
+    for said in ["offline: this broker cannot be sure of its session", "the ZooKeeper session is confirmed"] {
         assert_eq!(log.lines().filter(|line| line.contains(said)).count(), rounds, "{said}: once a cut");
     }
     let other_log = cluster.brokers[1].log();
     assert!(other_log.contains("the partitions that it has are offline until it is back"), "the other says so, too");
     assert_eq!(cluster.brokers[0].pid(), pid);
     let (cut_off, other) = (cut_off.finish(), other.finish());
-    if cluster.brokers[1].log().contains("was given up") {
+    if cluster.brokers[1].log().contains("session abandoned") {
         println!("the machine stood still for too long: the other broker has lost a session, too");
     } else {
         assert!(other.refused.is_empty(), "the other broker was disturbed: {:?}", other.refused);

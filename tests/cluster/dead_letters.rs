@@ -115,7 +115,7 @@ fn a_partition_waits_for_the_broker_that_keeps_its_letters() {
         known.code != Some(0) || there.run(&["scan", "q.dlq"]).code == Some(1)
     });
     there.put("q", partition, &["bad late", "behind"]);
-    wait("it waits", PATIENCE, || there.subscription("q", "s").last_error().contains("dead letter cannot be kept"));
+    wait("it waits", PATIENCE, || there.subscription("q", "s").last_error().contains("cannot store a dead letter"));
     let other = (0..4).zip(cluster.assigned("q")).find(|(p, broker)| *p != partition && *broker != at).unwrap().0;
     there.put("q", other, &["unaffected"]);
     wait("a partition without a dead letter continues", PATIENCE, || consumer.has("unaffected"));

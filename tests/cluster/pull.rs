@@ -130,7 +130,7 @@ fn partitions_of_a_broker_that_is_away_are_offline() {
     assert!(done.err.contains(&format!("partition {gone}: offline")) || done.err.contains("partitions "), "{done}");
     let again = poll();
     assert!(again.code == Some(1) && again.out.is_empty() && again.err.contains("offline"), "{again}");
-    wait("it is known to be away", PATIENCE, || poll().err.contains(&format!("its broker {} is away", cluster.name(1))));
+    wait("it is known to be away", PATIENCE, || poll().err.contains(&format!("its broker {} is down", cluster.name(1))));
     let locations = cluster.brokers[0].run(&["locations", "q"]);
     let offline = format!("{gone} offline, with broker {}", cluster.name(1));
     assert!(locations.text().lines().any(|line| line == offline), "{locations}");

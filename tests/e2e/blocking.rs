@@ -29,7 +29,8 @@ fn one_partition_waits_and_the_others_go_on() {
     assert!(status.last_error().contains("-1"), "{}", status.last_error());
     assert_eq!(broker.metrics().sum("hqueue_subscription_state", &["subscriber=\"s\"", "state=\"blocked\""]), 1.0);
     let text = broker.run(&["status", "q"]);
-    let line = "\nin trouble:\n  subscriber s: blocked by a message after 2 attempts, 2 messages wait; resume tries it again; last error ";
+    let line =
+        "\nin trouble:\n  subscriber s: blocked by a message after 2 attempts, 2 messages wait; use resume to retry; last error ";
     assert!(text.text().contains(line), "{text}");
     let text = broker.run(&["status"]);
     assert!(text.text().contains("\n  subscriber s of queue q: blocked by a message after 2 attempts"), "{text}");

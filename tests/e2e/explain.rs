@@ -146,7 +146,7 @@ fn explain_for_several_subscribers() {
         [("all", "delivered"), ("nowhere", "waiting no_endpoint"), ("other-partition", "not_read"), ("other-topic", "filtered")];
     assert_eq!(states, wanted.map(|(name, state)| (name, state.to_owned())), "in the order of their names");
     let shown = broker.run(&["explain", "q", "0", &id.to_string()]);
-    for says in ["it does not want the topic", "it does not read this partition", "has no endpoint"] {
+    for says in ["excluded by the topic filter", "the subscriber does not read this partition", "has no endpoint"] {
         assert!(shown.text().contains(says), "{shown}");
     }
     // The shell, in the original's words and in plain ones.
@@ -213,7 +213,7 @@ fn explain_a_letter_that_was_dropped() {
     wait_until(&broker, "q", 0, id, "s", "dead_lettered");
     broker.run(&["dlq", "drop", "q", "s", "--yes"]).text();
     let told = wait_until(&broker, "q", 0, id, "s", "letter_gone");
-    assert_eq!(told["calls"][0]["result"], "refused for good (-3)", "{told}");
+    assert_eq!(told["calls"][0]["result"], "permanently rejected (-3)", "{told}");
 }
 
 /// Expired before anybody had it, and after; removed by command; never there.
@@ -245,7 +245,7 @@ fn explain_what_is_not_there() {
         assert_eq!((told["state"].as_str(), told["subscriptions"].as_array().map(Vec::len)), (Some("never"), Some(0)), "{told}");
         assert!(text(&told).contains(says), "{told}");
     };
-    unknown(1, id, "there is none in the partition yet");
+    unknown(1, id, "the partition is empty");
     unknown(0, after(id), "the newest is");
     broker.create("r", 1);
     let ids = broker.put("r", 0, &["a", "b"]);
@@ -297,7 +297,7 @@ fn explain_a_commit() {
     for (id, wanted) in ids.iter().zip(["delivered", "delivered", "waiting no_endpoint"]) {
         wait_until(&broker, "q", 0, *id, "s", wanted);
     }
-    assert!(text(&explained(&broker, "q", 0, ids[0], "s")).contains("a consumer that pulls"));
+    assert!(text(&explained(&broker, "q", 0, ids[0], "s")).contains("a pull consumer"));
 }
 
 /// Which topics count are those of the time when the message's turn came.
@@ -327,7 +327,7 @@ fn explain_goes_by_the_topics_of_then() {
     let states: Vec<String> = ids.iter().map(|id| state(&explained(&broker, "q", 0, *id, "s"))).collect();
     // The last one lies behind the last call.
     assert_eq!(states, ["below_checkpoint", "delivered", "filtered", "delivered", "below_checkpoint"]);
-    assert!(text(&explained(&broker, "q", 0, ids[4], "s")).contains("or its topic was not wanted"));
+    assert!(text(&explained(&broker, "q", 0, ids[4], "s")).contains("or an earlier topic filter excluded it"));
 }
 
 /// What cannot be answered is refused in words.

@@ -93,7 +93,7 @@ fn one_that_does_not_answer_is_passed_over_and_comes_back() {
     let log = group.broker.log();
     for consumer in &group.consumers[1..] {
         let of = |said: &str| log.lines().filter(|line| line.contains(said) && line.contains(&consumer.address())).count();
-        assert_eq!((of("passed over while others answer"), of("back: it answers again")), (1, 1), "each is said once");
+        assert_eq!((of("passed over while others answer"), of("endpoint recovered")), (1, 1), "each is said once");
     }
 }
 

@@ -126,7 +126,7 @@ fn kept() -> (Broker, Consumer) {
 fn fill_with_unread(broker: &Broker) -> Vec<Id> {
     let (ids, refused) = fill(broker);
     assert_eq!(refused.code, TErrorCode::NO_SPACE);
-    assert!(refused.message.contains("what subscriptions have not consumed is kept"), "{}", refused.message);
+    assert!(refused.message.contains("unconsumed messages are kept"), "{}", refused.message);
     ids
 }
 

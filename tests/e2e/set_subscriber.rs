@@ -215,7 +215,7 @@ fn set_subscriber_tries_nothing_once_more() {
         for calls in ["2", "3", "2"] {
             broker.run(&["set_subscriber", "q", "s", "--calls", calls, "--call-timeout", &format!("{calls}s")]).text();
         }
-        wait("all of them count", PATIENCE, || broker.log()[log..].matches("it has other options now").count() == 3);
+        wait("all of them count", PATIENCE, || broker.log()[log..].matches("subscription reconfigured").count() == 3);
         let failing = if ordering == "none" { vec![ids[0], ids[2]] } else { vec![ids[0]] };
         for id in &failing {
             let told = explained(&broker, "q", 0, *id, "s");
@@ -260,7 +260,7 @@ fn set_subscriber_leaves_alone_what_blocks_or_is_busy() {
     for name in ["blocked", "busy", "hanging"] {
         broker.run(&["set_subscriber", "q", name, "--batch-messages", "7"]).text();
     }
-    wait("all of them count", PATIENCE, || broker.log()[log..].matches("it has other options now").count() == 3);
+    wait("all of them count", PATIENCE, || broker.log()[log..].matches("subscription reconfigured").count() == 3);
     for (name, wanted) in [("blocked", "waiting blocked"), ("busy", "waiting busy"), ("hanging", "waiting endpoint_away")] {
         let told = explained(&broker, "q", 0, id, name);
         assert_eq!(state(&told), wanted, "{told}");

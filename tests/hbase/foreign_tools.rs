@@ -55,7 +55,7 @@ fn a_table_with_other_rows_is_left_alone() {
         let made = table.clone();
         tokio::task::spawn_blocking(move || foreign("other", &made)).await.unwrap();
         let refused = Queue::open(&store, spec(2)).await.map(|_| ()).unwrap_err().to_string();
-        assert!(refused.contains("is no queue of 2 partitions") && refused.contains("1 bytes"), "{refused}");
+        assert!(refused.contains("is not a queue of 2 partitions") && refused.contains("1 bytes"), "{refused}");
         let left = tokio::task::spawn_blocking(move || foreign("describe", &table)).await.unwrap();
         assert!(!left.contains("hqueue") && left.contains("message") && !left.contains("headers"), "{left}");
     });

@@ -52,7 +52,7 @@ fn what_is_no_gateway_for_us_is_named() {
         assert!(took < Duration::from_secs(15), "{kind}: {took:?}");
     }
     let (reason, took) = block_on(refusal(&format!("127.0.0.1:{}", free_port())));
-    assert!(reason.contains("nobody"), "{reason}");
+    assert!(reason.contains("unreachable"), "{reason}");
     assert!(took < Duration::from_secs(5), "{took:?}");
 }
 

@@ -98,7 +98,7 @@ async fn bad_options_never_have_a_session() {
     let options = ZooKeeperOptions { session_timeout: Duration::from_secs(1), ..options("127.0.0.1:1", "/x") };
     let coordinator = ZooKeeperCoordinator::start(options);
     let error = coordinator.connected(PATIENCE).await.unwrap_err();
-    assert!(matches!(&error, CoordinationError::Failed(text) if text.contains("the least is 3s")), "{error}");
+    assert!(matches!(&error, CoordinationError::Failed(text) if text.contains("expected 3s to")), "{error}");
     assert_eq!(*coordinator.session().borrow(), SessionState::Away);
     coordinator.close().await;
     assert_eq!(*coordinator.session().borrow(), SessionState::Closed);

@@ -145,7 +145,7 @@ impl ClusterAdmin {
     fn shared_cluster(&self, consequence: &str) -> Result<&Cluster, Refusal> {
         let why = match &self.placement {
             Placement::Shared(cluster) => return Ok(cluster),
-            Placement::Pinned(_) => "messages are in the log of the broker that has the partition, and cannot leave it",
+            Placement::Pinned(_) => "messages are in the log of the broker that owns the partition, and cannot be moved",
             Placement::Standalone => "this broker is the only one",
         };
         Err(Refusal::new(TErrorCode::WRONG_STATE, format!("{consequence}: {why}")))

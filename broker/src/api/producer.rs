@@ -145,7 +145,7 @@ impl Producer {
     fn pick(&self, origin: Origin, queue: &Queue, requested: Option<i16>, unreachable: &[String]) -> Result<i16, Refusal> {
         queue.check_enabled()?;
         if queue.letters.is_some() {
-            return Err(Refusal::invalid(format!("queue {} takes dead letters only, nothing is put there", queue.name)));
+            return Err(Refusal::invalid(format!("queue {} takes dead letters only and does not accept puts", queue.name)));
         }
         if let Some(partition) = requested {
             return queue.check_partition(partition).map(|()| partition);

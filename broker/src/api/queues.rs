@@ -197,7 +197,9 @@ impl QueueAdmin {
             return Err(Refusal::no_queue(&text));
         }
         if is_dead_letter_queue(&text) {
-            return Err(Refusal::invalid(format!("queue {text} belongs to the queue whose dead letters it keeps")));
+            return Err(Refusal::invalid(format!(
+                "queue {text} is a dead-letter queue and is managed through the queue that it belongs to"
+            )));
         }
         Ok(text)
     }

@@ -147,7 +147,7 @@ impl Reader {
             (Some(Position::Earliest), _) => MessageId::MIN,
             (Some(position), _) => queue.checkpoint_at(partition, &position)?.successor(),
             (None, Some(checkpoint)) => checkpoint.id.successor(),
-            (None, None) => return Err(Refusal::invalid("a fetch names a position, or a subscriber whose position counts")),
+            (None, None) => return Err(Refusal::invalid("a fetch requires a position or a subscriber name")),
         };
         let topics = Arc::clone(filter.topics());
         let mut scanner = MessageScanner::new(Arc::clone(&queue.store), partition, filter, from, MessageId::MAX);
@@ -192,7 +192,7 @@ impl Reader {
         let path = paths::checkpoint(queue.name.as_str(), partition, &name);
         if !paths::is_subscriber(&name) || self.metadata.coordinator().get(&path).await?.is_none() {
             queue.subscription(&name)?;
-            let why = "it does not read it, or its checkpoint was deleted";
+            let why = "it does not read the partition, or its checkpoint was deleted";
             return Err(Refusal::not_found(format!("{who} has no position in partition {partition}: {why}")));
         }
         let started = self.registry.wait_for(START_TIMEOUT, || queue.worker(&name, partition)).await;
@@ -228,10 +228,10 @@ fn limits(what: &TFetch) -> Result<(u32, Duration), Refusal> {
     let messages = u32::try_from(messages)
         .ok()
         .filter(|n| (1..=MAX_MESSAGES).contains(n))
-        .ok_or_else(|| Refusal::invalid(format!("maxMessages is {messages}: a fetch asks for 1 to {MAX_MESSAGES} messages")))?;
+        .ok_or_else(|| Refusal::invalid(format!("maxMessages is {messages}: expected 1 to {MAX_MESSAGES}")))?;
     let wait = u64::try_from(wait)
         .ok()
         .filter(|ms| *ms <= MAX_WAIT_MS)
-        .ok_or_else(|| Refusal::invalid(format!("waitMs is {wait}: a fetch waits 0 to {MAX_WAIT_MS} ms")))?;
+        .ok_or_else(|| Refusal::invalid(format!("waitMs is {wait}: expected 0 to {MAX_WAIT_MS} ms")))?;
     Ok((messages, Duration::from_millis(wait)))
 }

@@ -78,7 +78,7 @@ impl Registrations {
     ) -> Arc<Self> {
         let leases = Leases::start(LIFETIME, scope, |expired: Arc<Registration>| async move {
             let Registration { queue, subscriber, address, .. } = &*expired;
-            tracing::warn!(%queue, subscriber, address, "the registration was not renewed and has ended");
+            tracing::warn!(%queue, subscriber, address, "the registration was not renewed and has expired");
             expired.remove_nodes().await;
         });
         let registrations = Arc::new(Self { metadata, registry, router, records, positions, checkpoints, leases });

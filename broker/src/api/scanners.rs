@@ -55,7 +55,10 @@ impl Scanners {
             Scanner::Local(Arc::new(LocalScanner { scanner, read_bytes: self.budget.reply_bytes(), read_ahead: None }.into()))
         };
         if self.open.count() >= MAX_SCANNERS {
-            return Err(Refusal::new(TErrorCode::TOO_LARGE, format!("{MAX_SCANNERS} open scanners are the limit of a broker")));
+            return Err(Refusal::new(
+                TErrorCode::TOO_LARGE,
+                format!("the broker has reached its limit of {MAX_SCANNERS} open scanners"),
+            ));
         }
         loop {
             let id = fastrand::i32(1..);

@@ -167,6 +167,6 @@ fn record_path(queue: &Queue, name: &str) -> Result<String, Refusal> {
 }
 
 pub(super) fn already_exists(queue: &Queue, name: &str) -> Refusal {
-    let advice = "set_subscriber changes its options, for another address it is deleted first";
+    let advice = "use set_subscriber to change its options, or delete it first";
     Refusal::new(TErrorCode::EXISTS, format!("subscriber {name} of queue {} exists already: {advice}", queue.name))
 }

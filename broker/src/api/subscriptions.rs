@@ -114,7 +114,7 @@ impl SubscriptionAdmin {
         let name = &*String::from_utf8_lossy(&args.subscriber);
         if args.options.is_empty() {
             let names = OPTION_NAMES.join(", ");
-            return Err(Refusal::invalid(format!("no option is named, so nothing is to be changed; the options are {names}")));
+            return Err(Refusal::invalid(format!("no option was given; the options are {names}")));
         }
         let _lock = self.records.lock(&queue, name).await?;
         let invalid = |error| Refusal::invalid(format!("nothing is changed: {error}"));

@@ -91,6 +91,6 @@ async fn wait_for_owners(metadata: &MetadataStore, cluster: &Cluster, queue: &Qu
     };
     let (count, blockers) = (missing.len(), brokers.into_iter().map(describe).collect::<Vec<_>>().join("; for "));
     Err(Refusal::in_progress(format!(
-        "queue {name} is made, but not open yet: {count} of its partitions (first: {first}) have no owner yet: it waits for {blockers}"
+        "queue {name} is created, but not open yet: {count} of its partitions (first: {first}) have no owner yet: it waits for {blockers}"
     )))
 }

@@ -74,7 +74,7 @@ pub fn encode(message: &TMessage, batch: &mut PutBatch) -> Result<(), String> {
     let headers: Vec<(&str, &[u8])> = headers.collect();
     let fields = message.headers.as_ref().and_then(|headers| headers.get(FIELDS)).map_or(&[][..], Vec::as_slice);
     if !are_unknown_fields(fields) {
-        return Err(format!("its header {FIELDS} holds no fields"));
+        return Err(format!("its {FIELDS} header is invalid"));
     }
     let topic = message.topic.as_deref().unwrap_or_default();
     batch.push_with(topic, message.value.as_deref().unwrap_or_default(), &headers, fields);

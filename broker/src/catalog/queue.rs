@@ -184,7 +184,7 @@ impl Queue {
             other => other.resolve(now, None),
         };
         if from.timestamp > now.max(last.timestamp).saturating_add(FUTURE_ALLOWED_MS) {
-            return Err(Refusal::invalid(format!("the position {from} lies in the future")));
+            return Err(Refusal::invalid(format!("the position {from} is in the future")));
         }
         // Capped at the last id, so that every future message is delivered whatever the clock does.
         Ok(from.predecessor().min(last))

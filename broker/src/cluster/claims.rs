@@ -139,7 +139,7 @@ pub async fn release(claims: &Claims, queue: &str, ownership: &Ownership, partit
             Ok(Some(node)) if node.owner_session == Some(session) => {
                 match claims.coordinator.delete(&path, Some(node.version)).await {
                     Ok(()) | Err(CoordinationError::NoNode(_)) => ownership.node_removed(partition),
-                    Err(error) => tracing::debug!(path, "not removed, it goes with the session: {error}"),
+                    Err(error) => tracing::debug!(path, "cannot delete the owner znode; it expires with the session: {error}"),
                 }
             }
             Ok(_) => ownership.node_removed(partition),

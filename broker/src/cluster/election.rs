@@ -47,7 +47,7 @@ impl Election {
     pub(super) async fn resign(&self) {
         let Some(path) = self.candidate.lock().take() else { return };
         if let Err(error) = self.store.delete(&path).await {
-            tracing::debug!(path, "not deleted, it expires with the session: {error}");
+            tracing::debug!(path, "cannot delete the election znode; it expires with the session: {error}");
         }
     }
 

@@ -63,14 +63,14 @@ impl BrokerMarks {
 
     async fn move_up(&self, below_ms: i64) -> Result<Mark, MarkError> {
         let _one = self.moving.lock().await;
-        let Some(session) = self.lease.session() else { return Err(failed("there is no session with ZooKeeper that holds")) };
+        let Some(session) = self.lease.session() else { return Err(failed("no confirmed ZooKeeper session")) };
         let known = self.known(session);
         if known.below_ms >= below_ms {
             return Ok(known);
         }
         let below_ms = self.write(below_ms, session).await.map_err(failed)?;
         if self.lease.last_session() != Some(session) {
-            return Err(failed("the session with ZooKeeper ended meanwhile"));
+            return Err(failed("the ZooKeeper session ended during the reservation"));
         }
         let mark = Mark { session: session.cast_unsigned(), below_ms };
         *self.current.lock() = Some(mark);

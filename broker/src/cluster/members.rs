@@ -90,7 +90,7 @@ impl Members {
     /// Keeps at it until `stop`.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
         let mut watched = Watched::until(Arc::clone(&self.coordinator), stop.clone());
-        let mut pace = Pace::new("our node among the brokers");
+        let mut pace = Pace::new("registering this broker");
         loop {
             watched.begin();
             let session = self.lease.last_session();
@@ -113,7 +113,7 @@ impl Members {
         match self.coordinator.get(&path).await {
             Ok(Some(node)) if node.owner_session == self.lease.last_session() => {
                 if let Err(error) = self.coordinator.delete(&path, Some(node.version)).await {
-                    tracing::debug!(path, "not removed, it goes with our session: {error}");
+                    tracing::debug!(path, "cannot delete this broker's znode; it expires with the session: {error}");
                 }
             }
             _ => {}
@@ -143,7 +143,7 @@ impl Members {
                     let info = BrokerInfo { address: record.address, session: node.owner_session, presence };
                     brokers.insert(name, info);
                 }
-                Err(error) => tracing::warn!(broker = name, "its node cannot be read: {error}"),
+                Err(error) => tracing::warn!(broker = name, "the broker's znode cannot be read: {error}"),
             }
         }
         let record = self.record();
@@ -176,7 +176,7 @@ impl Members {
             );
         }
         for (broker, address) in others(now, before) {
-            tracing::info!(broker, address, "there");
+            tracing::info!(broker, address, "broker joined");
         }
     }
 
@@ -197,7 +197,7 @@ impl Members {
                 self.coordinator.set(&path, &payload, Some(node.version)).await.map(drop)
             }
             Claim::Taken(node) => Err(CoordinationError::NodeExists(format!(
-                "{path}, held by session {}; it goes when that session ends",
+                "{path}, held by session {}; it is deleted when that session ends",
                 hex(node.owner_session.unwrap_or_default())
             ))),
         }

@@ -30,7 +30,7 @@ impl Pace {
         match outcome {
             Ok(()) => {
                 if self.said.take().is_some() {
-                    tracing::info!("{}: in order again", self.what);
+                    tracing::info!("{}: recovered", self.what);
                 }
                 self.failures = 0;
                 None
@@ -38,7 +38,7 @@ impl Pace {
             Err(error) => {
                 let text = error.to_string();
                 if self.said.as_ref() != Some(&text) {
-                    tracing::warn!("{}: {text}; tried again", self.what);
+                    tracing::warn!("{}: {text}; retrying", self.what);
                     self.said = Some(text);
                 }
                 self.failures = self.failures.saturating_add(1);

@@ -203,7 +203,7 @@ fn wanted(ids: &[TDeadLetterID]) -> Result<Option<HashSet<(i16, MessageId)>>, Re
         Some((id.partition?, MessageId::new(at.timestamp?, at.sequence_i_d?)))
     };
     let all: Option<HashSet<_>> = ids.iter().map(read).collect();
-    all.map(Some).ok_or_else(|| Refusal::invalid("a dead letter is named by its partition and its id"))
+    all.map(Some).ok_or_else(|| Refusal::invalid("a dead letter is identified by its partition and its id"))
 }
 
 /// The next letters that are wanted; empty at the end.

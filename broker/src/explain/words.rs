@@ -19,17 +19,14 @@ const CALLS: usize = 20;
 pub(super) fn of_message(found: &Found, newest: Option<MessageId>) -> (&'static str, String) {
     match found {
         Found::Stored(_) => ("stored", "it is stored".to_owned()),
-        Found::Never { next: Some(next) } => {
-            ("never", format!("there is no message of this id, and never was: the next one is {next}"))
-        }
+        Found::Never { next: Some(next) } => ("never", format!("no message ever had this id: the next one is {next}")),
         Found::Never { next: None } => {
-            let newest =
-                newest.map_or_else(|| "there is none in the partition yet".to_owned(), |id| format!("the newest is {id}"));
-            ("never", format!("there is no message of this id yet: {newest}"))
+            let newest = newest.map_or_else(|| "the partition is empty".to_owned(), |id| format!("the newest is {id}"));
+            ("never", format!("no message has this id yet: {newest}"))
         }
-        Found::Gone { why, certain: true } => (of_gone(*why), format!("it is not there any more: {}", why_gone(*why))),
+        Found::Gone { why, certain: true } => (of_gone(*why), format!("it is no longer stored: {}", why_gone(*why))),
         Found::Gone { why, certain: false } => {
-            ("gone", format!("it is not there, and perhaps never was: messages around it {}", why_around(*why)))
+            ("gone", format!("it is not stored, and may never have existed: messages around it {}", why_around(*why)))
         }
     }
 }
@@ -194,8 +191,8 @@ fn result(id: MessageId, call: &Call) -> String {
         (CallResult::Consumed, Some(to)) if id > to => format!("consumed up to {to} only"),
         (CallResult::Consumed, _) => "consumed".to_owned(),
         (CallResult::Busy, _) => "the subscriber was busy (-2)".to_owned(),
-        (CallResult::Refused, _) if call.first == id => "refused for good (-3)".to_owned(),
-        (CallResult::Refused, _) => format!("{} was refused for good (-3)", call.first),
+        (CallResult::Refused, _) if call.first == id => "permanently rejected (-3)".to_owned(),
+        (CallResult::Refused, _) => format!("{} was permanently rejected (-3)", call.first),
         (CallResult::Failed(reason) | CallResult::NoAnswer(reason), _) => reason.to_string(),
     }
 }
@@ -203,18 +200,18 @@ fn result(id: MessageId, call: &Call) -> String {
 fn text(facts: &Facts, verdict: &Verdict) -> String {
     match verdict {
         Verdict::Delivered { at, call } => format!("delivered to {} at {at}, attempt {}", call.endpoint, call.attempt),
-        Verdict::Committed { at } => format!("a consumer that pulls has committed it at {at}"),
+        Verdict::Committed { at } => format!("committed by a pull consumer at {at}"),
         Verdict::Redriven { at, call } => format!("dead-lettered, then redriven: accepted by {} at {at}", call.endpoint),
         Verdict::InFlight(call) if call.is_redelivery => {
-            format!("a dead letter that is pushed again: in a call to {} since {}", call.endpoint, call.began)
+            format!("being redriven: in a call to {} since {}", call.endpoint, call.began)
         }
         Verdict::InFlight(call) => {
             format!("in a call to {} since {}, attempt {}", call.endpoint, call.began, call.attempts.saturating_add(1))
         }
         Verdict::Waiting(wait) => waiting(facts, wait),
-        Verdict::Filtered { then: false } => "not for it: it does not want the topic".to_owned(),
-        Verdict::Filtered { then: true } => "not for it: it did not want the topic when its turn came".to_owned(),
-        Verdict::Gone(why) => format!("not delivered before it went: {}", why_gone(*why)),
+        Verdict::Filtered { then: false } => "excluded by the topic filter".to_owned(),
+        Verdict::Filtered { then: true } => "excluded by the topic filter that applied at the time".to_owned(),
+        Verdict::Gone(why) => format!("removed before delivery: {}", why_gone(*why)),
         Verdict::DeadLettered(letter) => {
             format!(
                 "dead-lettered after {}, in the dead-letter queue as {}: {}",
@@ -224,18 +221,18 @@ fn text(facts: &Facts, verdict: &Verdict) -> String {
             )
         }
         Verdict::LetterAway { at } => format!("dead-lettered at {at}"),
-        Verdict::LetterGone { at } => format!("dead-lettered at {at}; the letter has been dropped since, or has expired"),
-        Verdict::PassedOver { at, by: Mover::Hand } => format!("passed over at {at}: its checkpoint was moved by hand"),
-        Verdict::PassedOver { at, .. } => format!("passed over by a seek at {at}"),
+        Verdict::LetterGone { at } => format!("dead-lettered at {at}; the dead letter has since been dropped or has expired"),
+        Verdict::PassedOver { at, by: Mover::Hand } => format!("skipped at {at}: the checkpoint was moved by hand"),
+        Verdict::PassedOver { at, .. } => format!("skipped by a seek at {at}"),
         Verdict::BelowCheckpoint if facts.was_unwanted => {
-            "below the checkpoint; its call is no longer in memory, or its topic was not wanted when its turn came".to_owned()
+            "below the checkpoint; its call is no longer in memory, or an earlier topic filter excluded it".to_owned()
         }
         Verdict::BelowCheckpoint if facts.gone.is_some() => {
-            "below the checkpoint; its call is no longer in memory, or it went before it could be delivered".to_owned()
+            "below the checkpoint; its call is no longer in memory, or it was removed before delivery".to_owned()
         }
         Verdict::BelowCheckpoint => "below the checkpoint; its call is no longer in memory".to_owned(),
         Verdict::BeforeStart => "before the start: it was put before the subscription began".to_owned(),
-        Verdict::NotRead => "not for it: it does not read this partition".to_owned(),
+        Verdict::NotRead => "the subscriber does not read this partition".to_owned(),
     }
 }
 
@@ -243,7 +240,7 @@ fn text(facts: &Facts, verdict: &Verdict) -> String {
 fn about_letters(facts: &Facts, verdict: &Verdict) -> String {
     let matters = matches!(verdict, Verdict::LetterAway { .. } | Verdict::BelowCheckpoint | Verdict::NotRead);
     let away = facts.letters_away.as_ref().filter(|_| matters);
-    away.map_or_else(String::new, |reason| format!("; whether there is a dead letter of it cannot be told: {reason}"))
+    away.map_or_else(String::new, |reason| format!("; the dead-letter queue could not be checked: {reason}"))
 }
 
 fn attempts(n: u32) -> String {
@@ -259,39 +256,37 @@ fn soon(wait: Option<Duration>, what: &str) -> String {
 
 fn waiting(facts: &Facts, wait: &Wait) -> String {
     let tries = attempts(wait.attempts.unwrap_or_default());
-    let again = soon(wait.wait, "tried again");
+    let again = soon(wait.wait, "retrying");
     let endpoint = wait.endpoint.as_deref().unwrap_or_default();
     let scope = if wait.key.is_some() { "key" } else { "partition" };
     let mut text = match (wait.reason, wait.behind) {
         (Reason::Disabled, _) => "waits: its queue is disabled".to_owned(),
         (Reason::Paused, _) => "waits: the subscription is paused".to_owned(),
-        (Reason::Broken, _) => "waits: what coordination has of the subscription cannot be read".to_owned(),
-        (Reason::Changing, _) => "waits: other options are about to count, calls under way end first".to_owned(),
-        (Reason::DeadLetterQueue, None) => "waits to be kept as a dead letter".to_owned(),
-        (Reason::DeadLetterQueue, Some(id)) => format!("waits behind {id}, which is to be kept as a dead letter first"),
-        (Reason::Blocked, None) => format!("blocks its {scope} after {tries}, resume tries it again"),
+        (Reason::Broken, _) => "waits: the subscription's metadata cannot be read".to_owned(),
+        (Reason::Changing, _) => "waits: new options apply after the calls in flight".to_owned(),
+        (Reason::DeadLetterQueue, None) => "waits to be dead-lettered".to_owned(),
+        (Reason::DeadLetterQueue, Some(id)) => format!("waits behind {id}, which is being dead-lettered"),
+        (Reason::Blocked, None) => format!("blocks its {scope} after {tries}; use resume to retry"),
         (Reason::Blocked, Some(id)) => {
-            format!("waits behind {id}, which blocks the {scope} after {tries}; resume tries it again")
+            format!("waits behind {id}, which blocks the {scope} after {tries}; use resume to retry")
         }
         (Reason::NoEndpoint, _) => "waits: the subscription has no endpoint for this partition".to_owned(),
         (Reason::EndpointAway, _) => format!("waits: {endpoint} does not answer"),
-        (Reason::Failing, None) => format!("waits: the subscriber fails at everything; {tries} so far, {again}"),
+        (Reason::Failing, None) => format!("waits: the subscriber fails on every message; {tries} so far, {again}"),
         (Reason::Failing, Some(id)) => {
-            format!("waits behind {id}: the subscriber fails at everything; {tries} of that one so far, {again}")
+            format!("waits behind {id}: the subscriber fails on every message; {tries} of that one so far, {again}")
         }
         (Reason::Retrying, None) => format!("its batch has failed: {tries} so far, {again}"),
         (Reason::Retrying, Some(id)) => format!("waits behind {id}, whose batch has failed: {tries} so far, {again}"),
-        (Reason::Busy, _) => format!("waits: the subscriber is busy (-2), {}", soon(wait.wait, "asked again")),
-        (Reason::Rate, _) => format!("waits: the rate of the subscription lets the next call go {}", soon(wait.wait, "out")),
-        (Reason::Linger, _) => "waits for others, to be sent in one call with them (linger)".to_owned(),
+        (Reason::Busy, _) => format!("waits: the subscriber is busy (-2), {}", soon(wait.wait, "retrying")),
+        (Reason::Rate, _) => format!("waits: the rate limit allows the next call {}", soon(wait.wait, "out")),
+        (Reason::Linger, _) => "waits for more messages to fill the batch (linger)".to_owned(),
         (Reason::Call, _) => {
             let since = wait.since.map(|since| format!(" since {since}")).unwrap_or_default();
             format!("waits behind a call to {endpoint}{since}")
         }
-        (Reason::Span, _) => {
-            "waits: as many messages lie between the checkpoint and the furthest one as may (max-span)".to_owned()
-        }
-        (Reason::Window, _) => "waits: as much of the subscription is in flight as may be (its window)".to_owned(),
+        (Reason::Span, _) => "waits: delivery is too far ahead of the checkpoint (max-span)".to_owned(),
+        (Reason::Window, _) => "waits: the subscription's in-flight window is full".to_owned(),
         (Reason::Messages, _) => "waits for its turn".to_owned(),
         (Reason::Next, _) => "comes next".to_owned(),
     };
@@ -306,8 +301,8 @@ fn waiting(facts: &Facts, wait: &Wait) -> String {
     }
     match facts.ahead {
         0 => {}
-        1 => text.push_str("; 1 message lies before it"),
-        n => text.push_str(&format!("; {n} messages lie before it")),
+        1 => text.push_str("; 1 message is ahead of it"),
+        n => text.push_str(&format!("; {n} messages are ahead of it")),
     }
     text
 }

@@ -137,7 +137,7 @@ impl MetricsSource {
 
     fn server_figures(&self, registry: &mut Registry) {
         let counters = &self.server;
-        level(registry, "connections", "Connections of clients that are open", counters.open_connections());
+        level(registry, "connections", "Open client connections", counters.open_connections());
         count(registry, "connections_accepted", "Connections accepted", counters.accepted_connections());
         count(registry, "connections_refused", "Connections closed because too many were open", counters.refused_connections());
         count(
@@ -146,7 +146,7 @@ impl MetricsSource {
             "Connections closed because a deadline had passed",
             counters.expired_connections(),
         );
-        count(registry, "requests", "Calls of clients", counters.requests());
+        count(registry, "requests", "Client requests", counters.requests());
         count(registry, "received_bytes", "Bytes read from clients", counters.bytes_in());
         count(registry, "sent_bytes", "Bytes written to clients", counters.bytes_out());
         count(
@@ -158,7 +158,7 @@ impl MetricsSource {
         count(
             registry,
             "foreign_connections",
-            "Connections closed because their peer does not talk Thrift",
+            "Connections closed because the peer did not speak Thrift",
             counters.foreign_peers(),
         );
     }
@@ -182,7 +182,7 @@ impl QueueFigures {
         registry.register("puts_refused", "Puts that were refused or failed", figures.refused.clone());
         registry.register("log_failed", "1 while the queue's log cannot be written", figures.log_failed.clone());
         registry.register("disk_bytes", "Size of the queue's files", figures.disk_bytes.clone());
-        let help = "Time of the last id that is committed, in milliseconds since 1970 UTC";
+        let help = "Timestamp of the last committed id, in milliseconds since 1970 UTC";
         registry.register("committed_timestamp_milliseconds", help, figures.committed.clone());
         figures
     }
@@ -237,11 +237,11 @@ impl SubscriptionFigures {
         let help = "Messages that could not be delivered since their bytes are damaged";
         registry.register("damaged_unread_messages", help, figures.damaged.clone());
         registry.register("dead_lettered_messages", "Messages that became dead letters", figures.dead_lettered.clone());
-        let help = "1 for the state in which the subscription is, as in its status";
+        let help = "1 for the subscription's current state";
         registry.register("subscription_state", help, figures.states.clone());
         registry.register("calls", "Calls to the subscriber by result", figures.calls.clone());
-        registry.register("call_microseconds", "Time that answered calls took", figures.call_time.clone());
-        let help = "When a call failed last, in seconds since 1970 UTC; 0: never";
+        registry.register("call_microseconds", "Duration of answered calls", figures.call_time.clone());
+        let help = "Unix time of the last failed call, or 0 if none failed";
         registry.register("last_error_timestamp_seconds", help, figures.last_error.clone());
         figures
     }

@@ -26,7 +26,7 @@ impl Collector for SyncTime {
             buckets.push((f64::MAX, counters.syncs));
         }
         let count = buckets.iter().map(|(_, count)| count).sum();
-        let mut metric = encoder.encode_descriptor("sync_seconds", "Time that a sync call took", None, MetricType::Histogram)?;
+        let mut metric = encoder.encode_descriptor("sync_seconds", "Duration of sync calls", None, MetricType::Histogram)?;
         metric.encode_histogram::<NoLabelSet>(seconds(counters.sync_micros), count, &buckets, None)
     }
 }

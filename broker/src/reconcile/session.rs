@@ -21,7 +21,7 @@ pub(super) async fn log_outages(lease: Lease, registry: Arc<QueueRegistry>) {
         }
         lease.holds().await;
         if partitions > 0 {
-            tracing::info!(queues, partitions, "recovered: sure of a session with ZooKeeper again");
+            tracing::info!(queues, partitions, "recovered: the ZooKeeper session is confirmed");
         }
     }
 }

@@ -252,7 +252,7 @@ impl<'a> Subscriber<'a> {
             }
             Ok(old) if old.retire() => {
                 if self.is_configured {
-                    tracing::info!(queue = %queue.name, subscriber = name, "subscription reconfigured: it has other options now");
+                    tracing::info!(queue = %queue.name, subscriber = name, "subscription reconfigured");
                 }
                 old.replaced(shared(), record.clone()).await
             }

@@ -201,7 +201,7 @@ impl CheckpointUpdater {
         if node.version >= worker.checkpoint().version {
             return Ok(worker.seen(node));
         }
-        tracing::info!(path, "the checkpoint was made anew by hand, at {}", node.id);
+        tracing::info!(path, "the checkpoint was recreated by hand, at {}", node.id);
         worker.moved(node);
         Ok(true)
     }

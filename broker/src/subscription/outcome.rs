@@ -71,7 +71,7 @@ impl Outcome {
     pub(super) fn error(&self) -> Option<&str> {
         match self {
             Self::Consumed(_) | Self::Busy => None,
-            Self::Refused => Some("the subscriber refused it for good (-3)"),
+            Self::Refused => Some("the subscriber permanently rejected it (-3)"),
             Self::Failed(reason) | Self::NoAnswer { reason, .. } => Some(reason),
         }
     }

@@ -156,7 +156,7 @@ impl MessageSender {
         let is_attempt = pool.end_call(ticket, outcome, self.endpoint.hosts());
         pool.end_job();
         if !matches!(outcome, Outcome::NoAnswer { .. }) && pool.health.report(false) {
-            tracing::info!(queue = shared.queue, subscriber = shared.name, endpoint = &**address, "back: it answers again");
+            tracing::info!(queue = shared.queue, subscriber = shared.name, endpoint = &**address, "endpoint recovered");
         }
         is_attempt && *outcome != Outcome::Busy
     }

@@ -251,7 +251,7 @@ impl SubscriptionShared {
                 queue = self.queue,
                 subscriber = self.name,
                 dead_letters = most,
-                "failing: so many dead letters in a row, no more are made until something is consumed; the last reason: {reason}"
+                "failing: so many dead letters in a row that dead-lettering is suspended until a message is consumed; last error: {reason}"
             );
         }
         before.is_ok()
@@ -271,7 +271,7 @@ impl SubscriptionShared {
     pub(super) fn succeeded(&self, messages: u32) {
         self.counters.delivered.fetch_add(messages.into(), Ordering::Relaxed);
         if self.reset_guard() {
-            tracing::info!(queue = self.queue, subscriber = self.name, "well again: it has consumed something");
+            tracing::info!(queue = self.queue, subscriber = self.name, "subscription recovered: a message was consumed");
         }
     }
 

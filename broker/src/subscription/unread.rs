@@ -150,7 +150,7 @@ impl Unread {
         }
         of.told = from;
         if let Err(error) = self.store.keep_from(partition, from) {
-            tracing::warn!(partition, "the store cannot be told what is unread: {error}");
+            tracing::warn!(partition, "cannot report unread positions to the store: {error}");
         }
     }
 }

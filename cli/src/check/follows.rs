@@ -41,9 +41,10 @@ fn of_connections(found: &Subscriber) -> Option<String> {
         )),
         SecondConnection::Served => None,
         SecondConnection::Waits | SecondConnection::Refused => Some(
-            "it serves one connection at a time: one subscription of one broker. Others that call it, and --ordering none with \
-             --calls above 1, wait in vain for a connection that is kept open; a server with threads serves all of them"
-                .to_owned(),
+            "it serves one connection at a time, which is enough for one subscription on one broker. Other callers, and \
+             --ordering none with --calls above 1, have to wait for that connection; use a threaded server to serve them \
+             all"
+            .to_owned(),
         ),
     }
 }
@@ -71,8 +72,9 @@ fn of_size(found: &Subscriber) -> String {
             format!("a --batch-bytes of {} works with this endpoint (default {default}){limit}", trial.bytes)
         }
         Some(trial) => format!(
-            "a call of {} bytes was not answered: set a smaller --batch-bytes (default {default}), or raise the server's limits of \
-             frames and messages; find its limit with smaller --large. A single message larger than that goes alone in its call",
+            "a call of {} bytes was not answered: set a smaller --batch-bytes (default {default}), or raise the server's \
+             frame and message size limits; find its limit with smaller --large. A message larger than --batch-bytes is \
+             sent in a call of its own",
             trial.bytes
         ),
     }
@@ -93,14 +95,12 @@ fn of_idle(idle: &Idle, call_timeout: Duration) -> String {
         Fate::Closed | Fate::ClosedWhenCalled => {
             "it closes idle connections: no option is needed, the broker reconnects without counting an attempt".to_owned()
         }
-        Fate::SpokenOn => {
-            "it sends unsolicited data: the broker closes such a connection and opens a new one. Let the server answer \
-                           each call once, and say nothing else"
-                .to_owned()
-        }
+        Fate::SpokenOn => "it sends unsolicited data: the broker closes such a connection and opens a new one. The server \
+                           must send exactly one reply per call"
+            .to_owned(),
         Fate::LeftOpen => format!(
-            "it abandons idle connections without closing them: the first call after a pause hangs until --call-timeout ({}), \
-             later ones go over new connections. Raise the server's timeout of receiving, or set a shorter --call-timeout",
+            "it abandons idle connections without closing them: the first call after a pause hangs until --call-timeout \
+             ({}), later ones go over new connections. Raise the server's receive timeout, or set a shorter --call-timeout",
             format(call_timeout)
         ),
         Fate::Unknown => "it stopped answering before the idle test: see above".to_owned(),

@@ -56,7 +56,7 @@ pub(crate) fn print_subscriber(format: Format, found: &Subscriber) -> Result<(),
     if let Some(idle) = &found.idle {
         writeln!(out, "idle               {}", of_idle(idle))?;
     }
-    writeln!(out, "\nwhat follows:")?;
+    writeln!(out, "\nrecommendations:")?;
     Ok(found.follows.iter().try_for_each(|line| writeln!(out, "- {line}"))?)
 }
 

@@ -153,8 +153,8 @@ async fn look(address: &str, patience: Duration, tried: &str) -> Stranger {
     Stranger::new(
         Looks::Silent,
         format!(
-            "it accepts connections but is silent on every request ({tried}). A server that serves one connection at a time and has \
-             one, such as that of a broker, looks the same; so does a process that was stopped"
+            "it accepts connections but is silent on every request ({tried}). It may be suspended, or serve one connection \
+             at a time and already have one, for example from a broker"
         ),
     )
 }

@@ -94,7 +94,7 @@ fn unread(polled: &Polled) -> Result<(), Failure> {
         }
     }
     let mut reasons = Vec::new();
-    for (kind, failed) in [("offline, nothing was read of them", &offline), ("could not be read", &others)] {
+    for (kind, failed) in [("offline and were not read", &offline), ("could not be read", &others)] {
         if let Some((_, first)) = failed.first() {
             let numbers: Vec<i16> = failed.iter().map(|(partition, _)| *partition).collect();
             reasons.push(format!("{}: {kind}; {first}", partitions(&numbers)));
@@ -128,7 +128,7 @@ mod tests {
         let Err(Failure::Failed(reason)) = unread(&Polled { fetched: vec![fetched(2)], failed }) else { panic!() };
         assert_eq!(
             reason,
-            "partitions 0-1: offline, nothing was read of them; partition 0 is offline: its broker a is away\n\
+            "partitions 0-1: offline and were not read; partition 0 is offline: its broker a is away\n\
              hqueue: partition 4: could not be read; damaged"
         );
     }

@@ -37,7 +37,7 @@ pub(super) fn of_warnings(warnings: &[String]) -> Vec<String> {
 
 /// Who has a partition that is offline.
 pub(crate) fn whose(owner: &str) -> String {
-    if owner.is_empty() { "no broker has it yet".to_owned() } else { format!("with broker {}", escaped(owner.as_bytes())) }
+    if owner.is_empty() { "no broker owns it yet".to_owned() } else { format!("with broker {}", escaped(owner.as_bytes())) }
 }
 
 /// Brokers that are away, and queues with partitions that nobody serves.
@@ -86,8 +86,8 @@ pub(super) fn is_in_trouble(report: &SubscriptionReport) -> bool {
 pub(super) fn of_state(s: &SubscriptionStatus) -> Option<String> {
     let lag = s.lag_messages;
     let state = match s.state.as_str() {
-        "blocked" => format!("blocked by a message after {} attempts, {lag} messages wait; resume tries it again", s.attempts),
-        "failing" => format!("failing at everything, attempt {}, {lag} messages wait", s.attempts),
+        "blocked" => format!("blocked by a message after {} attempts, {lag} messages wait; use resume to retry", s.attempts),
+        "failing" => format!("failing on every message, attempt {}, {lag} messages wait", s.attempts),
         "retrying" => format!("retrying, attempt {}, {lag} messages wait", s.attempts),
         "broken" => "broken: its registration or checkpoint is missing or invalid".to_owned(),
         "waiting" if lag > 0 => return Some(format!("no endpoint, {lag} messages wait")),
@@ -128,7 +128,7 @@ mod tests {
     fn every_state_that_needs_somebody_has_its_line() {
         for (state, says) in [
             ("blocked", "blocked by a message after 16 attempts, 7 messages wait"),
-            ("failing", "failing at everything, attempt 16, 7 messages wait"),
+            ("failing", "failing on every message, attempt 16, 7 messages wait"),
             ("retrying", "retrying, attempt 16, 7 messages wait"),
             ("broken", "broken: its registration or checkpoint is missing or invalid"),
         ] {

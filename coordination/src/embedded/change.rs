@@ -69,7 +69,7 @@ impl Change {
             SET => Ok(Self::Set { path, payload: payload.to_vec(), version: i32::from_be_bytes(value), kept: true }),
             DELETE => Ok(Self::Delete { path, kept: true }),
             NUMBER => Ok(Self::Number { path, next: u32::from_be_bytes(value) }),
-            _ => Err(format!("a record has kind {kind}, which this program does not know")),
+            _ => Err(format!("unknown record kind {kind}")),
         }
     }
 }

@@ -80,14 +80,14 @@ impl EmbeddedCoordinator {
         let mut tree = Tree::default();
         let journal = Journal::open(disk, dir, JOURNAL_NAME, &mut |record| tree.apply(Change::decode(record)?))?;
         let (nodes, bytes, is_new) = (tree.len(), journal.byte_len(), journal.is_new());
-        tracing::info!(dir = %dir.display(), nodes, bytes, is_new, "opened the coordination journal");
+        tracing::info!(dir = %dir.display(), nodes, bytes, is_new, "opened the metadata journal");
         let inner = Arc::new(Inner { tree: RwLock::new(tree), sessions: Mutex::default(), queue: Queue::new() });
         let session = Session::new();
         inner.sessions().live.insert(session.id, Arc::clone(&session));
         let writer = Writer::new(Arc::clone(&inner), journal);
         let thread = thread::Builder::new().name("coordination".to_owned()).spawn(move || writer.run());
         let thread = thread.map_err(|error| JournalError::Io {
-            what: "starting the thread that writes",
+            what: "starting the writer thread",
             path: dir.join(JOURNAL_NAME),
             reason: error.to_string(),
         })?;
@@ -246,7 +246,7 @@ impl WriterThread {
     fn join(&self) {
         let thread = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(Err(_)) = thread.map(JoinHandle::join) {
-            tracing::error!("the thread that writes coordination's nodes has panicked");
+            tracing::error!("the metadata writer thread panicked");
         }
     }
 }

@@ -83,7 +83,8 @@ impl<'a> Stage<'a> {
         }
         if is_sequential {
             let next = parent.next_number.checked_add(1);
-            parent.next_number = next.ok_or_else(|| CoordinationError::Failed(format!("{parent_path} has no numbers left")))?;
+            parent.next_number =
+                next.ok_or_else(|| CoordinationError::Failed(format!("{parent_path} has no sequence numbers left")))?;
             self.changes.push(Change::Number { path: parent_path.into(), next: parent.next_number });
         }
         parent.children += 1;

@@ -37,7 +37,7 @@ impl Writer {
         let _end = EndQueue(Arc::clone(&self.inner));
         let unanswered = self.serve();
         if let Err(error) = self.journal.close() {
-            tracing::warn!(%error, "the end of the coordination journal could not be noted: all that was acknowledged is there");
+            tracing::warn!(%error, "cannot mark the end of the metadata journal; no acknowledged change is lost");
         }
         self.inner.queue.end();
         drop(unanswered);
@@ -100,8 +100,8 @@ impl Writer {
         let _ = self.journal.repair(&mut |snapshot| self.inner.tree().snapshot(&mut |parts| snapshot.push(parts)));
         let kept = self.journal.append(&self.batch);
         match &kept {
-            Ok(()) if self.failing => tracing::info!("coordination keeps nodes again"),
-            Err(error) if !self.failing => tracing::error!(%error, "coordination cannot keep nodes"),
+            Ok(()) if self.failing => tracing::info!("the metadata journal accepts writes again"),
+            Err(error) if !self.failing => tracing::error!(%error, "cannot write the metadata journal"),
             _ => {}
         }
         self.failing = kept.is_err();
@@ -115,7 +115,7 @@ impl Writer {
         let mut tree = self.inner.tree_mut();
         for change in changes {
             if let Err(why) = tree.apply(change) {
-                tracing::error!(why, "a change that was accepted does not fit the tree: this is a fault in the program");
+                tracing::error!(why, "an accepted metadata change cannot be applied: this is a bug in HQueue");
             }
         }
         drop(tree);
@@ -148,8 +148,8 @@ impl Writer {
         let tree = self.inner.tree();
         let nodes = tree.len();
         match self.journal.rewrite(&mut |snapshot| tree.snapshot(&mut |parts| snapshot.push(parts))) {
-            Ok(()) => tracing::info!(before, after = self.journal.byte_len(), nodes, "wrote the coordination journal anew"),
-            Err(error) => tracing::warn!(%error, "the coordination journal could not be written anew, it goes on growing"),
+            Ok(()) => tracing::info!(before, after = self.journal.byte_len(), nodes, "compacted the metadata journal"),
+            Err(error) => tracing::warn!(%error, "cannot compact the metadata journal; it keeps growing"),
         }
     }
 }

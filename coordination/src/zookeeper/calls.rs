@@ -87,9 +87,7 @@ pub(super) fn failure(wire: &Wire, path: &str, error: ZkError) -> E {
         ZkError::ConnectionLoss | ZkError::SessionExpired | ZkError::SessionMoved | ZkError::OperationTimeout => {
             E::Away(format!("the session with ZooKeeper ended ({error:?})"))
         }
-        ZkError::NoAuth | ZkError::InvalidACL => {
-            E::Failed(format!("ZooKeeper refuses {full}: this user has no right to it ({error:?})"))
-        }
+        ZkError::NoAuth | ZkError::InvalidACL => E::Failed(format!("ZooKeeper denies this user access to {full} ({error:?})")),
         _ => E::Failed(format!("ZooKeeper answers {error:?} for {full}")),
     }
 }

@@ -95,7 +95,7 @@ impl Client {
         let _ = self.stop.send(Stop { grace });
         // An error is what tells of the end.
         if timeout(grace.unwrap_or_default() + END, self.ended).await.is_err() {
-            tracing::error!("a ZooKeeper client's thread does not end; it is left behind");
+            tracing::error!("a ZooKeeper client's thread did not stop and was detached");
         } else if self.thread.join().is_err() {
             tracing::error!("a ZooKeeper client's thread has panicked");
         }

@@ -49,7 +49,7 @@ impl Connection {
             Ok(Ok(slot)) => slot,
             Ok(Err(_)) => return Err(ended()),
             Err(_) => {
-                return Err(E::Away(format!("{CONCURRENT_CALLS} calls are under way and none was answered in {:?}", self.limit)));
+                return Err(E::Away(format!("{CONCURRENT_CALLS} calls are in flight and none was answered in {:?}", self.limit)));
             }
         };
         let call = call(Arc::clone(&self.wire));

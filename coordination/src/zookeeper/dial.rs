@@ -42,7 +42,7 @@ impl Dialled {
     /// Ends the session that was only for asking; if that fails, the server ends it by itself.
     pub(super) async fn end_throwaway(self) {
         if let Ok(Err(error)) = timeout(END_THROWAWAY, close_session(self.throwaway)).await {
-            tracing::debug!(address = %self.address, %error, "the session that asked for the timeout was not closed");
+            tracing::debug!(address = %self.address, %error, "the session used to negotiate the timeout was not closed");
         }
     }
 }

@@ -47,7 +47,7 @@ pub(super) async fn establish(wire: &Wire, auth: Option<&(String, String)>) -> R
     let node = child_of(SESSIONS, &Uuid::new_v4().simple().to_string());
     let confirmed = Instant::now();
     let made = wire.create(&node, &[], CreateMode::Ephemeral).await;
-    let (_, stat) = made.map_err(|error| failure(auth, &format!("making {}", wire.root().full(&node)), error))?;
+    let (_, stat) = made.map_err(|error| failure(auth, &format!("creating {}", wire.root().full(&node)), error))?;
     Ok(Session { id: stat.ephemeral_owner, node, confirmed })
 }
 
@@ -82,14 +82,16 @@ async fn make(wire: &Wire, auth: Option<&(String, String)>, full: &str) -> Resul
     match wire.create_at(full, &[], CreateMode::Persistent).await {
         Ok(_) | Err(ZkError::NodeExists) => Ok(true),
         Err(ZkError::NoNode) => Ok(false),
-        Err(error) => Err(failure(auth, &format!("making {full}"), error)),
+        Err(error) => Err(failure(auth, &format!("creating {full}"), error)),
     }
 }
 
 fn failure(auth: Option<&(String, String)>, what: &str, error: ZkError) -> Failure {
     match (error, auth) {
-        (ZkError::NoAuth, Some((user, _))) => Failure::lasting(format!("{what}: the user {user:?} has no right to (NoAuth)")),
-        (ZkError::NoAuth, None) => Failure::lasting(format!("{what}: no right to without a user (NoAuth)")),
+        (ZkError::NoAuth, Some((user, _))) => {
+            Failure::lasting(format!("{what}: permission denied for the user {user:?} (NoAuth)"))
+        }
+        (ZkError::NoAuth, None) => Failure::lasting(format!("{what}: permission denied without a user (NoAuth)")),
         (ZkError::InvalidACL | ZkError::AuthFailed, _) => {
             Failure::lasting(format!("{what}: ZooKeeper does not accept the user and password ({error:?})"))
         }

@@ -34,7 +34,7 @@ pub(super) async fn open_session(stream: &mut TcpStream, asked: Duration) -> Res
     let Ok(length) = stream.read_i32().await else {
         return Err(Error::new(
             ErrorKind::UnexpectedEof,
-            "it closes the connection without an answer: it serves nobody yet, or has too many connections from here (maxClientCnxns)",
+            "it closes the connection without an answer: it is not serving yet, or has too many connections from this host (maxClientCnxns)",
         ));
     };
     if !RESPONSE_BYTES.contains(&length) {
@@ -61,7 +61,7 @@ pub(super) async fn until_gone(stream: &mut TcpStream, full: &str) -> Result<(),
     loop {
         let length = stream.read_i32().await?;
         if !ANSWER_BYTES.contains(&length) {
-            return Err(Error::new(ErrorKind::InvalidData, "an answer of another length than ZooKeeper's"));
+            return Err(Error::new(ErrorKind::InvalidData, "the reply has an unexpected length"));
         }
         let body = read_body(stream, length).await?;
         match (number_at(&body, 0), number_at(&body, 12)) {

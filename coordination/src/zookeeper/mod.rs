@@ -129,7 +129,7 @@ impl ZooKeeperCoordinator {
         };
         timeout(at_most, waiting).await.unwrap_or_else(|_| {
             let last = self.shared.failure().borrow().clone();
-            let why = last.map_or_else(|| "no attempt has ended yet".to_owned(), |failure| failure.why);
+            let why = last.map_or_else(|| "the first attempt is still in progress".to_owned(), |failure| failure.why);
             Err(CoordinationError::Away(format!("no session with ZooKeeper at {} within {at_most:?}: {why}", self.hosts)))
         })
     }

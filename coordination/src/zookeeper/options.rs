@@ -37,15 +37,15 @@ pub struct ZooKeeperOptions {
 /// Why options are refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ZooKeeperOptionsError {
-    #[error("no ZooKeeper host is given: say host:port[,host:port]…[/root]")]
+    #[error("no ZooKeeper host is given: expected host:port[,host:port]…[/root]")]
     NoHost,
-    #[error("{host:?} is no ZooKeeper host: {why}")]
+    #[error("invalid ZooKeeper host {host:?}: {why}")]
     Host { host: String, why: &'static str },
-    #[error("{root:?} cannot be the root in ZooKeeper: {why}")]
+    #[error("invalid ZooKeeper root {root:?}: {why}")]
     Root { root: String, why: &'static str },
-    #[error("a session timeout of {asked:?}: the least is {MIN_SESSION_TIMEOUT:?}, the most {MAX_SESSION_TIMEOUT:?}")]
+    #[error("invalid session timeout {asked:?}: expected {MIN_SESSION_TIMEOUT:?} to {MAX_SESSION_TIMEOUT:?}")]
     SessionTimeout { asked: Duration },
-    #[error("{user:?} is no user for ZooKeeper's digest scheme: it must not be empty or contain a colon")]
+    #[error("invalid ZooKeeper digest user {user:?}: it must not be empty or contain a colon")]
     User { user: String },
 }
 
@@ -128,7 +128,7 @@ fn with_port(host: &str) -> Result<String, ZooKeeperOptionsError> {
         Some(bracketed) => {
             let (address, rest) = bracketed.split_once(']').ok_or_else(|| host_error(host, "the bracket is not closed"))?;
             if address.parse::<std::net::Ipv6Addr>().is_err() {
-                return Err(host_error(host, "in brackets there must be an IPv6 address"));
+                return Err(host_error(host, "the brackets must contain an IPv6 address"));
             }
             (address, rest)
         }
@@ -138,15 +138,15 @@ fn with_port(host: &str) -> Result<String, ZooKeeperOptionsError> {
         return Err(host_error(host, "the name is empty"));
     }
     if name.chars().any(|c| c.is_whitespace() || c.is_control() || c == '@') {
-        return Err(host_error(host, "a name has no spaces, control characters or @"));
+        return Err(host_error(host, "a host name cannot contain spaces, control characters or @"));
     }
     match rest.strip_prefix(':') {
         None if rest.is_empty() => Ok(format!("{host}:{DEFAULT_PORT}")),
-        None => Err(host_error(host, "behind the bracket there may only be a colon and a port")),
-        Some(port) if port.contains(':') => Err(host_error(host, "an IPv6 address stands in brackets: [::1]:2181")),
+        None => Err(host_error(host, "only a colon and a port may follow the bracket")),
+        Some(port) if port.contains(':') => Err(host_error(host, "an IPv6 address must be in brackets: [::1]:2181")),
         Some(port) => match port.parse::<u16>() {
             Ok(1..) if port.bytes().all(|byte| byte.is_ascii_digit()) => Ok(host.to_owned()),
-            _ => Err(host_error(host, "the port is no number from 1 to 65535")),
+            _ => Err(host_error(host, "the port must be a number from 1 to 65535")),
         },
     }
 }
@@ -181,20 +181,20 @@ mod tests {
         let cases = [
             ("", "no ZooKeeper host is given"),
             ("/hqueue", "no ZooKeeper host is given"),
-            ("h1,,h2", r#""" is no ZooKeeper host: the name is empty"#),
-            ("h1:", r#""h1:" is no ZooKeeper host: the port"#),
+            ("h1,,h2", r#"invalid ZooKeeper host "": the name is empty"#),
+            ("h1:", r#"invalid ZooKeeper host "h1:": the port"#),
             ("h1:0", "1 to 65535"),
             ("h1:65536", "1 to 65535"),
             ("h1:+80", "1 to 65535"),
             ("h1:x", "1 to 65535"),
             ("::1", "the name is empty"),
-            ("fe80::1", "stands in brackets"),
+            ("fe80::1", "must be in brackets"),
             ("[::1", "the bracket is not closed"),
             ("[h1]:2181", "IPv6 address"),
-            ("[::1]2181", "behind the bracket"),
-            ("h 1", "no spaces"),
-            ("zk://h1:2181/hqueue", r#""zk" is no ZooKeeper host: it is a scheme"#),
-            ("h1/a/", r#""/a/" cannot be the root in ZooKeeper: it ends with a slash"#),
+            ("[::1]2181", "follow the bracket"),
+            ("h 1", "cannot contain spaces"),
+            ("zk://h1:2181/hqueue", r#"invalid ZooKeeper host "zk": it is a scheme"#),
+            ("h1/a/", r#"invalid ZooKeeper root "/a/": it ends with a slash"#),
             ("h1/a//b", "empty name"),
             ("h1/é", "printable ASCII"),
             ("h1/zookeeper", "belongs to ZooKeeper"),
@@ -211,7 +211,7 @@ mod tests {
         let with = |seconds| ZooKeeperOptions { session_timeout: Duration::from_secs(seconds), ..good.clone() };
         assert_eq!(with(3).check(), Ok(()));
         let error = with(2).check().unwrap_err().to_string();
-        assert_eq!(error, "a session timeout of 2s: the least is 3s, the most 3600s");
+        assert_eq!(error, "invalid session timeout 2s: expected 3s to 3600s");
         assert!(with(3601).check().is_err());
         for user in ["", "a:b"] {
             let options = ZooKeeperOptions { auth: Some((user.to_owned(), "secret".to_owned())), ..good.clone() };

@@ -57,7 +57,7 @@ impl Reader {
         if !ended && !self.complained.swap(true, Ordering::Relaxed) {
             let reason = failure(&self.wire, &job.path, error);
             tracing::dispatcher::with_default(&self.log, || {
-                tracing::warn!(path = %job.path, %reason, "a watched node cannot be read; others of this session are not reported");
+                tracing::warn!(path = %job.path, %reason, "a watched node cannot be read; further failures in this session are not logged");
             });
         }
         Found::Nothing

@@ -156,7 +156,7 @@ impl Sessions {
                 drop(runtime.spawn(reader::run(Arc::new(reader))));
                 let connection = Arc::new(Connection::new(Arc::clone(&wire), runtime, granted));
                 let (id, lease) = (session.id, Lease::new(granted));
-                tracing::info!(session = %format_args!("{id:#x}"), %address, timeout = ?granted, "a session with ZooKeeper");
+                tracing::info!(session = %format_args!("{id:#x}"), %address, timeout = ?granted, "established a session with ZooKeeper");
                 Ok(Held { address, client, wire, connection, session, lease })
             }
             Err(failure) => {
@@ -176,7 +176,7 @@ impl Sessions {
         for turn in (0..turns).cycle() {
             let lease_until = lease.until(sent);
             if Instant::now() >= lease_until {
-                return Ended::GivenUp("its lease ran out before it was confirmed again".to_owned());
+                return Ended::GivenUp("its lease expired before it was renewed".to_owned());
             }
             self.shared.announce(SessionState::Held { id, lease_until: Some(lease_until) });
             tokio::select! {
@@ -217,9 +217,13 @@ impl Sessions {
         self.shared.disconnect(SessionState::Away);
         match ended {
             Ended::Lost => tracing::warn!(session, "the connection to ZooKeeper ended, and the session with it"),
-            Ended::GivenUp(why) => tracing::warn!(session, why, "a session with ZooKeeper was given up"),
+            Ended::GivenUp(why) => tracing::warn!(session, why, "ZooKeeper session abandoned"),
             Ended::WornOut => {
-                tracing::info!(session, requests = held.wire.requests(), "a worn out session with ZooKeeper is renewed")
+                tracing::info!(
+                    session,
+                    requests = held.wire.requests(),
+                    "renewing the ZooKeeper session after reaching its request limit"
+                )
             }
         }
         held.connection.end();
@@ -236,9 +240,9 @@ impl Sessions {
         let (address, node, id) = (held.address, held.wire.root().full(&held.session.node), held.session.id);
         held.client.end(Some(CLOSE)).await;
         let gone = timeout(CLOSE, wait_until_gone(address, self.options.session_timeout, &node)).await;
-        if let Err(why) = gone.unwrap_or_else(|_| Err(format!("not within {CLOSE:?}"))) {
+        if let Err(why) = gone.unwrap_or_else(|_| Err(format!("timed out after {CLOSE:?}"))) {
             let session = format!("{id:#x}");
-            tracing::warn!(session, why, "whether ZooKeeper has ended a session is not known; it lasts for its timeout at most");
+            tracing::warn!(session, why, "cannot confirm that the ZooKeeper session was closed; it expires after its timeout");
         }
     }
 }

@@ -106,7 +106,7 @@ async fn records_that_do_not_fit_are_refused() {
         (vec![create("/a/b")], "node /a/b is created without a parent"),
         (vec![create("/a"), create("/a")], "node /a is created but exists"),
         (vec![create("/a"), create("/a/b"), delete("/a")], "node /a is deleted but does not exist or has children"),
-        (vec![create("/a"), vec![9, 0, 0, 0, 0, 0, 0]], "a record has kind 9, which this program does not know"),
+        (vec![create("/a"), vec![9, 0, 0, 0, 0, 0, 0]], "unknown record kind 9"),
         (vec![vec![1, 0]], "a record of 2 bytes is too short"),
     ] {
         let disk = SimulatedDisk::new();

@@ -59,7 +59,7 @@ impl Connection {
         let reply = self.reply().await?;
         let (found, at) = header::read(Protocol::Binary, &reply).map_err(|error| CallError::Broken(error.to_string()))?;
         if found.sequence != self.sequence {
-            return Err(CallError::Broken(format!("the answer to call {} came in place of {}", found.sequence, self.sequence)));
+            return Err(CallError::Broken(format!("received the reply to call {} instead of {}", found.sequence, self.sequence)));
         }
         match found.message_type {
             MessageType::Reply if found.method != method.as_bytes() => Err(CallError::Broken(format!(
@@ -79,10 +79,10 @@ impl Connection {
             if read == 0 {
                 return Err(CallError::Broken("the gateway closed the connection".to_owned()));
             }
-            match delimiter.advance(&arrived).map_err(|error| CallError::Broken(format!("what came is no answer: {error}")))? {
+            match delimiter.advance(&arrived).map_err(|error| CallError::Broken(format!("invalid reply: {error}")))? {
                 Progress::Complete(length) if length == arrived.len() => return Ok(arrived.freeze()),
                 Progress::Complete(length) => {
-                    return Err(CallError::Broken(format!("{} bytes stand behind the answer", arrived.len() - length)));
+                    return Err(CallError::Broken(format!("{} unexpected bytes after the reply", arrived.len() - length)));
                 }
                 // A length that was announced takes no memory before the bytes are there.
                 Progress::NeedMore { at_least } => {

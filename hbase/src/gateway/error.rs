@@ -6,7 +6,7 @@ use hqueue_protocol::wire::WireError;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GatewayError {
     /// No gateway could be connected to: nothing was sent.
-    #[error("no Thrift2 gateway of HBase can be reached: {reason}")]
+    #[error("no HBase Thrift2 gateway can be reached: {reason}")]
     Unreachable { reason: String },
     /// The connection broke, or no answer came in time: the call may have been carried out, or may be at any later time.
     #[error("no answer from HBase's gateway: {reason}")]
@@ -15,7 +15,7 @@ pub enum GatewayError {
     #[error("HBase says: {message}")]
     Failed { message: String, can_retry: bool },
     /// What answers is no Thrift2 gateway, or one of another version.
-    #[error("HBase's gateway gives an answer that cannot be understood: {reason}")]
+    #[error("invalid reply from the HBase gateway: {reason}")]
     Foreign { reason: String },
 }
 

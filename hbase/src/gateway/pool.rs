@@ -102,7 +102,7 @@ impl Gateways {
                 Err(_) => {
                     connection.lease.report_failure();
                     self.fails(gateway, "timeout");
-                    Err(GatewayError::Unanswered { reason: format!("{}: none within {patience:?}", self.address(gateway)) })
+                    Err(GatewayError::Unanswered { reason: format!("{}: timed out after {patience:?}", self.address(gateway)) })
                 }
             };
         }
@@ -118,7 +118,7 @@ impl Gateways {
             let error = match timeout_at(deadline, self.call(method, args.clone())).await {
                 Ok(Ok(body)) => return Ok(body),
                 Ok(Err(error)) => error,
-                Err(_) => GatewayError::Unanswered { reason: "the deadline has come".to_owned() },
+                Err(_) => GatewayError::Unanswered { reason: "the deadline has passed".to_owned() },
             };
             let jittered = wait.mul_f64(0.8 + 0.4 * fastrand::f64());
             if error.may_have_been_carried_out() && error.is_retryable() {
@@ -127,7 +127,7 @@ impl Gateways {
             if !error.is_retryable() || Instant::now() + jittered >= deadline {
                 return Err(if error.is_retryable() { uncertain.unwrap_or(error) } else { error });
             }
-            tracing::debug!(method, %error, "the call is repeated");
+            tracing::debug!(method, %error, "retrying the call");
             sleep(jittered).await;
             wait = (wait * 2).min(LONGEST_WAIT);
         }
@@ -180,7 +180,7 @@ impl Gateways {
             rested = gateway.rests_until.take().is_some();
         }
         if rested {
-            tracing::info!(gateway = self.address(gateway), "a gateway of HBase answers again");
+            tracing::info!(gateway = self.address(gateway), "HBase gateway recovered");
         }
     }
 

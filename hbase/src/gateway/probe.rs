@@ -45,9 +45,9 @@ impl fmt::Display for Found {
                 f.write_str("a gateway with the framed transport and the compact protocol: start it without -f and -c")
             }
             Self::Http => f.write_str("a gateway in HTTP mode: set hbase.regionserver.thrift.http to false"),
-            Self::Nobody(reason) => write!(f, "nobody: {reason}"),
-            Self::Silent => write!(f, "somebody who does not answer within {PATIENCE:?}"),
-            Self::Other(reason) => write!(f, "no Thrift2 gateway of HBase: {reason}"),
+            Self::Nobody(reason) => write!(f, "unreachable: {reason}"),
+            Self::Silent => write!(f, "a server that does not answer within {PATIENCE:?}"),
+            Self::Other(reason) => write!(f, "not an HBase Thrift2 gateway: {reason}"),
         }
     }
 }

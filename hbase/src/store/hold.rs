@@ -127,7 +127,7 @@ impl HBaseQueue {
         let kept = if is_ours { timeout(RELEASE_PATIENCE, end).await } else { Ok(Ok(())) };
         self.hold(partition, None);
         kept.unwrap_or_else(|_| {
-            let reason = format!("not within {RELEASE_PATIENCE:?}");
+            let reason = format!("timed out after {RELEASE_PATIENCE:?}");
             Err(StoreError::Remote { what: "waiting for HBase to answer all puts", reason, retryable: true })
         })
     }
@@ -182,7 +182,7 @@ impl HBaseQueue {
     async fn put_records(&self, call: PutCall) -> Result<(), StoreError> {
         let shared = &self.shared;
         let written = shared.gateways.repeat(PutCall::METHOD, call.finish(), shared.write_deadline()).await;
-        written.map(|_| ()).map_err(failed("writing what is known of partitions to HBase"))
+        written.map(|_| ()).map_err(failed("writing partition state to HBase"))
     }
 
     /// Removes the records of all partitions: the table that they speak of is gone.
@@ -190,14 +190,14 @@ impl HBaseQueue {
         let keys: Vec<Vec<u8>> = (0..partitions).map(|partition| record::key(incarnation, partition)).collect();
         for keys in keys.chunks(RECORDS_PER_CALL as usize) {
             let deleted = table::delete_rows(&shared.gateways, &shared.records, keys, shared.write_deadline()).await;
-            deleted.map_err(failed("removing what is known of partitions from HBase"))?;
+            deleted.map_err(failed("removing partition state from HBase"))?;
         }
         Ok(())
     }
 
     /// The records of partitions `from` to `to`.
     async fn records(&self, from: i16, to: i16) -> Result<Vec<(i16, Kept)>, StoreError> {
-        let what = "reading what is known of partitions from HBase";
+        let what = "reading partition state from HBase";
         let shared = &self.shared;
         let columns = [Column { family: FAMILY, qualifier: Some(QUALIFIER) }];
         let stop = [&record::key(self.identity.incarnation, to)[..], &[0]].concat();
@@ -249,5 +249,5 @@ fn reserving(reason: &str) -> StoreError {
 fn unreadable(bytes: usize) -> StoreError {
     let reason =
         format!("a record of hqueue:partitions cannot be read (row of {bytes} bytes): was it written by a later version?");
-    StoreError::Remote { what: "reading what is known of partitions from HBase", reason, retryable: false }
+    StoreError::Remote { what: "reading partition state from HBase", reason, retryable: false }
 }

@@ -209,5 +209,5 @@ impl HBaseQueue {
 
 fn too_late() -> StoreError {
     let reason = "no answer in time".to_owned();
-    StoreError::Remote { what: "writing what is known of partitions to HBase", reason, retryable: true }
+    StoreError::Remote { what: "writing partition state to HBase", reason, retryable: true }
 }

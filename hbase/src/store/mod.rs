@@ -121,7 +121,7 @@ impl HBaseStore {
         }
         if let Some(limit) = &spec.limit {
             let reason = format!(
-                "a queue in HBase has no limit of its size ({} bytes were asked for): HBase's own quotas set one for its table",
+                "a queue in HBase cannot have a size limit ({} bytes requested): set one with HBase's table quotas",
                 limit.max_bytes
             );
             return Err(StoreError::Remote { what: "opening a queue in HBase", reason, retryable: false });
@@ -160,7 +160,7 @@ impl HBaseStore {
         loop {
             match table::describe(gateways, table, deadline).await? {
                 Some(found) if !found.families.iter().any(|family| family == MESSAGE) => {
-                    let message = format!("table {table} has no family \"message\": it is no queue");
+                    let message = format!("table {table} has no family \"message\", so it is not a queue");
                     return Err(GatewayError::Failed { message, can_retry: false });
                 }
                 Some(found) => match found.identity {
@@ -171,10 +171,10 @@ impl HBaseStore {
                     Some(other) => return Err(of_another(table, other)),
                     None => {
                         if let Some(why) = table::why_no_queue(gateways, table, spec.partitions, deadline).await? {
-                            let message = format!("table {table} is no queue of {} partitions: {why}", spec.partitions);
+                            let message = format!("table {table} is not a queue of {} partitions: {why}", spec.partitions);
                             return Err(GatewayError::Failed { message, can_retry: false });
                         }
-                        tracing::warn!(%table, "the table was made by other tools: it is taken over with its rows, splits and settings");
+                        tracing::warn!(%table, "adopting a table created by other tools, with its rows, splits and settings");
                         return table::adopt(gateways, table, spec.uid, deadline).await;
                     }
                 },
@@ -250,8 +250,8 @@ impl HBaseStore {
             let news = (0..queue.spec.partitions).filter(|p| queue.with(*p, is_new).unwrap_or(false));
             let news: Vec<i16> = news.collect();
             let late = || StoreError::Remote {
-                what: "writing what is known of partitions to HBase",
-                reason: format!("not within {CLOSE_PATIENCE:?}"),
+                what: "writing partition state to HBase",
+                reason: format!("timed out after {CLOSE_PATIENCE:?}"),
                 retryable: true,
             };
             let kept = timeout_at(deadline, queue.keep(news.into_iter(), true)).await;
@@ -290,12 +290,12 @@ async fn check_gateways(gateways: &Gateways) -> Result<(), StoreError> {
             Found::Thrift2 => found += 1,
             other => {
                 retryable |= matches!(other, Found::Nobody(_) | Found::Silent);
-                wrong.push(format!("at {address} is {other}"));
+                wrong.push(format!("{address} is {other}"));
             }
         }
     }
     if found > 0 {
-        wrong.iter().for_each(|what| tracing::warn!("of HBase's gateways, {what}"));
+        wrong.iter().for_each(|what| tracing::warn!("HBase gateways: {what}"));
         return Ok(());
     }
     let reason = if wrong.is_empty() { "no address is given".to_owned() } else { wrong.join("; ") };

@@ -99,7 +99,7 @@ impl HBaseQueue {
         let before = self.slot(partition).and_then(|mut slot| std::mem::replace(&mut *slot, held.map(Box::new)));
         for pending in before.into_iter().flat_map(|mut before| before.abandon()) {
             self.shared.waiting_bytes.fetch_sub(pending.slice.bytes.len(), Relaxed);
-            pending.answer(Err(StoreError::NotHeld { partition, reason: "it was given up while HBase was asked" }));
+            pending.answer(Err(StoreError::NotHeld { partition, reason: "it was released during the request to HBase" }));
         }
     }
 

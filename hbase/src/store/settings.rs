@@ -55,7 +55,7 @@ impl TableSettings {
                     let (_, compression) = known.ok_or_else(|| format!("{key} is {value:?}: it must be one of {}", names()))?;
                     settings.compression = Some(*compression);
                 }
-                ours if ours.starts_with(OURS) => return Err(format!("there is no key {key:?}")),
+                ours if ours.starts_with(OURS) => return Err(format!("unknown key {key:?}")),
                 FLUSH_SIZE => {
                     let bytes = hqueue_protocol::size::parse(value).map_err(|error| format!("{key}: {error}"))?;
                     if bytes < SMALLEST_FLUSH_SIZE {
@@ -104,7 +104,7 @@ mod tests {
             (COMPRESSION, "fast", "SNAPPY"),
             (FLUSH_SIZE, "1000", "1048576"),
             ("hbase.hstore.compaction.max", "many", "a number"),
-            ("hbase.hqueue.splits", "1", "no key"),
+            ("hbase.hqueue.splits", "1", "unknown key"),
         ] {
             let error = parse(&[(key, value)]).unwrap_err();
             assert!(error.contains(why) && error.contains(key), "{error}");

@@ -41,7 +41,7 @@ impl HBaseStore {
     /// When HBase does not answer.
     pub async fn cluster_id(&self) -> Result<String, StoreError> {
         let id = table::cluster_id(&self.shared.gateways, self.shared.read_deadline()).await;
-        id.map_err(failed("asking HBase who it is"))
+        id.map_err(failed("reading HBase's cluster id"))
     }
 
     /// HBase's namespace for the tables of queues.
@@ -87,7 +87,7 @@ impl HBaseStore {
                 attributes: found.attributes.into_iter().filter(|(name, _)| !name.starts_with("hqueue.")).collect(),
             })
         };
-        facts.await.map_err(failed("asking HBase for a table"))
+        facts.await.map_err(failed("reading an HBase table descriptor"))
     }
 
     /// Lets go of a queue, whose table stays. Its handles answer `Closed` from then on.
@@ -117,7 +117,7 @@ impl HBaseStore {
     /// When HBase does not answer, or refuses.
     pub async fn enable(&self, queue: &str) -> Result<(), StoreError> {
         let enabled = table::set_enabled(&self.shared.gateways, &self.table(queue), true, self.shared.table_deadline()).await;
-        enabled.map_err(failed("enabling a table of HBase"))
+        enabled.map_err(failed("enabling an HBase table"))
     }
 
     /// Removes all messages of a queue of which no broker owns a partition. `may_go_on` says whether that is certainly still so.

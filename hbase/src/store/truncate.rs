@@ -40,7 +40,7 @@ impl HBaseQueue {
     async fn empty_table(&self, may_go_on: MayGoOn<'_>) -> Result<(), StoreError> {
         let deadline = self.shared.table_deadline();
         let emptied = table::truncate(&self.shared.gateways, &self.table, deadline, may_go_on).await;
-        emptied.map_err(failed("emptying a table of HBase"))
+        emptied.map_err(failed("truncating an HBase table"))
     }
 
     /// Removes all messages while no broker owns a partition. `may_go_on` says whether that is certainly still so.

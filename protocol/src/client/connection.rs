@@ -193,7 +193,7 @@ impl Task {
         let (reader, writer) = tokio::io::split(stream);
         let end = tokio::select! {
             biased;
-            () = given_up.notified() => End::Bad("it was given up after another call had timed out".to_owned()),
+            () = given_up.notified() => End::Bad("it was closed after another call timed out".to_owned()),
             end = self.read_replies(reader) => end,
             end = self.write_requests(writer, &mut requests) => end,
         };
@@ -281,7 +281,7 @@ impl Task {
     /// Text where a length belongs is somebody else's protocol.
     fn too_long(&self, length: usize, begin: &[u8]) -> String {
         match begin.get(..4).and_then(|b| std::str::from_utf8(b).ok()).filter(|t| t.bytes().all(|b| b.is_ascii_graphic())) {
-            Some(text) => format!("what came begins with {text:?}, this is no broker"),
+            Some(text) => format!("the peer is not a broker: its reply begins with {text:?}"),
             None if tls::is_alert(begin) => "the peer requires TLS, but the connection is plaintext".to_owned(),
             None => format!("a reply of {length} bytes is above the limit of {}", self.max_reply),
         }
@@ -289,10 +289,10 @@ impl Task {
 
     /// Gives a reply to the call that has waited longest. An error ends the connection.
     fn hand_over(&self, frame: &Bytes) -> Result<(), String> {
-        let reply = frame::read_reply(frame).map_err(|e| format!("what came is no reply: {e}"))?;
-        let call = self.lock().pop_front().ok_or("a reply came that no call waits for")?;
+        let reply = frame::read_reply(frame).map_err(|e| format!("invalid reply: {e}"))?;
+        let call = self.lock().pop_front().ok_or("received an unsolicited reply")?;
         if call.sequence != reply.sequence {
-            let reason = format!("the reply to call {} came in place of that to {}", reply.sequence, call.sequence);
+            let reason = format!("received the reply to call {} instead of {}", reply.sequence, call.sequence);
             self.lock().push_front(call);
             return Err(reason);
         }

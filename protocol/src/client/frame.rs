@@ -67,9 +67,9 @@ pub(super) struct ReplyFrame {
 pub(super) enum FrameError {
     #[error(transparent)]
     Wire(#[from] WireError),
-    #[error("it begins with {0:08x}, which is no reply in Thrift's binary protocol")]
+    #[error("it begins with {0:08x}, which is not a Thrift binary protocol reply")]
     NoReply(u32),
-    #[error("{0} bytes stand behind the end of the reply")]
+    #[error("{0} unexpected bytes after the reply")]
     Behind(usize),
 }
 
@@ -107,7 +107,7 @@ pub(super) fn exception_text(body: &[u8]) -> Result<String, WireError> {
     }
     Ok(match (kind, text.is_empty()) {
         (1, true) => "unknown method".to_owned(),
-        (kind, true) => format!("kind {kind}, without a text"),
+        (kind, true) => format!("kind {kind}, without a message"),
         (_, false) => text,
     })
 }

@@ -279,7 +279,7 @@ async fn what_is_no_reply_ends_the_connection() {
         (b"\0\0\0\x11\x80\x01\0\x02\0\0\0\x05renew\0\0\0\x01", "end in the middle"),
         (b"\x7f\xff\xff\xff", "2147483647"),
         (b"HTTP/1.1 400 Bad Request", "\"HTTP\""),
-        (b"\0\0\0\x04SSH-", "no reply"),
+        (b"\0\0\0\x04SSH-", "invalid reply"),
     ] {
         let server = async {
             let mut server = Server::accept(&listener).await;

@@ -99,7 +99,7 @@ impl EndpointCaller {
         }
         match called? {
             Err(Broken::Ended { error, replied: false, .. }) if was_idle => {
-                tracing::debug!(address = self.options.address, "an idle connection had ended and is replaced");
+                tracing::debug!(address = self.options.address, "replacing a closed idle connection");
                 self.call_anew(batch).await.map_err(|again| lost(again, error.as_ref()))
             }
             called => self.conclude(dialect, called),

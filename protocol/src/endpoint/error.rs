@@ -9,7 +9,7 @@ pub enum CallError {
     #[error("cannot connect to {address}: {reason}")]
     Connect { address: String, reason: String },
     /// The stored bytes are damaged: they cannot be put into the protocol of the endpoint. Nothing was sent.
-    #[error("the messages for {address} cannot be read as they are stored: {reason}")]
+    #[error("the stored messages for {address} cannot be read: {reason}")]
     Unsendable { address: String, reason: String },
     /// The call was sent, or part of it, and no answer came in time.
     #[error("no answer from {address} within {after:?} (timeout)")]
@@ -26,13 +26,13 @@ pub enum CallError {
     #[error("{address} closed an idle connection when it was called ({reason}), and cannot be connected to again: {connect}")]
     Lost { address: String, reason: String, connect: String },
     /// Connections could be made, and an empty call was answered in no dialect. `silent`: in one of them at least nothing came in time.
-    #[error("{address} answers consumeMessages in none of Thrift's dialects ({tried})")]
+    #[error("{address} does not answer consumeMessages with any Thrift transport and protocol ({tried})")]
     Undetected { address: String, tried: String, silent: bool },
     /// A `TApplicationException` or a result without a value: an answer, but no result.
     #[error("{address} answered with an exception: {text}")]
     Exception { address: String, text: String },
     /// What came is no answer to this call.
-    #[error("{address} answered with something that is no reply of consumeMessages: {reason}")]
+    #[error("{address} sent an invalid reply to consumeMessages: {reason}")]
     BadReply { address: String, reason: String },
 }
 

@@ -57,7 +57,7 @@ impl ReplyReader {
     fn read(&self, message: &[u8]) -> Result<Answer, String> {
         let (header, end) = header::read(self.dialect.protocol, message).map_err(|error| error.to_string())?;
         if header.sequence != self.sequence {
-            return Err(format!("the sequence id is {} in place of {}", header.sequence, self.sequence));
+            return Err(format!("the sequence id is {} instead of {}", header.sequence, self.sequence));
         }
         let body = message.get(end..).unwrap_or_default();
         let fields = match self.dialect.protocol {

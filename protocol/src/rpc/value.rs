@@ -101,7 +101,7 @@ impl<T: WireValue> WireValue for Vec<T> {
         if list.size > 0 && list.element_type != T::TYPE {
             return Err(thrift::Error::Protocol(thrift::ProtocolError::new(
                 thrift::ProtocolErrorKind::InvalidData,
-                format!("a list of {:?} stands where one of {:?} belongs", list.element_type, T::TYPE),
+                format!("found a list of {:?}, expected a list of {:?}", list.element_type, T::TYPE),
             )));
         }
         let elements = (0..list.size).map(|_| T::read(input)).collect::<thrift::Result<_>>()?;
@@ -131,7 +131,7 @@ impl<K: WireValue + Ord, V: WireValue> WireValue for BTreeMap<K, V> {
             return Err(thrift::Error::Protocol(thrift::ProtocolError::new(
                 thrift::ProtocolErrorKind::InvalidData,
                 format!(
-                    "a map of {:?} to {:?} stands where one of {:?} to {:?} belongs",
+                    "found a map of {:?} to {:?}, expected a map of {:?} to {:?}",
                     map.key_type,
                     map.value_type,
                     K::TYPE,

@@ -399,7 +399,7 @@ impl Connection {
         let leaving = self.leaving.map(|pace| (pace.deadline(self.shared.reply_pace), End::Late("it does not read its replies")));
         let arriving = self.arriving.map(|pace| {
             let silent = self.input.buffer.is_empty();
-            let end = if silent { End::Idle } else { End::Late("its request did not arrive whole in time") };
+            let end = if silent { End::Idle } else { End::Late("its request was not completed in time") };
             (pace.deadline(self.shared.request_pace), end)
         });
         let probation =

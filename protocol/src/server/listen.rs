@@ -133,7 +133,7 @@ impl Accepting<'_> {
         let pause = self.pause.map_or(FIRST_PAUSE, |(last, _)| (last * 2).min(LONGEST_PAUSE));
         self.pause = Some((pause, Instant::now() + pause));
         if let Some(suppressed) = self.errors.pass(self.shared.clock.now()) {
-            tracing::error!(%error, suppressed, ?pause, "no connection can be accepted");
+            tracing::error!(%error, suppressed, ?pause, "cannot accept connections");
         }
     }
 
@@ -142,7 +142,7 @@ impl Accepting<'_> {
         if connections.len() >= limit && !connections.evict_unauthenticated() {
             self.shared.counters.refused();
             if let Some(suppressed) = self.full.pass(self.shared.clock.now()) {
-                tracing::warn!(%peer, suppressed, limit, "connection refused: the server has as many as it may have");
+                tracing::warn!(%peer, suppressed, limit, "connection refused: too many open connections");
             }
             return;
         }

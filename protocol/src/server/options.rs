@@ -53,7 +53,7 @@ impl Default for ServerOptions {
 
 /// An option is outside its limits.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{option} is {value}; it can be {min} to {max}")]
+#[error("{option} is {value}; expected {min} to {max}")]
 pub struct BadServerOption {
     /// The field's name.
     pub option: &'static str,
@@ -113,9 +113,9 @@ mod tests {
     #[test]
     fn a_refusal_names_the_option_and_its_limits() {
         let options = ServerOptions { pipeline: 0, ..ServerOptions::default() };
-        assert_eq!(options.check().unwrap_err().to_string(), "pipeline is 0; it can be 1 to 4096");
+        assert_eq!(options.check().unwrap_err().to_string(), "pipeline is 0; expected 1 to 4096");
         let options = ServerOptions { idle_timeout: Duration::ZERO, ..ServerOptions::default() };
-        assert_eq!(options.check().unwrap_err().to_string(), "idle_timeout is 0ns; it can be 1ms to 2592000s");
+        assert_eq!(options.check().unwrap_err().to_string(), "idle_timeout is 0ns; expected 1ms to 2592000s");
         let options = ServerOptions { max_buffered_bytes: 1, ..ServerOptions::default() };
         assert_eq!(options.check().unwrap_err().option, "max_buffered_bytes");
     }

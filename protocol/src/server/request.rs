@@ -166,7 +166,7 @@ impl Input {
             Err(error) => return refuse(protocol, &message, &error),
         };
         if !matches!(header.message_type, MessageType::Call | MessageType::Oneway) {
-            let reason = "a reply came where a call was due".to_owned();
+            let reason = "expected a call, but received a reply".to_owned();
             return Cut::Refused { head: head_of(protocol, &message), reason };
         }
         let head = Head {

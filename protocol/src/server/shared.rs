@@ -81,7 +81,7 @@ impl Shared {
 
     pub(super) fn log_protocol_error(&self, peer: SocketAddr, reason: &str) {
         if let Some(suppressed) = self.logs.protocol_error.pass(self.clock.now()) {
-            tracing::warn!(%peer, suppressed, "connection closed after a request that is refused: {reason}");
+            tracing::warn!(%peer, suppressed, "connection closed after an invalid request: {reason}");
         }
     }
 
@@ -101,7 +101,7 @@ impl Shared {
     pub(super) fn log_over_budget(&self, peer: SocketAddr) {
         if let Some(suppressed) = self.logs.over_budget.pass(self.clock.now()) {
             let (used, limit) = (self.budget.used(), self.budget.limit());
-            tracing::warn!(%peer, suppressed, used, limit, "connection closed: too many bytes wait in all connections together");
+            tracing::warn!(%peer, suppressed, used, limit, "connection closed: too many bytes are buffered across all connections");
         }
     }
 }

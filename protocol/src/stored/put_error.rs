@@ -21,7 +21,7 @@ pub enum PutError {
     FieldKind { message: usize, field: i16 },
     #[error("message {message} has no topic: 1 to {MAX_TOPIC_BYTES} bytes are required")]
     NoTopic { message: usize },
-    #[error("message {message}: a topic of {size} bytes is not allowed, 1 to {MAX_TOPIC_BYTES} bytes are")]
+    #[error("message {message}: a topic of {size} bytes is not allowed, expected 1 to {MAX_TOPIC_BYTES} bytes")]
     TopicSize { message: usize, size: usize },
     #[error("message {message} has no value; an empty one is allowed")]
     NoValue { message: usize },
@@ -30,7 +30,7 @@ pub enum PutError {
     #[error("message {message}: a value of {size} bytes is too large, max_message_bytes is {limit}")]
     ValueTooLarge { message: usize, size: usize, limit: usize },
     /// With its headers and unknown fields it would not fit into a call of a subscriber.
-    #[error("message {message}: {size} bytes with headers and all are too large, the limit is {limit} bytes")]
+    #[error("message {message}: {size} bytes including headers is too large, the limit is {limit} bytes")]
     MessageTooLarge { message: usize, size: usize, limit: usize },
     #[error("the messages of the put are {size} bytes or more in stored form, the limit is {limit} bytes")]
     PutTooLarge { size: usize, limit: usize },

@@ -49,7 +49,7 @@ impl fmt::Display for Foreign {
             Self::Tls => f.write_str("not Thrift: looks like TLS"),
             Self::Ssh => f.write_str("not Thrift: looks like SSH"),
             Self::Text => f.write_str("not Thrift: looks like text"),
-            Self::Frame(error) => write!(f, "no frame of Thrift: {error}"),
+            Self::Frame(error) => write!(f, "invalid Thrift frame: {error}"),
             Self::Unknown => f.write_str("not Thrift"),
         }
     }

@@ -39,13 +39,13 @@ pub enum WireError {
     EmptyFrame,
     #[error("nested deeper than {MAX_DEPTH} levels")]
     TooDeep,
-    #[error("{0} is no Thrift type")]
+    #[error("invalid Thrift type {0}")]
     BadType(u8),
     #[error("a number has more bits than its type")]
     LongNumber,
     #[error("no Thrift message begins with the bytes {0:02x} {1:02x}")]
     BadVersion(u8, u8),
-    #[error("{0} is no type of a Thrift message (1 to 4)")]
+    #[error("invalid Thrift message type {0}: expected 1 to 4")]
     BadMessageType(u8),
     #[error("a method's name is 1 to {} printable characters", header::MAX_METHOD_BYTES)]
     BadMethodName,

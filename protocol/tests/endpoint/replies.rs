@@ -83,7 +83,7 @@ async fn sizes_inside_a_reply_are_checked() {
 #[tokio::test]
 async fn a_reply_to_another_call_is_refused() {
     let why = refused(|sequence| reply(sequence - 1, 0)).await;
-    assert!(why.contains("the sequence id is 0 in place of 1"), "{why}");
+    assert!(why.contains("the sequence id is 0 instead of 1"), "{why}");
     refused(|sequence| message(MessageType::Call, sequence, &[0])).await;
 }
 

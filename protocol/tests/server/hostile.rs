@@ -99,9 +99,9 @@ fn nesting_is_limited_in_the_compact_protocol() {
 #[test]
 fn other_nonsense_is_answered_where_there_is_a_head() {
     let server = TestServer::start(ServerOptions::default());
-    refused(&server, "echo", &[0x11, 0, 1, 0, 0], "17 is no Thrift type");
+    refused(&server, "echo", &[0x11, 0, 1, 0, 0], "invalid Thrift type 17");
     let [buffered, in_frame] = answers(&server, &reply("echo", 9, &[0]));
-    let told = exception("echo", 9, 7, "a reply came where a call was due");
+    let told = exception("echo", 9, 7, "expected a call, but received a reply");
     assert_eq!((buffered, in_frame), (told.clone(), framed(&told)));
     assert_eq!(answers(&server, &hex("800200010000000465")), [b"", b""]);
     assert_eq!(answers(&server, &oneway("echo", 9, &[0x11, 0, 1, 0, 0])), [b"", b""]);
@@ -119,7 +119,7 @@ fn a_refusal_comes_behind_the_replies_of_earlier_calls() {
     let mut peer = server.connect();
     peer.send(&[call("hold", 1, &[0]), call("echo", 2, &[0]), call("echo", 3, &[0x11])].concat());
     server.service.release.add_permits(1);
-    let told = exception("echo", 3, 7, "17 is no Thrift type");
+    let told = exception("echo", 3, 7, "invalid Thrift type 17");
     assert_eq!(peer.until_closed(), [reply("hold", 1, &[0]), reply("echo", 2, &[0]), told].concat());
 }
 

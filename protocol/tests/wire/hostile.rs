@@ -37,13 +37,13 @@ fn the_collected_payloads_framed_and_buffered() {
         (b"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 6\r\n\r\n{test}", "not Thrift: looks like HTTP"),
         (b"GET / HTTP/1.1\r\n\r\n", "not Thrift: looks like HTTP"),
         (b"\x00\x00\x00\x08NI_PING\x00", "not Thrift"),
-        (b"\xff\xff\xff\xff", "no frame of Thrift: a length or count of -1 is negative"),
-        (b"\x80\x00\x00\x00", "no frame of Thrift: a length or count of -2147483648 is negative"),
+        (b"\xff\xff\xff\xff", "invalid Thrift frame: a length or count of -1 is negative"),
+        (b"\x80\x00\x00\x00", "invalid Thrift frame: a length or count of -2147483648 is negative"),
         (
             b"\x7f\xff\xff\xff",
-            "no frame of Thrift: a message of 2147483647 bytes or more is too large, the limit is 16777216 bytes",
+            "invalid Thrift frame: a message of 2147483647 bytes or more is too large, the limit is 16777216 bytes",
         ),
-        (b"\x00\x00\x00\x00", "no frame of Thrift: a frame of 0 bytes holds no message"),
+        (b"\x00\x00\x00\x00", "invalid Thrift frame: a frame of 0 bytes holds no message"),
     ];
     for (bytes, expected) in raw {
         assert_eq!(outcome(bytes), Err(expected.to_owned()));

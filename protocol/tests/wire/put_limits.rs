@@ -43,7 +43,7 @@ fn topics_have_1_to_255_bytes() {
     assert_eq!(accepted(&list(vec![message(&[7; 255], b""), message(&[0], b"")]), PutShape::List), 2);
     let error = refusal(&list(vec![message(b"t", b""), message(&[7; 256], b"")]), PutShape::List);
     assert_eq!(error, PutError::TopicSize { message: 2, size: 256 });
-    assert_eq!(error.to_string(), "message 2: a topic of 256 bytes is not allowed, 1 to 255 bytes are");
+    assert_eq!(error.to_string(), "message 2: a topic of 256 bytes is not allowed, expected 1 to 255 bytes");
     assert_eq!(refusal(&list(vec![message(b"", b"")]), PutShape::List), PutError::TopicSize { message: 1, size: 0 });
     let none = Value::Struct(vec![(4, string(b"v"))]);
     assert_eq!(refusal(&list(vec![none]), PutShape::List), PutError::NoTopic { message: 1 });

@@ -132,7 +132,7 @@ pub(super) async fn what_is_needed_is_kept_until_its_time(world: &mut World) {
     let mut queue = world.queue_with_limit(2, KEEP).await;
     let (ids, refusal) = fill(&queue, 0).await;
     assert!(matches!(refusal, StoreError::QueueFull { keeps_unread: true, .. }), "nobody has said what is needed: {refusal:?}");
-    assert!(refusal.to_string().contains("not consumed is kept"), "{refusal}");
+    assert!(refusal.to_string().contains("unconsumed messages are kept"), "{refusal}");
     queue = world.reopened(queue).await;
     queue.store.keep_from(0, ids[4]).unwrap();
     queue.store.keep_from(1, MessageId::MAX).unwrap();

@@ -77,7 +77,7 @@ impl Active {
                 self.file_len = file_len;
                 failure
             }
-            Err(error) => shared.poison("take back what did not fit", &error),
+            Err(error) => shared.poison("roll back a partial write to", &error),
         }
     }
 }

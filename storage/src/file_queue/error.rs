@@ -18,7 +18,7 @@ pub enum FileQueueError {
     #[error("an element of {size} bytes: the limit is {limit}")]
     ElementTooLarge { size: usize, limit: usize },
     /// Nothing was added.
-    #[error("elements that take {size} bytes at once, {header} of them for each: the limit is {limit}, what a segment holds", header = super::format::ELEMENT_HEADER_LEN)]
+    #[error("the batch takes {size} bytes, including {header} per element: the limit is {limit}, the capacity of a segment", header = super::format::ELEMENT_HEADER_LEN)]
     BatchTooLarge { size: u64, limit: u64 },
     /// Nothing was added.
     #[error(
@@ -29,13 +29,13 @@ pub enum FileQueueError {
     #[error("no space on the disk of {path}: {free_bytes} bytes free")]
     NoSpace { path: PathBuf, free_bytes: u64 },
     /// An element of an offer that ended so may be there after the next opening, or not. Polling goes on.
-    #[error("the file queue {dir} takes nothing more until it is reopened, since an earlier write failed: {reason}")]
+    #[error("the file queue {dir} rejects writes until it is reopened, since an earlier write failed: {reason}")]
     Poisoned { dir: PathBuf, reason: String },
     /// These elements are lost: what the disk holds of them is not what was written. They are passed, the next call goes on behind them.
-    #[error("{path} is damaged at byte {offset}: {elements} elements are lost; the next call goes on behind them")]
+    #[error("{path} is damaged at byte {offset}: {elements} elements are lost; the next call continues after them")]
     Damaged { path: PathBuf, offset: u64, elements: u64 },
     /// The file that held these elements is gone, or its header is damaged. They are passed, the next call goes on behind them.
-    #[error("{elements} elements before {path} are lost with the file that held them; the next call goes on behind them")]
+    #[error("{elements} elements before {path} are lost with the file that held them; the next call continues after them")]
     Missing { path: PathBuf, elements: u64 },
     /// `what` was tried with `path`; nothing was removed or passed.
     #[error("{what} {path}: {reason}")]

@@ -72,7 +72,7 @@ impl Index {
         let slots = [bytes.get(..PAGE), bytes.get(PAGE..2 * PAGE)];
         slots.into_iter().flatten().try_for_each(|slot| check_version(slot, MAGIC))?;
         let newest = slots.into_iter().flatten().filter_map(decode).max_by_key(|(sequence, _)| *sequence);
-        Ok(Some(newest.ok_or_else(|| "neither of its two slots is whole".to_owned())))
+        Ok(Some(newest.ok_or_else(|| "both of its slots are damaged".to_owned())))
     }
 
     /// Puts an index with these positions in place of what is there, durably.

@@ -49,13 +49,13 @@ fn make_durable(shared: &Shared) {
     if shared.state().unsynced_since.is_some()
         && let Err(error) = shared.sync_elements()
     {
-        tracing::error!(%error, "what was offered last is not certain to be on the disk");
+        tracing::error!(%error, "the most recent offers may not be durable");
     }
     if shared.state().polled_since.is_some()
         && let Err(error) = shared.commit(false)
     {
         // The next poll is refused until it succeeds; until then there is a try now and then.
-        tracing::warn!(%error, "what was polled may come again");
+        tracing::warn!(%error, "polled elements may be returned again");
         shared.state().polled_since = Some(Instant::now());
     }
 }

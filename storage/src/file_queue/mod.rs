@@ -221,7 +221,7 @@ impl Opened {
 impl Drop for Opened {
     fn drop(&mut self) {
         if let Err(error) = self.finish() {
-            tracing::warn!(%error, "a file queue was not closed in order: the next opening looks after it");
+            tracing::warn!(%error, "a file queue was not closed cleanly and will be recovered when it is next opened");
         }
     }
 }

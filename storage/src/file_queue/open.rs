@@ -19,17 +19,17 @@ use crate::disk::{Disk, create_dir_durably};
 pub(super) fn open(disk: Arc<dyn Disk>, dir: &Path, options: FileQueueOptions) -> Result<FileQueue, FileQueueError> {
     options.check()?;
     let failed = |what, error: io::Error| FileQueueError::of(&*disk, what, dir, &error);
-    create_dir_durably(&*disk, dir).map_err(|error| failed("make the folder", error))?;
+    create_dir_durably(&*disk, dir).map_err(|error| failed("create the directory", error))?;
     let lock = disk.try_lock(&folder::lock_path(dir)).map_err(|error| match error.kind() {
         io::ErrorKind::WouldBlock => FileQueueError::InUse { dir: dir.to_owned() },
         _ => failed("lock", error),
     })?;
-    let names = disk.open_dir(dir).map_err(|error| failed("open the folder", error))?;
+    let names = disk.open_dir(dir).map_err(|error| failed("open the directory", error))?;
     let boot = disk.boot_id().unwrap_or_default().into_bytes();
-    let found = recover(&*disk, dir, &boot).map_err(|error| failed("look for what is in", error))?;
+    let found = recover(&*disk, dir, &boot).map_err(|error| failed("list", error))?;
     let active = active(&*disk, dir, &found).map_err(|error| failed("open the last file of", error))?;
     let (state, index) =
-        begin(&*disk, dir, &found, active.as_ref(), &boot).map_err(|error| failed("begin the index of", error))?;
+        begin(&*disk, dir, &found, active.as_ref(), &boot).map_err(|error| failed("create the index of", error))?;
     let parts = Parts { disk: Arc::clone(&disk), dir: dir.to_owned(), names, options, boot, index, state, lock };
     let shared = Arc::new(Shared::new(parts));
     let keeper = keeper::start(&shared).map_err(|error| failed("start a thread for", error))?;

@@ -60,7 +60,7 @@ impl FileQueueReader {
         self.at = behind;
         if let Err(error) = self.shared().polled(behind) {
             // It may be removed for good or not. Nobody would ever see it if it were and this said no.
-            tracing::warn!(%error, "an element was polled and may come again");
+            tracing::warn!(%error, "a polled element may be returned again");
         }
         Ok(Some(element))
     }
@@ -226,7 +226,7 @@ impl FileQueueReader {
             None => Position { offset: end, element: view.element_behind.max(self.at.element), ..self.at },
         };
         if behind.element == self.at.element {
-            tracing::warn!(path = %self.path().display(), offset, "damaged bytes between the elements of a file queue were passed");
+            tracing::warn!(path = %self.path().display(), offset, "skipped damaged bytes between the elements of a file queue");
             self.at = behind;
             return Ok(());
         }

@@ -54,8 +54,8 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path, boot: &[u8]) -> io::Result<Re
         found => {
             let why = found.and_then(Result::err);
             if why.is_some() || !listing.segments.is_empty() {
-                let why = why.unwrap_or_else(|| "it is not there".to_owned());
-                tracing::error!(dir = %dir.display(), why, "the index of a file queue is lost: what was polled may come again");
+                let why = why.unwrap_or_else(|| "it is missing".to_owned());
+                tracing::error!(dir = %dir.display(), why, "the index of a file queue is lost: polled elements may be returned again");
             }
             None
         }
@@ -208,7 +208,7 @@ impl Recovery<'_> {
             && let Some(spare) = self.found.spares.pop()
         {
             if let Err(error) = self.disk.remove_file(&spare) {
-                tracing::warn!(path = %spare.display(), %error, "a file that is not needed any more is left behind");
+                tracing::warn!(path = %spare.display(), %error, "cannot delete an unused file");
             }
         }
     }

@@ -209,7 +209,7 @@ impl Shared {
             Ok(()) => {}
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             // The next opening finds it below the read position.
-            Err(error) => tracing::warn!(path = %path.display(), %error, "a file that was read to its end is left behind"),
+            Err(error) => tracing::warn!(path = %path.display(), %error, "cannot delete a fully consumed file"),
         }
     }
 

@@ -165,7 +165,7 @@ impl FileQueueWriter {
             shared.state().spares.push(spare);
             return Err(shared.failure("begin", &path, &error));
         }
-        shared.names.sync().map_err(|error| shared.poison("sync the folder", &error))?;
+        shared.names.sync().map_err(|error| shared.poison("sync the directory", &error))?;
         let file_len = file.len().map_err(|error| shared.poison("measure", &error))?;
         self.next_segment += 1;
         shared.begin_segment(number, Segment { epoch, first_element: self.next_element, end: DATA_START }, Arc::clone(&file));
@@ -271,7 +271,7 @@ impl Shared {
         let is_worth_it = state.spares.is_empty() && state.polled_since.is_some();
         drop(state);
         if is_worth_it && let Err(error) = self.commit(false) {
-            tracing::warn!(%error, "what was polled may come again");
+            tracing::warn!(%error, "polled elements may be returned again");
         }
     }
 

@@ -42,9 +42,9 @@ struct Remedy<'a> {
 impl fmt::Display for Remedy<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { path, offset } = self;
-        write!(f, "Put a good copy of the file in its place; or, to give up ")?;
+        write!(f, "Restore a good copy of the file; or, to give up ")?;
         match offset {
-            0 => write!(f, "all that it held, move it away"),
+            0 => write!(f, "all of its contents, move it away"),
             _ => write!(f, "what was written from that byte on, keep a copy and run: truncate -s {offset} '{}'", path.display()),
         }
     }

@@ -66,9 +66,9 @@ impl Journal {
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, name: &str, replay: Replay<'_>) -> Result<Self, JournalError> {
         let path = dir.join(name);
         let failed = |what, error: io::Error| failure(&*disk, what, &path, &error);
-        create_dir_durably(&*disk, dir).map_err(|error| failed("making the folder of", error))?;
-        let dir = disk.open_dir(dir).map_err(|error| failed("opening the folder of", error))?;
-        remove_if_there(&*disk, &temporary_name(&path)).map_err(|error| failed("removing what a rewrite left of", error))?;
+        create_dir_durably(&*disk, dir).map_err(|error| failed("creating the directory of", error))?;
+        let dir = disk.open_dir(dir).map_err(|error| failed("opening the directory of", error))?;
+        remove_if_there(&*disk, &temporary_name(&path)).map_err(|error| failed("removing the temporary file of", error))?;
         let is_new = !disk.exists(&path).map_err(|error| failed("looking for", error))?;
         let (written, last_block) = if is_new {
             let written = write_snapshot(&*disk, &path, &mut |_| {}).map_err(|error| failed("writing", error))?;
@@ -82,7 +82,7 @@ impl Journal {
             (written, found.last_block)
         };
         // Also when it was there: the process that named it may have ended before this.
-        dir.sync().map_err(|error| failed("syncing the folder of", error))?;
+        dir.sync().map_err(|error| failed("syncing the directory of", error))?;
         let mut journal = Self {
             dir,
             file: written.file,
@@ -99,7 +99,7 @@ impl Journal {
         };
         match journal.append(&RecordBatch::default()) {
             // With a full disk a broker still starts, and can be read.
-            Err(error @ JournalError::NoSpace { .. }) => tracing::warn!(%error, "opened, but nothing can be written"),
+            Err(error @ JournalError::NoSpace { .. }) => tracing::warn!(%error, "the journal is open, but cannot be written"),
             appended => appended?,
         }
         Ok(journal)
@@ -195,7 +195,7 @@ impl Journal {
         self.next_number = written.next_number;
         self.unconfirmed = None;
         // Until the name is durable nothing can be acknowledged that is only in the new file.
-        self.dir.sync().map_err(|error| self.poison("syncing the folder of", &error))
+        self.dir.sync().map_err(|error| self.poison("syncing the directory of", &error))
     }
 
     /// Notes the clean end.
@@ -265,7 +265,7 @@ fn failure(disk: &dyn Disk, what: &'static str, path: &Path, error: &io::Error) 
 fn cut_torn_tail(file: &dyn DiskFile, path: &Path, end: u64, torn: Option<&str>) -> io::Result<()> {
     if let Some(why) = torn {
         let bytes = file.len()?.saturating_sub(end);
-        tracing::warn!(file = %path.display(), offset = end, bytes, why, "cut the torn tail of a journal: an append that never returned");
+        tracing::warn!(file = %path.display(), offset = end, bytes, why, "cut the torn tail of a journal: an unacknowledged append");
     }
     // Also when nothing shows behind the end: the sync after an earlier cut may have failed.
     file.set_len(end)

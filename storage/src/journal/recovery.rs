@@ -47,7 +47,7 @@ pub(super) fn recover(file: &dyn DiskFile, path: &Path, replay: Replay<'_>) -> R
                     return Ok(found);
                 };
                 if header.number != found.next_number {
-                    let reason = format!("block {} is missing, block {} is there", found.next_number, header.number);
+                    let reason = format!("block {} is missing, found block {}", found.next_number, header.number);
                     return Err(reader.damaged(found.end, reason));
                 }
                 for record in records {
@@ -101,7 +101,7 @@ impl Reader<'_> {
         }
         let mut block = self.take(BLOCK_HEADER_LEN)?;
         let Some(header) = BlockHeader::decode(&block, epoch) else {
-            return Ok(Err("there is no header of a block"));
+            return Ok(Err("the block header is missing"));
         };
         if left < (BLOCK_HEADER_LEN + header.body_len) as u64 {
             return Ok(Err("the file ends within a block"));

@@ -87,7 +87,7 @@ impl Committer {
         let now_ms = shared.clock.now_ms();
         let behind_ms = intake.clock_behind(partition, now_ms, shared.clock.monotonic_ms());
         let Some(ids) = intake.take(partition, batch, now_ms, answer) else {
-            let reason = format!("partition {partition} has no ids left: its last one is at the end of time");
+            let reason = format!("partition {partition} has no ids left: its last id has the maximum timestamp");
             return Err(StoreError::Io { what: "append to", path: self.log.dir.clone(), reason });
         };
         let was_idle = !std::mem::replace(&mut intake.committing, true);

@@ -36,7 +36,7 @@ fn index_segment(log: &LogState, segment: &Segment) {
         Ok(entries) => entries,
         Err(error) => {
             // Readers find their way through it by its blocks.
-            tracing::warn!(path = %segment.path.display(), %error, "a segment cannot be read, so that it is not in the index");
+            tracing::warn!(path = %segment.path.display(), %error, "a segment cannot be read and is not indexed");
             return;
         }
     };

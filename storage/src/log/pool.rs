@@ -132,7 +132,7 @@ impl Shared {
     fn work(&self) {
         while let Some(job) = self.next() {
             if catch_unwind(AssertUnwindSafe(job)).is_err() {
-                tracing::error!("a thread of the store met a bug and goes on with its next work");
+                tracing::error!("a storage thread panicked and continues with its next job");
             }
         }
     }

@@ -179,7 +179,7 @@ impl<'a> Scan<'a> {
         let kept = self.log.segments.split_off(&self.log.floor_epoch);
         for segment in std::mem::replace(&mut self.log.segments, kept).into_values() {
             if let Err(error) = self.disk.remove_file(&segment.path) {
-                tracing::warn!(path = %segment.path.display(), %error, "the file of a segment that is gone is left behind");
+                tracing::warn!(path = %segment.path.display(), %error, "cannot delete the file of a removed segment");
             }
         }
         self.report(&spec.name);

@@ -148,7 +148,7 @@ impl LogState {
         if damages.len() < MAX_DAMAGES && damages.insert(LogPosition { epoch: segment.epoch, offset }) {
             self.shared.counters.add(|c| &c.damaged_blocks, 1);
             let path = segment.path.display();
-            tracing::error!(queue = self.spec.name, %path, offset, "{what}: it is passed over, the rest is served");
+            tracing::error!(queue = self.spec.name, %path, offset, "{what}: it is skipped, the rest is served");
         }
     }
 

@@ -162,7 +162,7 @@ impl Core {
         self.check_open()?;
         let queues = folder::queues_dir(&self.shared.options.data);
         if !folder::is_queue_name(&spec.name) {
-            let reason = format!("{:?} is no name of a queue", spec.name);
+            let reason = format!("invalid queue name {:?}", spec.name);
             return Err(StoreError::Io { what: "open a queue in", path: queues, reason });
         }
         let slot = self.slot(&spec.name);
@@ -297,7 +297,7 @@ impl MessageStore for SegmentStore {
             });
             match closer {
                 Ok(_) => drop(end.await),
-                Err(error) => tracing::error!(%error, "the store cannot be closed: the next start looks after it"),
+                Err(error) => tracing::error!(%error, "the store cannot be closed cleanly: the next start recovers it"),
             }
         })
     }

@@ -21,7 +21,7 @@ pub enum StoreError {
     /// A write or a sync failed earlier: what the disk holds is not certain any more.
     #[error("the log of queue {queue} refuses writes until it is reopened, since an earlier write failed: {reason}")]
     Poisoned { queue: String, reason: String },
-    #[error("{waiting_bytes} bytes wait to be written already, the limit is {limit_bytes}")]
+    #[error("{waiting_bytes} bytes are already waiting to be written, the limit is {limit_bytes}")]
     Busy { waiting_bytes: u64, limit_bytes: u64 },
     #[error("the store is closed")]
     Closed,
@@ -33,7 +33,7 @@ pub enum StoreError {
     #[error("{what}: {reason}")]
     Remote { what: &'static str, reason: String, retryable: bool },
     /// Another broker owns it, or nobody does yet: it was not acquired, or the session in which it was has ended.
-    #[error("partition {partition} is not held by this broker: {reason}")]
+    #[error("partition {partition} is not owned by this broker: {reason}")]
     NotHeld { partition: i16, reason: &'static str },
     /// Ids up to there must be reserved first: [`QueueStore::ready`](super::QueueStore::ready) does it.
     #[error("no ids are reserved for partition {partition} yet")]
@@ -59,10 +59,10 @@ impl StoreError {
 fn full_text(queue: &str, put_bytes: u64, used_bytes: u64, limit_bytes: u64, keeps_unread: bool) -> String {
     let until = match (put_bytes > limit_bytes, keeps_unread) {
         (true, _) => "it never fits",
-        (false, true) => "what subscriptions have not consumed is kept until it expires",
+        (false, true) => "unconsumed messages are kept until they expire",
         (false, false) => "there is room again once messages expire or are truncated",
     };
     format!(
-        "queue {queue} is full: a put of {put_bytes} bytes beside {used_bytes} bytes of messages, the limit is {limit_bytes}; {until}"
+        "queue {queue} is full: a put of {put_bytes} bytes with {used_bytes} bytes already stored, the limit is {limit_bytes}; {until}"
     )
 }

@@ -124,7 +124,7 @@ async fn read_brokers(watched: &mut Watched) -> Result<Vec<String>, Ended> {
         match BrokerRecord::from_payload(&node.payload).map(|broker| broker.address) {
             Ok(address) if !addresses.contains(&address) => addresses.push(address),
             Ok(_) => {}
-            Err(reason) => tracing::warn!(path, reason, "a broker's node cannot be read: it is not used"),
+            Err(reason) => tracing::warn!(path, reason, "ignoring a broker whose znode cannot be read"),
         }
     }
     Ok(addresses)

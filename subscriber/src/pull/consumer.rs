@@ -165,13 +165,13 @@ impl PullConsumer {
     /// What to ask for; without a position: behind what was committed.
     pub(super) fn request(&self, partition: i16, position: Option<String>, max: u32) -> Result<Request, Error> {
         if !(1..=request::MAX_MESSAGES).contains(&max) {
-            return Err(Error::Invalid(format!("{max} messages: a fetch asks for 1 to {}", request::MAX_MESSAGES)));
+            return Err(Error::Invalid(format!("cannot fetch {max} messages: expected 1 to {}", request::MAX_MESSAGES)));
         }
         let own = || self.own().get(&partition).map(MessageId::to_string);
         let position = position.or_else(|| if self.name.is_none() { own() } else { None });
         if position.is_none() && self.name.is_none() {
             return Err(Error::Invalid(format!(
-                "no position in partition {partition}: a consumer without a name begins with a seek"
+                "no position in partition {partition}: a consumer without a name must seek first"
             )));
         }
         Ok(Request {

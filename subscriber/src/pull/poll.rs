@@ -171,7 +171,7 @@ impl Gathered {
         Some(match error {
             Error::Refused { code: ErrorCode::Offline, message } if count > 1 => Error::Refused {
                 code: ErrorCode::Offline,
-                message: format!("{message}; nothing could be read of all {count} partitions"),
+                message: format!("{message}; none of the {count} partitions could be read"),
             },
             other => other,
         })

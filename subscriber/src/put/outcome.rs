@@ -29,7 +29,7 @@ impl Outcome {
 
 /// A message that a producer has taken, on its way into the queue. Dropping it does not take the message back.
 #[derive(Debug)]
-#[must_use = "what became of the message is known only to who waits for it"]
+#[must_use = "the outcome of the put is only available by awaiting it"]
 pub struct PendingPut {
     outcome: Arc<Outcome>,
     /// Of the message in its batch.

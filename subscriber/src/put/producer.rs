@@ -46,7 +46,7 @@ impl ProducerOptions {
     /// Compares every option with its limits.
     fn check(&self) -> Result<(), Error> {
         let bad = |name: &str, value: usize, limits: &str| {
-            Err(Error::Invalid(format!("the producer's {name} is {value}; it can be {limits}")))
+            Err(Error::Invalid(format!("the producer's {name} is {value}; expected {limits}")))
         };
         match self {
             Self { batch_messages: n, .. } if !(1..=100_000).contains(n) => bad("batch_messages", *n as usize, "1 to 100000"),
@@ -106,7 +106,7 @@ impl Producer {
     pub(crate) fn new(queue: Queue, client: RpcClient, options: ProducerOptions) -> Result<Self, Error> {
         options.check()?;
         let runtime =
-            Handle::try_current().map_err(|_| Error::Invalid("a producer is made inside a tokio runtime".to_owned()))?;
+            Handle::try_current().map_err(|_| Error::Invalid("a producer must be created inside a tokio runtime".to_owned()))?;
         let gathering = Gathering::new(queue.name().to_owned(), options.batch_messages, options.batch_bytes);
         let shared = Arc::new(Shared {
             gathering: Mutex::new(gathering),

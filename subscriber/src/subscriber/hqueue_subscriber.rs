@@ -130,7 +130,7 @@ impl HQueueSubscriber {
             return Ok(());
         }
         if let Some(address) = self.advertised.as_ref().filter(|a| !url::is_address(a)) {
-            return Err(Error::Invalid(format!("{address:?} is no address of an endpoint (host:port)")));
+            return Err(Error::Invalid(format!("invalid endpoint address {address:?}: expected host:port")));
         }
         if let Some(count) = self.connections.filter(|count| !(1..=MAX_CONNECTIONS).contains(count)) {
             return Err(Error::Invalid(format!("{count} connections: expected 1 to {MAX_CONNECTIONS}")));
@@ -158,7 +158,7 @@ impl HQueueSubscriber {
         let registered = match registered.await {
             Ok(Ok(())) => self.store_ordering().await,
             Ok(Err(error)) => Err(error),
-            Err(_) => Err(Error::Unreachable("the registration has ended badly".to_owned())),
+            Err(_) => Err(Error::Unreachable("the registration task failed".to_owned())),
         };
         let mut running = Running { bound, leave, close, registration, server, calls };
         if let Err(error) = registered {
@@ -233,14 +233,18 @@ impl HQueueSubscriber {
         ended(&mut running.server).await;
         running.calls.close();
         if tokio::time::timeout(STOP_GRACE, running.calls.wait()).await.is_err() {
-            tracing::warn!(queue = self.queue, subscriber = self.subscription.name, "a listener goes on after the stop");
+            tracing::warn!(
+                queue = self.queue,
+                subscriber = self.subscription.name,
+                "a listener is still running after the subscriber stopped"
+            );
         }
     }
 }
 
 async fn ended(task: &mut JoinHandle<()>) {
     if let Err(error) = task.await {
-        tracing::error!(%error, "a task of the subscriber ended badly");
+        tracing::error!(%error, "a subscriber task failed");
     }
 }
 

@@ -56,7 +56,7 @@ impl Registration {
                 return Err(error);
             }
             tried += 1;
-            tracing::debug!(queue = self.queue, subscriber = self.subscription.name, %error, "tried with another broker");
+            tracing::debug!(queue = self.queue, subscriber = self.subscription.name, %error, "retrying with another broker");
             self.client.leave_broker().await;
         }
     }
@@ -91,14 +91,9 @@ impl Registration {
             let name = &self.subscription.name;
             match (&now, &trouble) {
                 (Some(reason), _) if now != trouble => {
-                    tracing::warn!(
-                        queue = self.queue,
-                        subscriber = name,
-                        reason,
-                        "the registration cannot be renewed, trying on"
-                    );
+                    tracing::warn!(queue = self.queue, subscriber = name, reason, "the registration cannot be renewed, retrying");
                 }
-                (None, Some(_)) => tracing::info!(queue = self.queue, subscriber = name, "the broker is back"),
+                (None, Some(_)) => tracing::info!(queue = self.queue, subscriber = name, "the broker is reachable again"),
                 _ => {}
             }
             trouble = now;
@@ -107,7 +102,7 @@ impl Registration {
         match self.client.with_call_timeout(LEAVE).call::<Unsubscribe>(&leave).await {
             Ok(()) => tracing::info!(queue = self.queue, subscriber = self.subscription.name, "unregistered"),
             Err(error) => {
-                tracing::warn!(queue = self.queue, subscriber = self.subscription.name, %error, "could not unregister; the broker forgets the registration by itself");
+                tracing::warn!(queue = self.queue, subscriber = self.subscription.name, %error, "could not unregister; the registration will expire");
             }
         }
     }

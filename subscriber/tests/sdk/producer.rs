@@ -116,10 +116,10 @@ async fn options_have_limits() {
     let queue = broker.queue("q", 1).await;
     let default = ProducerOptions::default;
     for (options, says) in [
-        (ProducerOptions { batch_messages: 0, ..default() }, "batch_messages is 0; it can be 1 to 100000"),
-        (ProducerOptions { batch_bytes: 1, ..default() }, "batch_bytes is 1; it can be 1024 to 16777216"),
-        (ProducerOptions { pending_messages: 9, ..default() }, "pending_messages is 9; it can be 1000 or more"),
-        (ProducerOptions { pending_bytes: 5, ..default() }, "pending_bytes is 5; it can be 1048576 to 2147483648"),
+        (ProducerOptions { batch_messages: 0, ..default() }, "batch_messages is 0; expected 1 to 100000"),
+        (ProducerOptions { batch_bytes: 1, ..default() }, "batch_bytes is 1; expected 1024 to 16777216"),
+        (ProducerOptions { pending_messages: 9, ..default() }, "pending_messages is 9; expected 1000 or more"),
+        (ProducerOptions { pending_bytes: 5, ..default() }, "pending_bytes is 5; expected 1048576 to 2147483648"),
     ] {
         let error = queue.producer(options).unwrap_err().to_string();
         assert!(error.contains(says), "{error}");

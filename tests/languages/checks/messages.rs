@@ -65,6 +65,6 @@ pub(crate) fn check_partition(broker: &Broker, queue: &str, partition: i16, acce
 /// speaks: these have a second each, and are asked again.
 #[track_caller]
 pub(crate) fn check_no_failure(subscription: &Subscription, who: &str) {
-    let undetected = subscription.last_error().contains("in none of Thrift's dialects");
+    let undetected = subscription.last_error().contains("with any Thrift transport and protocol");
     assert!(subscription.0.failed == Some(0) || undetected, "{who}: {}", subscription.last_error());
 }

@@ -32,7 +32,7 @@ async fn run(worker: Arc<SubscriptionWorker>, id: MessageId, attempts: u32, erro
         }
         match write(&worker, id, attempts, &error).await {
             Ok(is_stored) => break is_stored,
-            Err(reason) => shared.note_error(&format!("a dead letter cannot be kept, its partition waits: {reason}")),
+            Err(reason) => shared.note_error(&format!("cannot store a dead letter, so its partition waits: {reason}")),
         }
         shared.scope.stop.run_until_cancelled(sleep(shared.options.retry_min.max(MIN_BACKOFF))).await;
     };

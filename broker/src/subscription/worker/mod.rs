@@ -220,13 +220,13 @@ impl SubscriptionWorker {
         }
         let (requester, reply) = oneshot::channel();
         if self.update(|state| state.redelivery.is_some() || state.redelivery.replace(Box::new((slice, requester))).is_some()) {
-            return untried("another redelivery is under way");
+            return untried("another redelivery is in progress");
         }
         let Ok(result) = timeout(self.shared.options.call_timeout + REDELIVERY_WAIT, reply).await else {
             self.update(|state| state.redelivery = None);
             return untried("the subscriber does not answer");
         };
-        result.unwrap_or_else(|_| untried("the subscription was ended"))
+        result.unwrap_or_else(|_| untried("the subscription was stopped"))
     }
 
     // The checkpoint.

@@ -110,7 +110,7 @@ fn sizes_beyond_the_limits_are_refused() {
     let error = queue.offer_all(&[[0; 30_000]; 3]).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "elements that take 90096 bytes at once, 32 of them for each: the limit is 61440, what a segment holds"
+        "the batch takes 90096 bytes, including 32 per element: the limit is 61440, the capacity of a segment"
     );
     queue.offer_all::<&[u8]>(&[]).unwrap();
     assert!(queue.is_empty());

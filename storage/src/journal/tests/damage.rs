@@ -112,7 +112,7 @@ fn a_missing_block_is_noticed() {
     let (bytes, starts) = three_batches(false);
     let without = [&bytes[..starts[2]], &bytes[starts[3]..]].concat();
     let JournalError::Damaged { offset, reason, .. } = open(&disk_with(&without)).unwrap_err() else { panic!() };
-    assert_eq!((offset, reason.as_str()), (starts[2] as u64, "block 2 is missing, block 3 is there"));
+    assert_eq!((offset, reason.as_str()), (starts[2] as u64, "block 2 is missing, found block 3"));
 }
 
 #[test]

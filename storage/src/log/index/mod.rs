@@ -70,8 +70,8 @@ impl Index {
         let Some(folder) = &self.folder else { return };
         let generation = self.checkpoint().generation;
         let believed = match generation {
-            None => Err("there is none yet".to_owned()),
-            Some(_) if lost_power => Err("the machine was started anew without a close of the store".to_owned()),
+            None => Err("no index exists yet".to_owned()),
+            Some(_) if lost_power => Err("the machine restarted while the store was open".to_owned()),
             Some(generation) => self.open_generation(folder, generation),
         };
         match believed {
@@ -89,12 +89,12 @@ impl Index {
     fn open_generation(&self, folder: &Path, generation: Uuid) -> Result<Database, Reason> {
         let folder = folder.join(generation.simple().to_string());
         if !folder.is_dir() {
-            return Err(format!("{} is not there", folder.display()));
+            return Err(format!("{} is missing", folder.display()));
         }
         let database = Database::open(&folder, self.cache_bytes)?;
         match database.generation()? {
             Some(found) if found == generation => Ok(database),
-            _ => Err("it came back empty".to_owned()),
+            _ => Err("it is unexpectedly empty".to_owned()),
         }
     }
 
@@ -106,7 +106,7 @@ impl Index {
         if let Err(error) = std::fs::remove_dir_all(folder)
             && error.kind() != io::ErrorKind::NotFound
         {
-            tracing::warn!(folder = %folder.display(), %error, "an index that is not used any more is left behind");
+            tracing::warn!(folder = %folder.display(), %error, "cannot delete an unused index");
         }
     }
 
@@ -134,7 +134,7 @@ impl Index {
     fn begin_run(&self) -> io::Result<()> {
         let written = self.checkpoint().write(&*self.disk, &self.data);
         let Err(error) = written else { return Ok(()) };
-        tracing::warn!(%error, "the checkpoint cannot be written: after this run, everything will be looked at");
+        tracing::warn!(%error, "the index checkpoint cannot be written: the next start scans the whole log");
         match self.disk.remove_file(&Checkpoint::path(&self.data)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => self.disk.sync_dir(&self.data),
@@ -164,7 +164,7 @@ impl Index {
     /// The index is not used any more, until it is built anew.
     pub(super) fn drop_wrong(&self, reason: &str) {
         if !self.is_wrong.swap(true, SeqCst) {
-            tracing::error!(reason, "the index is dropped, and built anew from the logs");
+            tracing::error!(reason, "discarding the index and rebuilding it from the logs");
         }
         self.set_database(None);
         self.checkpoint().generation = None;
@@ -271,7 +271,7 @@ impl Index {
     fn write_checkpoint(&self) {
         let checkpoint = self.checkpoint().clone();
         if let Err(error) = checkpoint.write(&*self.disk, &self.data) {
-            tracing::warn!(%error, "the checkpoint cannot be written: the next start has more to look at");
+            tracing::warn!(%error, "the index checkpoint cannot be written: the next start scans more of the log");
         }
     }
 }

@@ -68,7 +68,7 @@ impl<'a> Locator<'a> {
         let is_it =
             block.is_some_and(|block| (block.partition, block.number, block.first) == (partition, entry.number, entry.first));
         if !is_it && origin == Origin::Index {
-            self.log.shared.index.drop_wrong("an entry names a block that is not there");
+            self.log.shared.index.drop_wrong("an index entry points to a missing block");
         }
         Ok(is_it)
     }

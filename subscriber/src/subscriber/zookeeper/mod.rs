@@ -112,7 +112,7 @@ impl SubscriberZooKeeper {
             if !(elsewhere || error.is_retryable()) || Instant::now() >= deadline || leave.is_cancelled() {
                 return Err(error);
             }
-            tracing::debug!(queue = self.queue, subscriber = self.subscription.name, %error, elsewhere, "tried again");
+            tracing::debug!(queue = self.queue, subscriber = self.subscription.name, %error, elsewhere, "retrying");
             self.leave_broker_after(&error).await;
             if elsewhere {
                 continue;
@@ -171,7 +171,7 @@ impl SubscriberZooKeeper {
         match &trouble {
             Some(reason) if trouble != *said => {
                 let (queue, subscriber) = (&self.queue, &self.subscription.name);
-                tracing::warn!(queue, subscriber, reason, "not registered, or not everywhere; trying on");
+                tracing::warn!(queue, subscriber, reason, "the registration is incomplete, retrying");
             }
             None if said.is_some() => self.say_registered(),
             _ => {}
@@ -242,7 +242,7 @@ impl SubscriberZooKeeper {
         let deadline = Instant::now() + REMOVAL;
         while let Err(error) = self.writer.remove().await {
             if Instant::now() >= deadline || self.cluster.session() != Some(self.session) {
-                tracing::warn!(queue, subscriber, %error, "the registration is not removed: it goes with the session");
+                tracing::warn!(queue, subscriber, %error, "cannot delete the registration; it expires with the session");
                 return;
             }
             sleep(SETTLE).await;
@@ -257,7 +257,7 @@ impl SubscriberZooKeeper {
                 tracing::info!(queue, subscriber, "unregistered");
             }
             Err(error) => {
-                tracing::warn!(queue, subscriber, %error, "unregistered, but no broker has said that calls have ended");
+                tracing::warn!(queue, subscriber, %error, "unregistered, but no broker has confirmed that its calls have finished");
             }
         }
     }

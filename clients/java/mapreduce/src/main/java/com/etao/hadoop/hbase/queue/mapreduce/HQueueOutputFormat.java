@@ -47,7 +47,7 @@ public class HQueueOutputFormat extends OutputFormat<Writable, Writable> {
       }
     }
     if (conf.getBoolean(MRJobConfig.MAP_SPECULATIVE, true) || conf.getBoolean(MRJobConfig.REDUCE_SPECULATIVE, true)) {
-      LOG.warn("{} or {} is on: what speculative attempts put is in queue {} twice", MRJobConfig.MAP_SPECULATIVE,
+      LOG.warn("{} or {} is on: speculative attempts put duplicates into queue {}", MRJobConfig.MAP_SPECULATIVE,
           MRJobConfig.REDUCE_SPECULATIVE, queue);
     }
   }

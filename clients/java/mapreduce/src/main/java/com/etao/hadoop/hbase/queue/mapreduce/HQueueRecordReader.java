@@ -162,7 +162,7 @@ public class HQueueRecordReader extends RecordReader<HQueueMessageKey, BytesWrit
     reported = new TScanReport(0, 0);
     if (wasOpened) {
       context.getCounter(HQueueCounter.REOPENED_SCANNERS).increment(1);
-      LOG.info("{}: goes on behind {}", where(), last == null ? "the start" : Ids.text(last));
+      LOG.info("{}: resuming after {}", where(), last == null ? "the start" : Ids.text(last));
     }
     wasOpened = true;
   }
@@ -207,7 +207,7 @@ public class HQueueRecordReader extends RecordReader<HQueueMessageKey, BytesWrit
     if (split.last() != null && !isLastThere && missing == 0 && topics.isEmpty()) {
       throw new HQueueRefusedException(where() + ": its messages up to " + Ids.text(split.last()) + " were there when the splits were made,"
           + " now they end at " + (last == null ? "the start" : Ids.text(last))
-          + ", and none is said to have expired or to be damaged: was the queue truncated, or made anew?");
+          + ", and none is said to have expired or to be damaged: was the queue truncated, or recreated?");
     }
   }
 

@@ -45,7 +45,7 @@ final class Positions {
       }
       return atTime(OffsetDateTime.parse(text).toInstant().toEpochMilli());
     } catch (NumberFormatException | DateTimeException | ArithmeticException error) {
-      throw new HQueueRefusedException(setting + " is \"" + text + "\", which is no position: an id (1700000000000:12), milliseconds"
+      throw new HQueueRefusedException(setting + " is \"" + text + "\", which is not a position: an id (1700000000000:12), milliseconds"
           + " since 1970 (1700000000000), a time with its zone (2026-03-29T02:30:00Z), -10m, earliest or latest");
     }
   }
