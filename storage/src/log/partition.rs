@@ -102,7 +102,11 @@ impl Partition {
         if self.below.is_some_and(|below| from <= below) {
             return None;
         }
-        Some(self.tail.range(self.tail.partition_point(|entry| entry.block.last < from)..))
+        // Most readers are near the end, and each step of a binary search over the whole tail is a cache miss.
+        let is_read = |entry: &TailBlock| entry.block.last < from;
+        let unread = self.tail.iter().rev().take(4).position(is_read);
+        let start = unread.map_or_else(|| self.tail.partition_point(is_read), |unread| self.tail.len() - unread);
+        Some(self.tail.range(start..))
     }
 
     pub(super) fn read_tail(&self, from: MessageId, max_bytes: usize, is_expired: impl Fn(&Block) -> bool) -> TailRead {
