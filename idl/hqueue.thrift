@@ -474,7 +474,9 @@ struct TQueueStatus {
   5: optional list<string> warnings,
   /** Delayed messages that have not entered their partitions yet. */
   6: optional i64 delayedMessages,
-  7: optional i64 delayedBytes
+  7: optional i64 delayedBytes,
+  /** The number of stored dead letters, for each subscriber that has any. */
+  8: optional map<string, i64> deadLetters
 }
 
 struct TBrokerStatus {
@@ -500,7 +502,13 @@ struct TQueueSummary {
   6: optional i64 putMessages,
   7: optional i64 deliveredMessages,
   /** Subscriptions that need attention, without their checkpoints. */
-  8: optional list<TSubscriptionStatus> unhealthy
+  8: optional list<TSubscriptionStatus> unhealthy,
+  /** As in TQueueStatus. */
+  9: optional map<string, i64> deadLetters,
+  /** The largest lagSeconds of its subscriptions. */
+  10: optional double lagSeconds,
+  /** enabled or disabled */
+  11: optional string state
 }
 
 struct TClusterStatus {

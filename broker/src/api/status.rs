@@ -119,6 +119,7 @@ impl Status {
         warnings.extend(probe.warning(&self.identity.name));
         Ok(TQueueStatus {
             name: Some(args.queue_name),
+            dead_letters: None,
             state: Some(state.name().to_owned()),
             partitions: Some(partitions),
             subscriptions: Some(subscriptions),
@@ -164,6 +165,9 @@ impl Status {
                 put_messages: None,
                 delivered_messages: None,
                 unhealthy: None,
+                dead_letters: None,
+                lag_seconds: None,
+                state: None,
             };
             queues.insert(name.to_owned(), summary);
         };

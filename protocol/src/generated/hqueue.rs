@@ -3747,10 +3747,12 @@ pub struct TQueueStatus {
   /// Delayed messages that have not entered their partitions yet.
   pub delayed_messages: Option<i64>,
   pub delayed_bytes: Option<i64>,
+  /// The number of stored dead letters, for each subscriber that has any.
+  pub dead_letters: Option<BTreeMap<String, i64>>,
 }
 
 impl TQueueStatus {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7>(name: F1, state: F2, partitions: F3, subscriptions: F4, warnings: F5, delayed_messages: F6, delayed_bytes: F7) -> TQueueStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<TPartitionStatus>>>, F4: Into<Option<Vec<TSubscriptionStatus>>>, F5: Into<Option<Vec<String>>>, F6: Into<Option<i64>>, F7: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8>(name: F1, state: F2, partitions: F3, subscriptions: F4, warnings: F5, delayed_messages: F6, delayed_bytes: F7, dead_letters: F8) -> TQueueStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<TPartitionStatus>>>, F4: Into<Option<Vec<TSubscriptionStatus>>>, F5: Into<Option<Vec<String>>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<BTreeMap<String, i64>>> {
     TQueueStatus {
       name: name.into(),
       state: state.into(),
@@ -3759,6 +3761,7 @@ impl TQueueStatus {
       warnings: warnings.into(),
       delayed_messages: delayed_messages.into(),
       delayed_bytes: delayed_bytes.into(),
+      dead_letters: dead_letters.into(),
     }
   }
 }
@@ -3773,6 +3776,7 @@ impl TSerializable for TQueueStatus {
     let mut f_5: Option<Vec<String>> = None;
     let mut f_6: Option<i64> = None;
     let mut f_7: Option<i64> = None;
+    let mut f_8: Option<BTreeMap<String, i64>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -3826,6 +3830,17 @@ impl TSerializable for TQueueStatus {
           let val = i_prot.read_i64()?;
           f_7 = Some(val);
         },
+        8 => {
+          let map_ident = i_prot.read_map_begin()?;
+          let mut val: BTreeMap<String, i64> = BTreeMap::new();
+          for _ in 0..map_ident.size {
+            let map_key_38 = i_prot.read_string()?;
+            let map_val_39 = i_prot.read_i64()?;
+            val.insert(map_key_38, map_val_39);
+          }
+          i_prot.read_map_end()?;
+          f_8 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -3841,6 +3856,7 @@ impl TSerializable for TQueueStatus {
       warnings: f_5,
       delayed_messages: f_6,
       delayed_bytes: f_7,
+      dead_letters: f_8,
     };
     Ok(ret)
   }
@@ -3894,6 +3910,16 @@ impl TSerializable for TQueueStatus {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.dead_letters {
+      o_prot.write_field_begin(&TFieldIdentifier::new("deadLetters", TType::Map, 8))?;
+      o_prot.write_map_begin(&TMapIdentifier::new(TType::String, TType::I64, fld_var.len() as i32))?;
+      for (k, v) in fld_var {
+        o_prot.write_string(k)?;
+        o_prot.write_i64(*v)?;
+      }
+      o_prot.write_map_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3909,6 +3935,7 @@ impl Default for TQueueStatus {
       warnings: Some(Vec::new()),
       delayed_messages: Some(0),
       delayed_bytes: Some(0),
+      dead_letters: Some(BTreeMap::new()),
     }
   }
 }
@@ -4068,10 +4095,16 @@ pub struct TQueueSummary {
   pub delivered_messages: Option<i64>,
   /// Subscriptions that need attention, without their checkpoints.
   pub unhealthy: Option<Vec<TSubscriptionStatus>>,
+  /// As in TQueueStatus.
+  pub dead_letters: Option<BTreeMap<String, i64>>,
+  /// The largest lagSeconds of its subscriptions.
+  pub lag_seconds: Option<OrderedFloat<f64>>,
+  /// enabled or disabled
+  pub state: Option<String>,
 }
 
 impl TQueueSummary {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8>(name: F1, partitions: F2, offline: F3, subscriptions: F4, lag_messages: F5, put_messages: F6, delivered_messages: F7, unhealthy: F8) -> TQueueSummary where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i32>>, F4: Into<Option<i32>>, F5: Into<Option<i64>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<Vec<TSubscriptionStatus>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11>(name: F1, partitions: F2, offline: F3, subscriptions: F4, lag_messages: F5, put_messages: F6, delivered_messages: F7, unhealthy: F8, dead_letters: F9, lag_seconds: F10, state: F11) -> TQueueSummary where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i32>>, F4: Into<Option<i32>>, F5: Into<Option<i64>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<Vec<TSubscriptionStatus>>>, F9: Into<Option<BTreeMap<String, i64>>>, F10: Into<Option<OrderedFloat<f64>>>, F11: Into<Option<String>> {
     TQueueSummary {
       name: name.into(),
       partitions: partitions.into(),
@@ -4081,6 +4114,9 @@ impl TQueueSummary {
       put_messages: put_messages.into(),
       delivered_messages: delivered_messages.into(),
       unhealthy: unhealthy.into(),
+      dead_letters: dead_letters.into(),
+      lag_seconds: lag_seconds.into(),
+      state: state.into(),
     }
   }
 }
@@ -4096,6 +4132,9 @@ impl TSerializable for TQueueSummary {
     let mut f_6: Option<i64> = None;
     let mut f_7: Option<i64> = None;
     let mut f_8: Option<Vec<TSubscriptionStatus>> = None;
+    let mut f_9: Option<BTreeMap<String, i64>> = None;
+    let mut f_10: Option<OrderedFloat<f64>> = None;
+    let mut f_11: Option<String> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -4135,11 +4174,30 @@ impl TSerializable for TQueueSummary {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_38 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_38);
+            let list_elem_40 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_40);
           }
           i_prot.read_list_end()?;
           f_8 = Some(val);
+        },
+        9 => {
+          let map_ident = i_prot.read_map_begin()?;
+          let mut val: BTreeMap<String, i64> = BTreeMap::new();
+          for _ in 0..map_ident.size {
+            let map_key_41 = i_prot.read_string()?;
+            let map_val_42 = i_prot.read_i64()?;
+            val.insert(map_key_41, map_val_42);
+          }
+          i_prot.read_map_end()?;
+          f_9 = Some(val);
+        },
+        10 => {
+          let val = OrderedFloat::from(i_prot.read_double()?);
+          f_10 = Some(val);
+        },
+        11 => {
+          let val = i_prot.read_string()?;
+          f_11 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -4157,6 +4215,9 @@ impl TSerializable for TQueueSummary {
       put_messages: f_6,
       delivered_messages: f_7,
       unhealthy: f_8,
+      dead_letters: f_9,
+      lag_seconds: f_10,
+      state: f_11,
     };
     Ok(ret)
   }
@@ -4207,6 +4268,26 @@ impl TSerializable for TQueueSummary {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.dead_letters {
+      o_prot.write_field_begin(&TFieldIdentifier::new("deadLetters", TType::Map, 9))?;
+      o_prot.write_map_begin(&TMapIdentifier::new(TType::String, TType::I64, fld_var.len() as i32))?;
+      for (k, v) in fld_var {
+        o_prot.write_string(k)?;
+        o_prot.write_i64(*v)?;
+      }
+      o_prot.write_map_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.lag_seconds {
+      o_prot.write_field_begin(&TFieldIdentifier::new("lagSeconds", TType::Double, 10))?;
+      o_prot.write_double(fld_var.into())?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.state {
+      o_prot.write_field_begin(&TFieldIdentifier::new("state", TType::String, 11))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -4223,6 +4304,9 @@ impl Default for TQueueSummary {
       put_messages: Some(0),
       delivered_messages: Some(0),
       unhealthy: Some(Vec::new()),
+      dead_letters: Some(BTreeMap::new()),
+      lag_seconds: Some(OrderedFloat::from(0.0)),
+      state: Some("".to_owned()),
     }
   }
 }
@@ -4270,8 +4354,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBrokerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_39 = TBrokerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_39);
+            let list_elem_43 = TBrokerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_43);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -4280,8 +4364,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueSummary> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_40 = TQueueSummary::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_40);
+            let list_elem_44 = TQueueSummary::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_44);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -4294,8 +4378,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_41 = i_prot.read_string()?;
-            val.push(list_elem_41);
+            let list_elem_45 = i_prot.read_string()?;
+            val.push(list_elem_45);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -4406,8 +4490,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_42 = i_prot.read_i16()?;
-            val.push(list_elem_42);
+            let list_elem_46 = i_prot.read_i16()?;
+            val.push(list_elem_46);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -4636,8 +4720,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_43 = i_prot.read_string()?;
-            val.push(list_elem_43);
+            let list_elem_47 = i_prot.read_string()?;
+            val.push(list_elem_47);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -4646,8 +4730,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_44 = i_prot.read_bytes()?;
-            val.push(list_elem_44);
+            let list_elem_48 = i_prot.read_bytes()?;
+            val.push(list_elem_48);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -4656,9 +4740,9 @@ impl TSerializable for TSubscriberChanges {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_45 = i_prot.read_string()?;
-            let map_val_46 = i_prot.read_string()?;
-            val.insert(map_key_45, map_val_46);
+            let map_key_49 = i_prot.read_string()?;
+            let map_val_50 = i_prot.read_string()?;
+            val.insert(map_key_49, map_val_50);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -4667,8 +4751,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_47 = i_prot.read_string()?;
-            val.push(list_elem_47);
+            let list_elem_51 = i_prot.read_string()?;
+            val.push(list_elem_51);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -5135,8 +5219,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_48 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_48);
+            let list_elem_52 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_52);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -7724,8 +7808,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_49 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_49);
+            let list_elem_53 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_53);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -8018,8 +8102,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_50 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_50);
+            let list_elem_54 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_54);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -8275,8 +8359,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_51 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_51);
+            let list_elem_55 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_55);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -8465,8 +8549,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_52 = i_prot.read_bytes()?;
-            val.push(list_elem_52);
+            let list_elem_56 = i_prot.read_bytes()?;
+            val.push(list_elem_56);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -8600,8 +8684,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_53 = i_prot.read_bytes()?;
-            val.push(list_elem_53);
+            let list_elem_57 = i_prot.read_bytes()?;
+            val.push(list_elem_57);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -8681,8 +8765,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_54 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_54);
+            let list_elem_58 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_58);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -9907,8 +9991,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_55 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_55);
+            let list_elem_59 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_59);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -12749,8 +12833,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_56 = i_prot.read_string()?;
-            val.push(list_elem_56);
+            let list_elem_60 = i_prot.read_string()?;
+            val.push(list_elem_60);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -12872,8 +12956,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_57 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_57);
+            let list_elem_61 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_61);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -13724,9 +13808,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_58 = i_prot.read_string()?;
-            let map_val_59 = i_prot.read_string()?;
-            val.insert(map_key_58, map_val_59);
+            let map_key_62 = i_prot.read_string()?;
+            let map_val_63 = i_prot.read_string()?;
+            val.insert(map_key_62, map_val_63);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -14098,8 +14182,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_60 = i_prot.read_i16()?;
-            val.push(list_elem_60);
+            let list_elem_64 = i_prot.read_i16()?;
+            val.push(list_elem_64);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -14239,8 +14323,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_61 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_61);
+            let list_elem_65 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_65);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -14396,8 +14480,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_62 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_62);
+            let list_elem_66 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_66);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -14765,8 +14849,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_63 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_63);
+            let list_elem_67 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_67);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -15492,8 +15576,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_64 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_64);
+            let list_elem_68 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_68);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -15649,8 +15733,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_65 = i_prot.read_string()?;
-            val.push(list_elem_65);
+            let list_elem_69 = i_prot.read_string()?;
+            val.push(list_elem_69);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -15862,8 +15946,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_66 = i_prot.read_i16()?;
-            val.push(list_elem_66);
+            let list_elem_70 = i_prot.read_i16()?;
+            val.push(list_elem_70);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -16514,8 +16598,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_67 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_67);
+            let list_elem_71 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_71);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -16752,8 +16836,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_68 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_68);
+            let list_elem_72 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_72);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
