@@ -1,4 +1,4 @@
-# Installs Debian packages that are missing. To be sourced.
+# Installs Debian and npm packages that are missing. To be sourced.
 
 # need_command COMMAND PACKAGE...: installs the packages unless the command is there.
 need_command() {
@@ -19,6 +19,14 @@ need_packages() {
     dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q 'ok installed' || missing+=("$package")
   done
   [ "${#missing[@]}" = 0 ] || install_packages "${missing[@]}"
+}
+
+# need_node_modules DIRECTORY: installs the npm packages in its lock file, unless they are up to date.
+need_node_modules() {
+  need_command npm npm
+  cmp -s "$1/package-lock.json" "$1/node_modules/.installed" && return
+  npm ci --prefix "$1" --loglevel error --ignore-scripts --no-audit --no-fund
+  cp "$1/package-lock.json" "$1/node_modules/.installed"
 }
 
 # install_packages PACKAGE...: one process at a time; fetches the lists of packages only if these do not do.

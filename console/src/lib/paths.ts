@@ -1,0 +1,17 @@
+// A resource has the same path in the API and, after "#", in the console.
+import type { MessageRef } from "../api/types";
+
+export type Query = Record<string, string | number | number[] | null | undefined>;
+
+export const queuePath = (queue: string) => `/queues/${encodeURIComponent(queue)}`;
+export const subscriberPath = (queue: string, name: string) => `${queuePath(queue)}/subscribers/${encodeURIComponent(name)}`;
+export const messagePath = (queue: string, { partition, id }: MessageRef) => `${queuePath(queue)}/partitions/${partition}/messages/${id}`;
+
+/** Omits empty values and repeats the name for a list. */
+export function queryString(query: Query): string {
+  const params = new URLSearchParams();
+  for (const [name, values] of Object.entries(query)) {
+    for (const value of [values ?? []].flat()) if (value !== "") params.append(name, String(value));
+  }
+  return params.size ? `?${params}` : "";
+}
