@@ -65,6 +65,11 @@ pub trait StoreAdmin: MessageStore {
         Box::pin(ready(Err(StoreError::Remote { what: "truncating a shared queue", reason, retryable: false })))
     }
 
+    /// Updates the TTL by which a remote store deletes the queue's data on its own.
+    fn set_storage_ttl<'a>(&'a self, _name: &'a str, _ttl_ms: i64) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(ready(Ok(())))
+    }
+
     /// Store-specific properties for `describe`.
     fn properties<'a>(&'a self, _name: &'a str) -> BoxFuture<'a, Option<Properties>> {
         Box::pin(ready(None))

@@ -15,9 +15,11 @@ pub mod disk;
 pub mod expiry;
 pub mod file_queue;
 pub mod journal;
+pub mod live_spec;
 pub mod log;
 pub mod marks;
 #[cfg(any(test, feature = "testing"))]
 pub mod memory;
+pub mod per_partition;
 pub mod store;
 pub mod tails;

@@ -10,8 +10,9 @@ use hqueue_storage::store::{CommitListener, QueueSpec, QueueStore, StoreError};
 use tokio::time::timeout;
 use uuid::Uuid;
 
+use super::shared::failed;
 use super::{HBaseStore, TableFacts, TableSettings};
-use crate::table::MayGoOn;
+use crate::table::{self, MayGoOn};
 
 /// Informational requests give up early, so that `describe` still answers while HBase is down.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -53,6 +54,14 @@ impl StoreAdmin for HBaseStore {
 
     fn truncate_unowned<'a>(&'a self, name: &'a str, uid: Uuid, has_lock: MayGoOn<'a>) -> BoxFuture<'a, Result<(), StoreError>> {
         Box::pin(self.empty(name, uid, has_lock))
+    }
+
+    fn set_storage_ttl<'a>(&'a self, name: &'a str, ttl_ms: i64) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let (shared, table) = (&self.shared, self.table(name));
+            let set = table::set_ttl(&shared.gateways, &table, shared.options.family_ttl(ttl_ms), shared.table_deadline());
+            set.await.map_err(failed("changing the TTL of an HBase table"))
+        })
     }
 
     fn properties<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Option<Properties>> {

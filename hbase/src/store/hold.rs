@@ -43,15 +43,19 @@ impl HBaseQueue {
 
     /// Acquires every partition, as the only broker there is.
     pub(super) async fn acquire_all(self: &Arc<Self>) -> Result<(), StoreError> {
+        self.acquire_range(0..self.spec.partitions()).await
+    }
+
+    pub(super) async fn acquire_range(self: &Arc<Self>, partitions: std::ops::Range<i16>) -> Result<(), StoreError> {
         let mark = self.session(0)?;
         let highest_ms = self.highest().await?;
-        let mut kept: Vec<Option<Kept>> = (0..self.spec.partitions).map(|_| None).collect();
-        for (partition, found) in self.records(0, self.spec.partitions - 1).await? {
-            if let Some(place) = usize::try_from(partition).ok().and_then(|p| kept.get_mut(p)) {
+        let mut kept: Vec<Option<Kept>> = partitions.clone().map(|_| None).collect();
+        for (partition, found) in self.records(partitions.start, partitions.end - 1).await? {
+            if let Some(place) = usize::try_from(partition - partitions.start).ok().and_then(|p| kept.get_mut(p)) {
                 *place = Some(found);
             }
         }
-        let all = (0..self.spec.partitions).zip(kept).map(|(partition, kept)| self.take_over(partition, mark, highest_ms, kept));
+        let all = partitions.zip(kept).map(|(partition, kept)| self.take_over(partition, mark, highest_ms, kept));
         let mut all = stream::iter(all).buffer_unordered(AT_A_TIME);
         while let Some(taken) = all.next().await {
             taken?;

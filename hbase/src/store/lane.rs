@@ -59,7 +59,8 @@ impl Lane {
 
 impl HBaseQueue {
     pub(super) fn lane_of(&self, partition: i16) -> usize {
-        usize::try_from(partition / self.partitions_per_region).unwrap_or(0)
+        // Partitions that were added later start out in the last region.
+        usize::try_from(partition / self.partitions_per_region).unwrap_or(0).min(self.lanes.len().saturating_sub(1))
     }
 
     /// Hands chunks to the lane of their partition, whose lock is held. True: a task has to be started for it.

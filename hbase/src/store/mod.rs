@@ -226,7 +226,7 @@ impl HBaseStore {
         // Of a table that somebody else has removed a moment ago the records may be left still.
         match (
             incarnation.or(known.as_ref().map(|known| known.identity.incarnation)),
-            partitions.or(known.map(|k| k.spec.partitions)),
+            partitions.or(known.map(|k| k.spec.partitions())),
         ) {
             (Some(incarnation), Some(partitions)) => HBaseQueue::forget(&self.shared, incarnation, partitions).await,
             _ => Ok(()),
@@ -247,7 +247,7 @@ impl HBaseStore {
             }
             // Of another session, somebody else may have it by now.
             let is_new = |held: &mut partition::Partition| held.has_news() && session == Some(held.session);
-            let news = (0..queue.spec.partitions).filter(|p| queue.with(*p, is_new).unwrap_or(false));
+            let news = (0..queue.spec.partitions()).filter(|p| queue.with(*p, is_new).unwrap_or(false));
             let news: Vec<i16> = news.collect();
             let late = || StoreError::Remote {
                 what: "writing partition state to HBase",

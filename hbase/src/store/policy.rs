@@ -32,12 +32,14 @@ pub(super) fn put_durability(table: &TTableDescriptor) -> Option<TDurability> {
 pub(super) struct TablePolicy {
     shared: Arc<Shared>,
     table: TableName,
-    ttl_ms: i64,
     state: Mutex<State>,
 }
 
 #[derive(Debug)]
 struct State {
+    ttl_ms: i64,
+    /// The queue's TTL has changed since `descriptor` was read.
+    is_stale: bool,
     descriptor: TTableDescriptor,
     read_at: Instant,
     refresh: JoinSet<Result<TTableDescriptor, GatewayError>>,
@@ -46,8 +48,15 @@ struct State {
 impl TablePolicy {
     pub(super) async fn read(shared: &Arc<Shared>, table: &TableName, ttl_ms: i64) -> Result<Self, GatewayError> {
         let descriptor = table::descriptor(&shared.gateways, table, shared.table_deadline()).await?;
-        let state = Mutex::new(State { descriptor, read_at: Instant::now(), refresh: JoinSet::new() });
-        Ok(Self { shared: Arc::clone(shared), table: table.clone(), ttl_ms, state })
+        let state = Mutex::new(State { ttl_ms, is_stale: false, descriptor, read_at: Instant::now(), refresh: JoinSet::new() });
+        Ok(Self { shared: Arc::clone(shared), table: table.clone(), state })
+    }
+
+    pub(super) fn set_ttl(&self, ttl_ms: i64) {
+        let mut state = self.state.lock();
+        if std::mem::replace(&mut state.ttl_ms, ttl_ms) != ttl_ms {
+            (state.is_stale, state.read_at, state.refresh) = (true, Instant::now(), JoinSet::new());
+        }
     }
 
     pub(super) fn durability(&self) -> Option<TDurability> {
@@ -57,12 +66,13 @@ impl TablePolicy {
     /// One line for each family whose TTL does not match the queue's.
     pub(super) fn warnings(&self) -> Vec<String> {
         let families = self.with_descriptor(|table| table.columns.clone()).unwrap_or_default();
+        let State { ttl_ms, is_stale: false, .. } = *self.state.lock() else { return Vec::new() };
         let families = families.iter().filter(|family| family.name == MESSAGE || family.name == HEADERS);
-        let (table, wanted) = (&self.table, self.shared.options.family_ttl(self.ttl_ms).unwrap_or(i32::MAX));
+        let (table, wanted) = (&self.table, self.shared.options.family_ttl(ttl_ms).unwrap_or(i32::MAX));
         let mismatches = families.filter_map(|family| {
             let (name, ttl) = (String::from_utf8_lossy(&family.name), family.time_to_live.unwrap_or(i32::MAX));
             let effect = match ttl {
-                _ if ttl < wanted && i64::from(ttl) * 1000 < self.ttl_ms => "deletes data before it expires",
+                _ if ttl < wanted && i64::from(ttl) * 1000 < ttl_ms => "deletes data before it expires",
                 _ if ttl > wanted => "keeps expired data",
                 _ => return None,
             };
@@ -70,7 +80,7 @@ impl TablePolicy {
             Some(format!(
                 "TTL mismatch: family {name} of table {table} has {ttl} and the queue has {} s, so HBase {effect}. \
                  Fix it in the HBase shell: alter '{table}', NAME => '{name}', TTL => {wanted}",
-                self.ttl_ms / 1000
+                ttl_ms / 1000
             ))
         });
         mismatches.collect()
@@ -80,7 +90,7 @@ impl TablePolicy {
     fn with_descriptor<R>(&self, read: impl FnOnce(&TTableDescriptor) -> R) -> R {
         let mut state = self.state.lock();
         if let Some(Ok(Ok(descriptor))) = state.refresh.try_join_next() {
-            state.descriptor = descriptor;
+            (state.descriptor, state.is_stale) = (descriptor, false);
         }
         if state.refresh.is_empty() && state.read_at.elapsed() >= REFRESH_INTERVAL {
             state.read_at = Instant::now();

@@ -10,6 +10,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::PutBatch;
+use hqueue_storage::live_spec::{FormerTtl, LiveSpec};
+use hqueue_storage::per_partition::PerPartition;
 use hqueue_storage::store::{
     Append, Backlog, CommitListener, Committed, Count, Cursor, IdRuns, PartitionStatistics, QueueSpec, QueueStore, ReadBatch,
     StoreError, TailRead,
@@ -28,14 +30,14 @@ use crate::table::{Identity, TableName};
 /// Locks are taken in this order: a partition, its lane. None is held across an await.
 #[derive(Debug)]
 pub(super) struct HBaseQueue {
-    pub(super) spec: QueueSpec,
+    pub(super) spec: LiveSpec,
     pub(super) identity: Identity,
     pub(super) table: TableName,
     /// The same, as calls for rows name it.
     pub(super) rows_table: Bytes,
     pub(super) policy: TablePolicy,
     pub(super) shared: Arc<Shared>,
-    slots: Box<[Mutex<Option<Box<Partition>>>]>,
+    slots: PerPartition<Mutex<Option<Box<Partition>>>>,
     pub(super) lanes: Box<[Lane]>,
     pub(super) partitions_per_region: i16,
     listener: RwLock<Arc<dyn CommitListener>>,
@@ -68,7 +70,7 @@ impl HBaseQueue {
             slots: (0..spec.partitions).map(|_| Mutex::default()).collect(),
             lanes: lanes.collect(),
             rows_table: table.for_rows(),
-            spec,
+            spec: LiveSpec::new(spec),
             identity,
             table,
             policy,
@@ -83,8 +85,7 @@ impl HBaseQueue {
 
     /// What is held of a partition, if it is.
     pub(super) fn slot(&self, partition: i16) -> Option<MutexGuard<'_, Option<Box<Partition>>>> {
-        let index = usize::try_from(partition).ok()?;
-        self.slots.get(index).map(|slot| slot.lock().unwrap_or_else(PoisonError::into_inner))
+        self.slots.get(partition).map(|slot| slot.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Works on a partition that is held.
@@ -114,7 +115,7 @@ impl HBaseQueue {
 
     /// What arrived before has expired.
     pub(super) fn cut_ms(&self) -> i64 {
-        self.shared.expiry_now_ms().saturating_sub(self.spec.ttl_ms)
+        self.spec.expired_before(self.shared.expiry_now_ms())
     }
 
     pub(super) fn listener(&self) -> Arc<dyn CommitListener> {
@@ -131,7 +132,7 @@ impl HBaseQueue {
     }
 
     fn no_such(&self, partition: i16) -> StoreError {
-        StoreError::NoSuchPartition { partition, partitions: self.spec.partitions }
+        StoreError::NoSuchPartition { partition, partitions: self.spec.partitions() }
     }
 
     /// Refuses partitions that do not exist, and everything once the queue is closed.
@@ -139,7 +140,7 @@ impl HBaseQueue {
         if self.is_closed() {
             return Err(StoreError::Closed);
         }
-        if (0..self.spec.partitions).contains(&partition) { Ok(()) } else { Err(self.no_such(partition)) }
+        if (0..self.spec.partitions()).contains(&partition) { Ok(()) } else { Err(self.no_such(partition)) }
     }
 
     pub(super) fn is_closed(&self) -> bool {
@@ -246,6 +247,21 @@ impl QueueStore for OpenQueue {
     }
 
     fn set_share(&self, _: i16) {}
+
+    fn reconfigure(&self, spec: QueueSpec, former: Option<FormerTtl>) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move {
+            let queue = &self.0;
+            queue.check(0)?;
+            queue.slots.grow(spec.partitions, Mutex::default);
+            let added = queue.spec.partitions()..spec.partitions;
+            if queue.shared.options.owns_everything && !added.is_empty() {
+                queue.acquire_range(added).await?;
+            }
+            queue.policy.set_ttl(spec.ttl_ms);
+            queue.spec.update(&spec, former);
+            Ok(())
+        })
+    }
 
     fn truncate(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(async move {

@@ -24,7 +24,7 @@ impl HBaseQueue {
 
     async fn empty(self: &Arc<Self>) -> Result<(), StoreError> {
         let mut held = Vec::new();
-        for partition in 0..self.spec.partitions {
+        for partition in 0..self.spec.partitions() {
             let truncated = self.with(partition, |p| p.truncation().inspect(|truncated| p.truncate(*truncated)));
             if let Ok(Some(_)) = truncated {
                 held.push(partition);
@@ -46,13 +46,13 @@ impl HBaseQueue {
     /// Removes all messages while no broker owns a partition. `may_go_on` says whether that is certainly still so.
     pub(super) async fn empty_unowned(self: &Arc<Self>, may_go_on: MayGoOn<'_>) -> Result<(), StoreError> {
         let emptied = self.empty_all(may_go_on).await;
-        (0..self.spec.partitions).for_each(|partition| self.hold(partition, None));
+        (0..self.spec.partitions()).for_each(|partition| self.hold(partition, None));
         emptied
     }
 
     async fn empty_all(self: &Arc<Self>, may_go_on: MayGoOn<'_>) -> Result<(), StoreError> {
         self.acquire_all().await?;
-        let all = 0..self.spec.partitions;
+        let all = 0..self.spec.partitions();
         for partition in all.clone() {
             self.with(partition, |held| {
                 if let Some(truncated) = held.truncation_of_all() {

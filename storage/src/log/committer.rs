@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{AcqRel, Relaxed, Release};
-use std::sync::atomic::{AtomicBool, AtomicI16, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
 use hqueue_protocol::id::MessageId;
@@ -33,8 +33,8 @@ pub(super) struct Committer {
     /// Signalled when `Intake::committing` is cleared.
     idle: Condvar,
     pipeline: Mutex<Pipeline>,
-    /// How many of the queue's partitions are in this store.
-    share: AtomicI16,
+    /// How many of the queue's partitions are in this store, and out of how many.
+    share: Mutex<(i16, i16)>,
     /// Copied from the recycler after each commit, for callers that must not wait for the disk.
     recycled_bytes: AtomicU64,
     has_retired: AtomicBool,
@@ -59,7 +59,7 @@ impl Committer {
         Self {
             intake: Mutex::new(Intake::new(last_ids)),
             idle: Condvar::new(),
-            share: AtomicI16::new(log.spec.partitions),
+            share: Mutex::new((1, 1)),
             recycled_bytes: AtomicU64::new(writer.recycler().bytes()),
             has_retired: AtomicBool::new(false),
             pipeline: Mutex::new(Pipeline { writer, retention: Retention::new(Arc::clone(&log)) }),
@@ -130,7 +130,13 @@ impl Committer {
     }
 
     pub(super) fn set_share(&self, partitions: i16) {
-        self.share.store(partitions, Relaxed);
+        *self.share.lock() = (partitions, self.log.spec.partitions());
+    }
+
+    /// Prepares the log for this many partitions.
+    pub(super) fn grow(&self, partitions: i16) {
+        self.log.grow(partitions);
+        self.intake.lock().grow(partitions);
     }
 
     pub(super) fn set_listener(&self, listener: Arc<dyn CommitListener>) {
@@ -150,9 +156,11 @@ impl Committer {
 
     /// Takes over what a poisoned predecessor had only in memory.
     pub(super) fn inherit(&self, old: &Self) {
-        self.set_share(old.share.load(Relaxed));
+        *self.share.lock() = *old.share.lock();
+        // Partitions may have been added during the recovery.
+        self.grow(self.log.spec.partitions());
         let last_ids = old.intake.lock().last_ids();
-        for (partition, last) in (0..self.log.spec.partitions).zip(last_ids) {
+        for (partition, last) in (0..self.log.spec.partitions()).zip(last_ids) {
             if let Some(last) = last {
                 self.raise_ids(partition, last);
             }
@@ -173,7 +181,7 @@ impl Committer {
     fn commit_inline(&self) -> bool {
         let shared = &self.log.shared;
         let is_allowed =
-            shared.options.durability == Durability::Async && shared.commits_at_once && self.log.spec.limit.is_none();
+            shared.options.durability == Durability::Async && shared.commits_at_once && self.log.spec.limit().is_none();
         let has_space = || self.pipeline.try_lock().is_some_and(|pipeline| pipeline.writer.has_allocated(INLINE_DISK_BYTES));
         if !is_allowed || !has_space() || shared.is_committing_at_once.swap(true, AcqRel) {
             return false;
@@ -227,10 +235,11 @@ impl Committer {
     fn commit(&self, Waiting { parts, commands }: Waiting) {
         let pipeline = &mut *self.pipeline.lock();
         let health = &self.log.health;
-        match self.log.spec.limit {
+        match self.log.spec.limit() {
             None => self.commit_group(pipeline, parts, None),
             Some(limit) => {
-                let limit = SizeLimit { max_bytes: limit.share(self.share.load(Relaxed), self.log.spec.partitions), ..limit };
+                let (here, all) = *self.share.lock();
+                let limit = SizeLimit { max_bytes: limit.share(here, all), ..limit };
                 split_for_limit(parts, size, &limit).into_iter().for_each(|parts| self.commit_limited(pipeline, parts, &limit));
             }
         }

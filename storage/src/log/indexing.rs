@@ -46,7 +46,7 @@ fn index_segment(log: &LogState, segment: &Segment) {
 
 /// The entries of a segment, out of its blocks.
 fn entries_of(log: &LogState, segment: &Segment) -> io::Result<Vec<(i16, IndexEntry)>> {
-    let mut index = SegmentIndex::new(log.spec.partitions);
+    let mut index = SegmentIndex::new(log.spec.partitions());
     let mut source = Source::plain(log.open_segment(segment)?, segment.end());
     let used_len = segment.end();
     replay(&mut source, &segment.place, segment.data_start, used_len, Ending::Clean, |offset, header| {
@@ -60,6 +60,6 @@ fn entries_of(log: &LogState, segment: &Segment) -> io::Result<Vec<(i16, IndexEn
 /// Segments of a lower epoch are gone: so are their entries.
 pub(super) fn remove_entries_below(log: &LogState, epoch: u64) {
     if !log.shared.stopping.load(Relaxed) {
-        log.shared.index.remove_below(log.spec.uid, log.spec.partitions, epoch);
+        log.shared.index.remove_below(log.spec.uid, log.spec.partitions(), epoch);
     }
 }

@@ -71,6 +71,10 @@ impl Intake {
         self.last_ids.clone()
     }
 
+    pub(super) fn grow(&mut self, partitions: i16) {
+        self.last_ids.resize(self.last_ids.len().max(partitions.unsigned_abs().into()), None);
+    }
+
     /// New ids of the partition will be above `floor`.
     pub(super) fn raise_ids(&mut self, partition: i16, floor: MessageId) {
         if let Some(last) = self.last_ids.get_mut(partition.unsigned_abs() as usize) {

@@ -19,6 +19,7 @@ use super::retention::Command;
 use super::shared::Shared;
 use super::state::LogState;
 use super::{health, indexing};
+use crate::live_spec::{FormerTtl, LiveSpec};
 use crate::store::{
     Append, Backlog, CommitListener, Committed, Count, Cursor, PartitionStatistics, QueueSpec, QueueStore, ReadBatch, StoreError,
     TailRead,
@@ -34,13 +35,13 @@ struct QueueLog {
 }
 
 impl QueueLog {
-    fn recover(shared: &Arc<Shared>, spec: QueueSpec, listener: Arc<dyn CommitListener>, ending: Ending) -> io::Result<Self> {
+    fn recover(shared: &Arc<Shared>, spec: Arc<LiveSpec>, listener: Arc<dyn CommitListener>, ending: Ending) -> io::Result<Self> {
         let dirs = QueueDirs::new(&*shared.disk, &shared.options.data);
         let (dir, expected) = (dirs.path(&spec.name), shared.manifest.get(&spec.name, spec.uid));
         dirs.claim(&spec.name, spec.uid, expected)?;
-        let scan = Scan::read(&*shared.disk, &dir, spec.uid, spec.partitions, ending)?;
-        scan.check_complete(expected.unwrap_or_default(), shared.expiry_now_ms().saturating_sub(spec.ttl_ms))?;
-        let recovered = scan.recover(&spec)?;
+        let scan = Scan::read(&*shared.disk, &dir, spec.uid, spec.partitions(), ending)?;
+        scan.check_complete(expected.unwrap_or_default(), spec.expired_before(shared.expiry_now_ms()))?;
+        let recovered = scan.recover(&spec.snapshot())?;
         shared.manifest.record(&spec.name, spec.uid, Expected { newest: recovered.newest_epoch, ..Expected::default() });
         shared.index.opened(spec.uid);
         let state = Arc::new(LogState::new(spec, shared.logs_opened.fetch_add(1, Relaxed), dir, Arc::clone(shared), &recovered));
@@ -75,6 +76,7 @@ impl QueueHandle {
         listener: Arc<dyn CommitListener>,
         ending: Ending,
     ) -> io::Result<Self> {
+        let spec = Arc::new(LiveSpec::new(spec));
         Ok(Self { log: RwLock::new(QueueLog::recover(shared, spec, listener, ending)?), closed: AtomicBool::new(false) })
     }
 
@@ -100,10 +102,10 @@ impl QueueHandle {
         }
         let listener = old.committer.prepare_reopen()?;
         // As after a power cut, any part of the failed group may be on the disk.
-        let new = QueueLog::recover(shared, spec.clone(), Arc::clone(&listener), Ending::PowerCut)?;
+        let new = QueueLog::recover(shared, Arc::clone(spec), Arc::clone(&listener), Ending::PowerCut)?;
         let mut log = self.log.write();
         new.committer.inherit(&old.committer);
-        for partition in 0..spec.partitions {
+        for partition in 0..spec.partitions() {
             if let (Some(old), Some(mut new)) = (old.state.partition(partition), new.state.partition(partition)) {
                 new.inherit(&old);
             }
@@ -113,7 +115,7 @@ impl QueueHandle {
         old.state.close_files();
         tracing::info!(queue = spec.name, "the log is reopened and accepts writes");
         // Recovery may have found messages of the failed group.
-        (0..spec.partitions).for_each(|partition| listener.committed(partition));
+        (0..spec.partitions()).for_each(|partition| listener.committed(partition));
         Ok(())
     }
 
@@ -143,7 +145,7 @@ impl QueueHandle {
             return Err(StoreError::Closed);
         }
         let log = self.log();
-        let partitions = log.state.spec.partitions;
+        let partitions = log.state.spec.partitions();
         if (0..partitions).contains(&partition) { Ok(log) } else { Err(StoreError::NoSuchPartition { partition, partitions }) }
     }
 
@@ -206,6 +208,13 @@ impl QueueStore for QueueHandle {
 
     fn set_share(&self, partitions: i16) {
         self.log().committer.set_share(partitions);
+    }
+
+    fn reconfigure(&self, spec: QueueSpec, former: Option<FormerTtl>) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(std::future::ready(self.log_of(0).map(|log| {
+            log.committer.grow(spec.partitions);
+            log.state.spec.update(&spec, former);
+        })))
     }
 
     fn truncate(&self) -> BoxFuture<'_, Result<(), StoreError>> {

@@ -20,7 +20,9 @@ use super::segments::Segments;
 use super::shared::Shared;
 use super::source::Source;
 use crate::disk::DiskFile;
-use crate::store::{MissingReason, QueueSpec};
+use crate::live_spec::LiveSpec;
+use crate::per_partition::PerPartition;
+use crate::store::MissingReason;
 use crate::tails::Tail;
 
 /// How many damaged positions are remembered, so that each is reported once.
@@ -29,14 +31,14 @@ const MAX_DAMAGES: usize = 10_000;
 /// The writer publishes to it, retention trims it and readers query it. None of its locks is held during I/O.
 #[derive(Debug)]
 pub(super) struct LogState {
-    pub(super) spec: QueueSpec,
+    pub(super) spec: Arc<LiveSpec>,
     pub(super) dir: PathBuf,
     pub(super) shared: Arc<Shared>,
     pub(super) segments: Segments,
     pub(super) health: Health,
     /// Unique in this store, so that a reopened log does not see the cache entries of its predecessor.
     number: u64,
-    partitions: Box<[Mutex<Partition>]>,
+    partitions: PerPartition<Mutex<Partition>>,
     live_bytes: Arc<AtomicU64>,
     last_step: Mutex<LogPosition>,
     was_read_cold: AtomicBool,
@@ -44,7 +46,7 @@ pub(super) struct LogState {
 }
 
 impl LogState {
-    pub(super) fn new(spec: QueueSpec, number: u64, dir: PathBuf, shared: Arc<Shared>, recovered: &Recovered) -> Self {
+    pub(super) fn new(spec: Arc<LiveSpec>, number: u64, dir: PathBuf, shared: Arc<Shared>, recovered: &Recovered) -> Self {
         shared.counters.add(|c| &c.damaged_blocks, recovered.damages.len() as u64);
         let live_bytes = Arc::default();
         Self {
@@ -63,7 +65,11 @@ impl LogState {
     }
 
     pub(super) fn partition(&self, partition: i16) -> Option<MutexGuard<'_, Partition>> {
-        self.partitions.get(usize::try_from(partition).ok()?).map(Mutex::lock)
+        self.partitions.get(partition).map(Mutex::lock)
+    }
+
+    pub(super) fn grow(&self, partitions: i16) {
+        self.partitions.grow(partitions, || Mutex::new(Partition::found(PartitionMark::default(), Arc::clone(&self.live_bytes))));
     }
 
     pub(super) fn mark(&self, partition: i16) -> PartitionMark {
@@ -72,7 +78,7 @@ impl LogState {
 
     /// The marks of all partitions that ever had a message.
     pub(super) fn marks(&self) -> Vec<(i16, PartitionMark)> {
-        (0..self.spec.partitions).map(|p| (p, self.mark(p))).filter(|(_, mark)| *mark != PartitionMark::default()).collect()
+        (0..self.spec.partitions()).map(|p| (p, self.mark(p))).filter(|(_, mark)| *mark != PartitionMark::default()).collect()
     }
 
     /// The size of all messages that are not trimmed.
@@ -82,7 +88,7 @@ impl LogState {
 
     /// Trims that are not on the disk yet.
     pub(super) fn unsaved_trims(&self) -> Vec<(i16, Trim)> {
-        let all = (0..self.spec.partitions).filter_map(|p| Some((p, self.partition(p)?)));
+        let all = (0..self.spec.partitions()).filter_map(|p| Some((p, self.partition(p)?)));
         all.filter(|(_, p)| p.mark.trim.number > p.durable_trim).map(|(p, partition)| (p, partition.mark.trim)).collect()
     }
 
@@ -101,7 +107,7 @@ impl LogState {
     }
 
     pub(super) fn is_expired(&self, arrival_ms: i64, now_ms: i64) -> bool {
-        now_ms.saturating_sub(arrival_ms) > self.spec.ttl_ms
+        arrival_ms < self.spec.expired_before(now_ms)
     }
 
     /// Trims an expired block in memory, if it is the first of its partition.

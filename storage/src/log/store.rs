@@ -172,7 +172,7 @@ impl Core {
         let mut ending = self.shared.index.ending_of(spec.uid);
         if let Some(queue) = slot.remove(&spec.name) {
             let state = queue.state();
-            if state.spec == spec && !state.health.is_poisoned() {
+            if state.spec.snapshot() == spec && !state.health.is_poisoned() {
                 queue.committer().set_listener(listener);
                 slot.insert(spec.name, Arc::clone(&queue));
                 return Ok(queue);

@@ -23,6 +23,7 @@ use hqueue_protocol::stored::{PutBatch, StoredSlice, TopicTable};
 use uuid::Uuid;
 
 pub use self::error::StoreError;
+use crate::live_spec::FormerTtl;
 
 /// What a store has to know of a queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -168,6 +169,13 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
     /// So many of the queue's partitions are in this store; before the first word, all. The limit of the queue's size counts here in that
     /// proportion.
     fn set_share(&self, partitions: i16);
+
+    /// Applies a new TTL, size limit and partition count without interrupting appends or reads. Partitions are never removed, and the
+    /// [share](Self::set_share) stays the same fraction until it is set again. Nothing is stored: pass `former` again after each open.
+    fn reconfigure(&self, spec: QueueSpec, _former: Option<FormerTtl>) -> BoxFuture<'_, Result<(), StoreError>> {
+        let reason = format!("the store of queue {} does not support it", spec.name);
+        Box::pin(std::future::ready(Err(StoreError::Remote { what: "altering a queue", reason, retryable: false })))
+    }
 
     /// Removes all messages of all partitions, durably. Ids go on rising.
     fn truncate(&self) -> BoxFuture<'_, Result<(), StoreError>>;

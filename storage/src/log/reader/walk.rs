@@ -131,7 +131,7 @@ impl<'a> Walk<'a> {
             directory: None,
             directory_bytes: 0,
             directories_end: LogPosition::default(),
-            wants_window: access == Access::Bodies && log.spec.partitions == 1,
+            wants_window: access == Access::Bodies && log.spec.partitions() == 1,
             can_skip: true,
         }))
     }
@@ -164,7 +164,7 @@ impl<'a> Walk<'a> {
                 }
             }
             // The first block is often the only one that is needed, and is not worth a directory.
-            if self.walked > 0 && self.log.spec.partitions > 1 && self.skip_other_partitions()? {
+            if self.walked > 0 && self.log.spec.partitions() > 1 && self.skip_other_partitions()? {
                 continue;
             }
             let Some(header) = self.block_here()? else {

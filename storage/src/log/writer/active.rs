@@ -54,7 +54,7 @@ impl ActiveSegment {
         dir.sync().map_err(|error| Failure::Uncertain(format!("sync of {}: {error}", log.dir.display())))?;
         log.shared.manifest.record(&log.spec.name, log.spec.uid, Expected { newest: epoch, ..Expected::default() });
         log.shared.files.keep(log.file_key(epoch), file);
-        let segment = Segment::new(log.spec.uid, epoch, path, header.data_start, Some(SegmentIndex::new(log.spec.partitions)));
+        let segment = Segment::new(log.spec.uid, epoch, path, header.data_start, Some(SegmentIndex::new(log.spec.partitions())));
         segment.set_file_len(spare.len.max(header.data_start));
         Ok(Self { segment: Arc::new(segment), end: header.data_start })
     }

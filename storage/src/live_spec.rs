@@ -1,0 +1,84 @@
+//! The settings of an open queue, which [`QueueStore::reconfigure`](crate::store::QueueStore::reconfigure) changes.
+
+use std::sync::atomic::{AtomicI16, Ordering};
+
+use parking_lot::RwLock;
+use uuid::Uuid;
+
+use crate::store::{QueueSpec, SizeLimit};
+
+/// A shorter TTL that applied earlier. Messages that expired under it stay expired.
+///
+/// A bare cutoff time would expire new messages on arrival if the clock that computed it was far ahead.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FormerTtl {
+    pub ttl_ms: i64,
+    /// When it was replaced, in milliseconds since 1970 UTC.
+    pub until_ms: i64,
+}
+
+/// A [`QueueSpec`] that can be updated through a shared reference.
+#[derive(Debug)]
+pub struct LiveSpec {
+    pub name: String,
+    pub uid: Uuid,
+    partitions: AtomicI16,
+    retention: RwLock<Retention>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Retention {
+    ttl_ms: i64,
+    former: Option<FormerTtl>,
+    limit: Option<SizeLimit>,
+}
+
+impl LiveSpec {
+    #[must_use]
+    pub fn new(QueueSpec { name, uid, partitions, ttl_ms, limit }: QueueSpec) -> Self {
+        Self { name, uid, partitions: partitions.into(), retention: RwLock::new(Retention { ttl_ms, former: None, limit }) }
+    }
+
+    pub fn partitions(&self) -> i16 {
+        self.partitions.load(Ordering::Acquire)
+    }
+
+    pub fn ttl_ms(&self) -> i64 {
+        self.retention.read().ttl_ms
+    }
+
+    pub fn limit(&self) -> Option<SizeLimit> {
+        self.retention.read().limit
+    }
+
+    /// Messages that arrived before the returned time have expired.
+    pub fn expired_before(&self, now_ms: i64) -> i64 {
+        let Retention { ttl_ms, former, .. } = *self.retention.read();
+        let earlier = former.map_or(i64::MIN, |former| former.until_ms.min(now_ms).saturating_sub(former.ttl_ms));
+        now_ms.saturating_sub(ttl_ms).max(earlier)
+    }
+
+    pub fn snapshot(&self) -> QueueSpec {
+        let Retention { ttl_ms, limit, .. } = *self.retention.read();
+        QueueSpec { name: self.name.clone(), uid: self.uid, partitions: self.partitions(), ttl_ms, limit }
+    }
+
+    /// The store must be ready to serve the added partitions.
+    pub fn update(&self, spec: &QueueSpec, former: Option<FormerTtl>) {
+        *self.retention.write() = Retention { ttl_ms: spec.ttl_ms, former, limit: spec.limit };
+        self.partitions.fetch_max(spec.partitions, Ordering::AcqRel);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_cutoff_stands_still_until_the_longer_ttl_reaches_it() {
+        let spec = QueueSpec { name: "q".to_owned(), uid: Uuid::nil(), partitions: 1, ttl_ms: 100, limit: None };
+        let live = LiveSpec::new(spec.clone());
+        live.update(&spec, Some(FormerTtl { ttl_ms: 10, until_ms: 1000 }));
+        assert_eq!([500, 1000, 1050, 1090, 1200].map(|now| live.expired_before(now)), [490, 990, 990, 990, 1100]);
+    }
+}
