@@ -57,6 +57,10 @@ pub enum ErrorCode {
     Busy,
     /// The broker could not do it; its log says more. Also any code that this version does not know.
     Failed,
+    /// The broker requires TLS or credentials, or does not accept these.
+    Unauthenticated,
+    /// The caller lacks a grant for this.
+    Forbidden,
 }
 
 impl Error {
@@ -115,6 +119,8 @@ impl From<TErrorCode> for ErrorCode {
             TErrorCode::OFFLINE => Self::Offline,
             TErrorCode::NO_SPACE => Self::NoSpace,
             TErrorCode::BUSY => Self::Busy,
+            TErrorCode::UNAUTHENTICATED => Self::Unauthenticated,
+            TErrorCode::FORBIDDEN => Self::Forbidden,
             _ => Self::Failed,
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_coordination::zookeeper::{DEFAULT_SESSION_TIMEOUT, ZooKeeperOptions};
-use hqueue_protocol::client::{ClientOptions, RpcClient};
+use hqueue_protocol::client::{ClientOptions, Credentials, RpcClient};
 use hqueue_protocol::names::QueueName;
 use tokio::time::{Instant, timeout_at};
 
@@ -32,6 +32,7 @@ pub struct HQueue {
 #[derive(Clone, Debug)]
 struct Brokers {
     options: ClientOptions,
+    credentials: Credentials,
     /// Where they meet, if they are found there.
     cluster: Option<Arc<Cluster>>,
 }
@@ -80,8 +81,25 @@ impl HQueue {
 
     /// As [`connect`](Self::connect), with options.
     pub async fn connect_with(url: &str, options: ConnectOptions) -> Result<Self, Error> {
+        Self::connect_secured(url, options, Credentials::default()).await
+    }
+
+    /// As [`connect_with`](Self::connect_with), with TLS and a token or client certificate for every connection to a broker.
+    ///
+    /// ```no_run
+    /// use hqueue::tls::{Roots, TlsConnector};
+    /// use hqueue::{ConnectOptions, Credentials, HQueue};
+    ///
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let connector = TlsConnector::new(Roots::from_file("ca.pem")?, None)?;
+    /// let credentials = Credentials::tls(connector).with_token(std::env::var("HQUEUE_TOKEN")?);
+    /// let hqueue = HQueue::connect_secured("broker.example:9190", ConnectOptions::default(), credentials).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub async fn connect_secured(url: &str, options: ConnectOptions, credentials: Credentials) -> Result<Self, Error> {
         let deadline = Instant::now() + options.connect_timeout;
-        let brokers = Brokers::find(url, options, deadline).await?;
+        let brokers = Brokers::find(url, options, credentials, deadline).await?;
         let client = brokers.client();
         match timeout_at(deadline, client.local_address()).await {
             Ok(connected) => connected?,
@@ -122,7 +140,7 @@ impl HQueue {
 }
 
 impl Brokers {
-    async fn find(url: &str, options: ConnectOptions, deadline: Instant) -> Result<Self, Error> {
+    async fn find(url: &str, options: ConnectOptions, credentials: Credentials, deadline: Instant) -> Result<Self, Error> {
         let ConnectOptions { connect_timeout, session_timeout, zookeeper_auth } = options;
         let (addresses, cluster) = match url::parse(url)? {
             Way::Brokers(addresses) => (addresses, None),
@@ -132,14 +150,15 @@ impl Brokers {
                 (Vec::new(), Some(Arc::new(Cluster::join(zookeeper, deadline).await?)))
             }
         };
-        Ok(Self { options: ClientOptions { connect_timeout, ..ClientOptions::new(addresses) }, cluster })
+        Ok(Self { options: ClientOptions { connect_timeout, ..ClientOptions::new(addresses) }, credentials, cluster })
     }
 
     fn client(&self) -> RpcClient {
-        match &self.cluster {
+        let client = match &self.cluster {
             None => RpcClient::new(self.options.clone()),
             Some(cluster) => RpcClient::following(Cluster::addresses(cluster), &self.options),
-        }
+        };
+        client.with_credentials(self.credentials.clone())
     }
 
     /// Why nobody was reached in time.

@@ -176,8 +176,10 @@ mod scan;
 mod subscriber;
 mod url;
 
+pub use hqueue_protocol::client::Credentials;
 pub use hqueue_protocol::id::{BadMessageId, MessageId};
 pub use hqueue_protocol::position::{BadPosition, Position};
+pub use hqueue_protocol::tls;
 
 pub use self::admin::{
     Admin, BrokerStatus, CallDetails, ClusterReport, ClusterStatus, Explanation, MessageStanding, PartitionReport,

@@ -26,6 +26,9 @@ pub(crate) fn parse(url: &str) -> Result<Way, Error> {
     match scheme.to_ascii_lowercase().as_str() {
         "hqueue" => addresses(rest.trim_end_matches('/')).map(Way::Brokers).map_err(|why| wrong(&why)),
         "zk" => ZooKeeperOptions::parse(rest).map(Way::ZooKeeper).map_err(|error| wrong(&error.to_string())),
+        "tls" => {
+            Err(wrong("TLS to brokers is set apart from the URL; use host:port with --tls-ca, --tls or the SDK's Credentials"))
+        }
         _ => Err(wrong(&format!("unknown scheme {scheme:?}; {FORMS}"))),
     }
 }
@@ -77,6 +80,7 @@ mod tests {
             ("127.0.0.1", "hqueue://host:port"),
             ("a:2181/hqueue", "zk://host:port"),
             ("http://x:1", "\"http\""),
+            ("tls://x:1", "--tls-ca"),
             ("hqueue://", "\"\""),
             ("hqueue://a", "\"a\""),
             ("hqueue://a:0", "a:0"),

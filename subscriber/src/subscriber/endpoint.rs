@@ -13,6 +13,7 @@ pub(super) struct Endpoint {
     pub(super) advertised: Option<String>,
     /// `None`: the subscription's option applies.
     pub(super) connections: Option<u16>,
+    pub(super) is_tls: bool,
 }
 
 impl Endpoint {
@@ -29,6 +30,6 @@ impl Endpoint {
         if let Some(ip) = address.parse::<SocketAddr>().ok().map(|a| a.ip()).filter(std::net::IpAddr::is_unspecified) {
             tracing::warn!(subscriber, %ip, "this address cannot be reached by a broker: advertise another");
         }
-        Ok(address)
+        Ok(if self.is_tls { format!("tls://{address}") } else { address })
     }
 }

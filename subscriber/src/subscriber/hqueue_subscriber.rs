@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use hqueue_metadata::MAX_CONNECTIONS;
 use hqueue_protocol::client::RpcClient;
-use hqueue_protocol::server::{Server, ServerOptions};
+use hqueue_protocol::server::{Plaintext, Server, ServerOptions, ServerSecurity};
+use hqueue_protocol::tls::TlsAcceptor;
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -50,6 +51,7 @@ pub struct HQueueSubscriber {
     advertised: Option<String>,
     connections: Option<u16>,
     order: Option<DeliveryOrder>,
+    tls: Option<TlsAcceptor>,
     running: Option<Running>,
 }
 
@@ -86,6 +88,7 @@ impl HQueueSubscriber {
             advertised: None,
             connections: None,
             order: None,
+            tls: None,
             running: None,
         }
     }
@@ -120,6 +123,14 @@ impl HQueueSubscriber {
         self
     }
 
+    /// Serves TLS only, and registers a `tls://` address. The certificate must be valid for the host that is
+    /// [advertised](Self::advertise). With [`ClientAuth::Brokers`](crate::tls::ClientAuth::Brokers), nobody else can push.
+    #[must_use]
+    pub fn tls(mut self, acceptor: TlsAcceptor) -> Self {
+        self.tls = Some(acceptor);
+        self
+    }
+
     /// Begins to listen and registers. When this returns the broker knows the subscriber and will call it; with `zk://` the nodes are
     /// written, and brokers see them within moments. Does nothing if it runs.
     ///
@@ -137,7 +148,8 @@ impl HQueueSubscriber {
         }
         let listener = self.bind().await?;
         let bound = listener.local_addr().map_err(|error| cannot_listen("a port", &error))?;
-        let endpoint = Endpoint { bound, advertised: self.advertised.clone(), connections: self.connections };
+        let endpoint =
+            Endpoint { bound, advertised: self.advertised.clone(), connections: self.connections, is_tls: self.tls.is_some() };
         let calls = TaskTracker::new();
         let service = SubscriberService::new(
             self.subscription.name.clone(),
@@ -147,6 +159,7 @@ impl HQueueSubscriber {
         );
         let options = ServerOptions { stop_grace: STOP_GRACE, ..ServerOptions::default() };
         let server = Server::new(options, Arc::new(service)).map_err(|error| Error::Invalid(error.to_string()))?;
+        let server = self.secure(server, &endpoint).await?;
         let (leave, close) = (CancellationToken::new(), CancellationToken::new());
         let stop = close.clone();
         let server = tokio::spawn(async move {
@@ -171,6 +184,19 @@ impl HQueueSubscriber {
         abandoned.disarm();
         self.running = Some(running);
         Ok(())
+    }
+
+    async fn secure(&self, server: Server, endpoint: &Endpoint) -> Result<Server, Error> {
+        let Some(acceptor) = &self.tls else { return Ok(server) };
+        let address = endpoint.address(&self.client, &self.subscription.name).await?;
+        if !acceptor.certificate().is_valid_for(&address) {
+            return Err(Error::Invalid(format!(
+                "the subscriber's certificate is not valid for {address}; advertise a host that it lists"
+            )));
+        }
+        let mut security = ServerSecurity::new(acceptor.clone());
+        security.plaintext = Plaintext::Close;
+        Ok(server.secured(security))
     }
 
     async fn store_ordering(&self) -> Result<(), Error> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use hqueue_protocol::rpc::{ConsumeMessages, Method};
-use hqueue_protocol::server::{Call, Reply, ReplyFuture, Service};
+use hqueue_protocol::server::{Call, Reply, ReplyFuture, Service, Session};
 use hqueue_protocol::wire::binary::Binary;
 use hqueue_protocol::wire::{Encoding, Kind, Protocol, skip};
 use tokio_util::task::TaskTracker;
@@ -41,6 +41,12 @@ impl SubscriberService {
 }
 
 impl Service for SubscriberService {
+    /// The handshake has already decided who may call.
+    fn open(self: Arc<Self>, session: &Session) -> Option<Arc<dyn Service>> {
+        session.set_authenticated();
+        None
+    }
+
     fn overlaps(&self, _: &[u8]) -> bool {
         false
     }
