@@ -9,10 +9,11 @@ use hqueue_coordination::embedded::{EmbeddedCoordinator, JOURNAL_NAME};
 use hqueue_coordination::zookeeper::ZooKeeperCoordinator;
 use hqueue_coordination::{NodeKind, SharedCoordinator};
 use hqueue_metadata::{BrokerRecord, MetadataStore, Record, paths};
+use hqueue_protocol::dial::{AllowList, DialOptions};
 use hqueue_protocol::server::{Server, ServerOptions};
 use hqueue_storage::disk::{Disk, RealDisk};
 use hqueue_storage::store::MessageStore;
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpSocket;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -73,8 +74,8 @@ impl Broker {
         identity::check(&metadata, &folder, own).await?;
         let store = open_store(&options, &memory.plan, &folder, &metadata, &name, disk).await?;
         // Bound early to learn the port, which is advertised before it accepts connections.
-        let socket = bind(options.listen)?;
-        let address = socket.local_addr().map_err(|error| StartError::Listen { address: options.listen, error })?;
+        let (socket, address) = bind(options.listen)?;
+        let (http_socket, http_address) = options.http.map(bind).transpose()?.unzip();
         let identity = BrokerIdentity { name: name.clone(), address: advertised(&options, address).await? };
         let placement = if own {
             let record = BrokerRecord::new(identity.address.clone(), Moment::now().0);
@@ -83,7 +84,8 @@ impl Broker {
         } else {
             join(&coordinator, &folder, &name, &identity.address, store.is_remote(), &scope).await
         };
-        let services = Services::start(identity, metadata, Arc::clone(&store), placement, &memory, &scope).await?;
+        let push = push_dial(&process, [Some(address), http_address, identity.address.parse().ok()]);
+        let services = Services::start(identity, metadata, Arc::clone(&store), placement, &memory, push, &scope).await?;
         services.reconciler.loaded(LISTEN_DELAY).await;
         for path in folder.unknown_queues(|name| services.registry.contains(name)) {
             tracing::warn!(
@@ -106,7 +108,7 @@ impl Broker {
         // Both ports are opened before any client is served, so that a port in use fails the start.
         let listener = socket.listen(BACKLOG).map_err(|error| StartError::Listen { address, error })?;
         let close_listeners = CancellationToken::new();
-        let (http, http_address) = serve_http(options.http, Arc::clone(&source), &close_listeners)?;
+        let http = serve_http(http_socket.zip(http_address), Arc::clone(&source), &close_listeners)?;
         let closed = close_listeners.clone().cancelled_owned();
         let server = tokio::spawn(async move {
             server.run(listener, closed).await;
@@ -223,28 +225,30 @@ fn open_embedded(folder: &DataFolder, disk: Arc<dyn Disk>) -> Result<EmbeddedCoo
 /// Connections that wait to be accepted. With the usual 128 a burst of clients meets dropped SYNs, which they repeat a second later.
 const BACKLOG: u32 = 1024;
 
-fn bind(address: SocketAddr) -> Result<TcpSocket, StartError> {
+fn bind(address: SocketAddr) -> Result<(TcpSocket, SocketAddr), StartError> {
     let failed = |error| StartError::Listen { address, error };
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }.map_err(failed)?;
     // A broker that is started anew gets its port although old connections linger.
     socket.set_reuseaddr(true).map_err(failed)?;
     socket.bind(address).map_err(failed)?;
-    Ok(socket)
+    let bound = socket.local_addr().map_err(failed)?;
+    Ok((socket, bound))
 }
 
-fn listen(address: SocketAddr) -> Result<(TcpListener, SocketAddr), StartError> {
-    let failed = |error| StartError::Listen { address, error };
-    let listener = bind(address)?.listen(BACKLOG).map_err(failed)?;
-    let bound = listener.local_addr().map_err(failed)?;
-    Ok((listener, bound))
+/// How subscribers are dialed. `own` are the addresses at which this broker is reached.
+fn push_dial(process: &ProcessOptions, own: [Option<SocketAddr>; 3]) -> DialOptions {
+    let allow = own.into_iter().flatten().fold(AllowList::new(process.push_allow.clone()), AllowList::deny_own);
+    let mut dial = DialOptions::default();
+    dial.allow = Some(Arc::new(allow));
+    dial
 }
 
 fn serve_http(
-    address: Option<SocketAddr>,
+    bound: Option<(TcpSocket, SocketAddr)>,
     source: Arc<MetricsSource>,
     stop: &CancellationToken,
-) -> Result<(Option<JoinHandle<()>>, Option<SocketAddr>), StartError> {
-    let Some(address) = address else { return Ok((None, None)) };
-    let (listener, bound) = listen(address)?;
-    Ok((Some(tokio::spawn(http::serve(listener, source, stop.clone()))), Some(bound)))
+) -> Result<Option<JoinHandle<()>>, StartError> {
+    let Some((socket, address)) = bound else { return Ok(None) };
+    let listener = socket.listen(BACKLOG).map_err(|error| StartError::Listen { address, error })?;
+    Ok(Some(tokio::spawn(http::serve(listener, source, stop.clone()))))
 }

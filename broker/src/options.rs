@@ -10,6 +10,7 @@ use hqueue_protocol::limits;
 use hqueue_storage::store::Durability;
 
 use hqueue_metadata::check_address;
+use hqueue_protocol::dial::AllowRule;
 
 /// Where brokers meet.
 #[derive(Clone, Debug)]
@@ -79,6 +80,8 @@ pub struct ProcessOptions {
     pub memory_limit: Option<usize>,
     /// Returns how many log lines the process has dropped, for `/metrics`.
     pub dropped_log_lines: Option<fn() -> u64>,
+    /// The destinations that the broker may push to. Empty allows all.
+    pub push_allow: Vec<AllowRule>,
 }
 
 pub const DEFAULT_TAIL_CACHE: usize = 192 << 20;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use hqueue_coordination::CoordinationError;
 use hqueue_metadata::{MetadataStore, paths};
+use hqueue_protocol::dial::DialOptions;
 use hqueue_storage::admin::StoreAdmin;
 
 use crate::api::{Api, BrokerIdentity};
@@ -34,6 +35,7 @@ impl Services {
         store: Arc<dyn StoreAdmin>,
         placement: Placement,
         memory: &MemoryBudgets,
+        push: DialOptions,
         scope: &TaskScope,
     ) -> Result<Self, CoordinationError> {
         retry_startup(|| metadata.create_node(paths::QUEUES, &[])).await?;
@@ -41,9 +43,11 @@ impl Services {
         let router = Arc::new(Router::new(Arc::clone(&registry), placement.clone(), Lease::new(&**metadata.coordinator())));
         let checkpoints = Arc::new(CheckpointUpdater::new(Arc::clone(metadata.coordinator()), scope.clone()));
         let dead_letters = Arc::new(DeadLetters::new(Arc::clone(&registry), Arc::clone(&router), metadata.clone()));
+        let allow = push.allow.clone().unwrap_or_default();
         let subscriptions =
-            SubscriptionFactory::new(Arc::clone(&checkpoints), dead_letters, Arc::clone(&memory.deliveries), scope.clone());
-        let api = Arc::new(Api::new(identity, &metadata, &registry, &router, &store, &checkpoints, &memory.replies, scope));
+            SubscriptionFactory::new(Arc::clone(&checkpoints), dead_letters, Arc::clone(&memory.deliveries), push, scope.clone());
+        let api =
+            Arc::new(Api::new(identity, &metadata, &registry, &router, &store, &checkpoints, &memory.replies, allow, scope));
         let reconciler = Reconciler::start(metadata, Arc::clone(&registry), store, placement, subscriptions, scope.clone());
         Ok(Self { api, reconciler, registry, router, checkpoints })
     }

@@ -83,6 +83,13 @@ pub(crate) fn address(text: &str) -> Result<String, String> {
     Err("expected an address as HOST:PORT, such as 10.0.0.5:9500, consumer.example:9500 or [::1]:9500, with a port from 1 to 65535".to_owned())
 }
 
+/// The address of a subscriber's Thrift server.
+pub(crate) fn endpoint(text: &str) -> Result<String, String> {
+    let (is_tls, rest) = hqueue_protocol::dial::split_tls(trim(text));
+    let rest = address(rest).map_err(|expected| format!("{expected}, or tls://HOST:PORT"))?;
+    Ok(if is_tls { format!("tls://{rest}") } else { rest })
+}
+
 /// The name of a queue that is there.
 pub(crate) fn queue(text: &str) -> Result<String, String> {
     QueueName::parse(text).map(|_| text.to_owned()).map_err(|error| error.to_string())

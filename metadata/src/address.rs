@@ -2,6 +2,7 @@
 
 use std::net::Ipv6Addr;
 
+use hqueue_protocol::dial::split_tls;
 use hqueue_protocol::generated::TRegistration;
 use serde::{Deserialize, Serialize};
 
@@ -34,7 +35,12 @@ pub fn check_address(address: &str) -> Result<(), String> {
     if is_address(address) || bracketed() { Ok(()) } else { Err(format!("invalid address {address:?}: expected host:port")) }
 }
 
-/// The payload of an `address` node: JSON, or plain `host:port`.
+/// Validates the address of a subscriber's Thrift server: `host:port` or `tls://host:port`.
+pub fn check_endpoint(address: &str) -> Result<(), String> {
+    check_address(split_tls(address).1).map_err(|_| format!("invalid address {address:?}: expected host:port or tls://host:port"))
+}
+
+/// The payload of an `address` node: JSON, or plain `[tls://]host:port`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddressRecord {
     pub address: String,
@@ -44,6 +50,7 @@ pub struct AddressRecord {
     pub protocol: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connections: Option<Connections>,
+    /// Decoding adds `tls://` to the address if this is set.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tls: bool,
     /// The id that `unsubscribe` takes. A hand-written registration has none, and is identified by its session.
@@ -77,10 +84,10 @@ impl AddressRecord {
 
     fn validated(mut self) -> Result<Self, String> {
         self.address = self.address.trim().to_owned();
-        check_address(&self.address)?;
+        check_endpoint(&self.address)?;
         self.dialect()?;
         if self.tls {
-            return Err("the address asks for TLS, which brokers do not support for endpoints".to_owned());
+            self.address = format!("tls://{}", split_tls(&self.address).1);
         }
         Ok(self)
     }

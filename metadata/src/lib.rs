@@ -20,7 +20,7 @@ mod subscription;
 mod tests;
 mod topics;
 
-pub use address::{AddressRecord, MAX_CONNECTIONS, check_address, is_address};
+pub use address::{AddressRecord, MAX_CONNECTIONS, check_address, check_endpoint, is_address};
 pub use assignment::Assignment;
 pub use checkpoint::Checkpoint;
 pub use cluster::{BrokerRecord, MarkRecord, OwnerRecord, StoreKind, is_balancer_on};

@@ -68,6 +68,13 @@ fn hand_written_payloads_are_read_as_meant() {
 }
 
 #[test]
+fn an_address_asks_for_tls_by_scheme_or_by_field() {
+    for text in ["tls://h:1", r#"{"address":"h:1","tls":true}"#, r#"{"address":"tls://h:1","tls":true}"#] {
+        assert_eq!(AddressRecord::from_payload(text.as_bytes()).unwrap().address, "tls://h:1");
+    }
+}
+
+#[test]
 fn invalid_payloads_name_the_problem() {
     let address = |text: &str| AddressRecord::from_payload(text.as_bytes()).unwrap_err();
     let assignment = |text: &str| Assignment::from_payload(text.as_bytes(), 4).unwrap_err();
@@ -84,7 +91,7 @@ fn invalid_payloads_name_the_problem() {
         (address("{broken"), "cannot be read"),
         (address(r#"{"address":"h:1","transport":"x"}"#), "transport"),
         (address(r#"{"address":"h:1","connections":0}"#), "for connections"),
-        (address(r#"{"address":"h:1","tls":true}"#), "TLS"),
+        (address("ssl://h:1"), "tls://host:port"),
         (TopicsRecord::from_payload(b"\xff").unwrap_err(), "UTF-8"),
         (TopicsRecord::from_payload(b"a,b").unwrap_err(), "cannot be read"),
         (TopicsRecord::from_payload(br#"[""]"#).unwrap_err(), "0 bytes"),

@@ -26,6 +26,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use hqueue_metadata::MetadataStore;
+use hqueue_protocol::dial::AllowList;
 use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::admin::StoreAdmin;
 
@@ -95,12 +96,13 @@ impl Api {
         store: &Arc<dyn StoreAdmin>,
         checkpoints: &Arc<CheckpointUpdater>,
         replies: &Arc<ReplyBudget>,
+        allow: Arc<AllowList>,
         scope: &TaskScope,
     ) -> Self {
         let placement = router.placement();
         let (metadata, registry, router) = (|| metadata.clone(), || Arc::clone(registry), || Arc::clone(router));
         let (store, checkpoints) = (|| Arc::clone(store), || Arc::clone(checkpoints));
-        let records = Arc::new(SubscriberRecords::new(metadata(), registry(), placement.clone(), scope.clone()));
+        let records = Arc::new(SubscriberRecords::new(metadata(), registry(), placement.clone(), allow, scope.clone()));
         let records = || Arc::clone(&records);
         let positions = Arc::new(Positions::new(metadata(), registry(), router(), records(), checkpoints()));
         let registrations =

@@ -91,6 +91,7 @@ impl Registrations {
         let (queue, request, id) = (self.registry.find(&args.queue_name).await?, args.registration, fastrand::i64(1..));
         let name = check_name(request.subscriber.as_deref().unwrap_or_default())?;
         let address = AddressRecord::from_registration(&request, id).map_err(Refusal::invalid)?;
+        self.records.check_endpoint(&address.address)?;
         let from = parse_position(request.start_position.as_deref())?;
         let mut overrides = BTreeMap::new();
         for (partition, text) in request.partition_start_positions.unwrap_or_default() {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue_coordination::{Claim, Node, Observed, claim};
 use hqueue_metadata::{MetadataStore, SubscriptionRecord, paths};
+use hqueue_protocol::dial::AllowList;
 use hqueue_protocol::generated::TErrorCode;
 use tokio::sync::MutexGuard;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -45,6 +46,7 @@ pub(super) struct SubscriberRecords {
     metadata: MetadataStore,
     registry: Arc<QueueRegistry>,
     placement: Placement,
+    allow: Arc<AllowList>,
     scope: TaskScope,
 }
 
@@ -53,9 +55,16 @@ impl SubscriberRecords {
         metadata: MetadataStore,
         registry: Arc<QueueRegistry>,
         placement: Placement,
+        allow: Arc<AllowList>,
         scope: TaskScope,
     ) -> Self {
-        Self { metadata, registry, placement, scope }
+        Self { metadata, registry, placement, allow, scope }
+    }
+
+    /// Rejects a malformed `[tls://]host:port`, or one that the allow-list is certain to deny when it is dialed.
+    pub(super) fn check_endpoint(&self, address: &str) -> Result<(), Refusal> {
+        hqueue_metadata::check_endpoint(address).map_err(Refusal::invalid)?;
+        self.allow.check_name(address).map_err(|denied| Refusal::invalid(format!("cannot push to {address}: {denied}")))
     }
 
     pub(super) async fn lock<'a>(&'a self, queue: &'a Queue, name: &str) -> Result<SubscriberLock<'a>, Refusal> {

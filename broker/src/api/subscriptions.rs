@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_metadata::{OPTION_NAMES, OptionError, SubscriptionConfig, SubscriptionRecord, check_address, check_topics};
+use hqueue_metadata::{OPTION_NAMES, OptionError, SubscriptionConfig, SubscriptionRecord, check_topics};
 use hqueue_protocol::rpc;
 
 use super::RequestContext;
@@ -55,7 +55,7 @@ impl SubscriptionAdmin {
             options: SubscriptionConfig::for_new_subscription(),
             ..Default::default()
         };
-        record.addresses.iter().try_for_each(|address| check_address(address)).map_err(Refusal::invalid)?;
+        record.addresses.iter().try_for_each(|address| self.records.check_endpoint(address))?;
         apply_options(&mut record, &spec.options.unwrap_or_default()).map_err(Refusal::invalid)?;
         let _lock = self.records.lock(&queue, &name).await?;
         let is_fixed = !record.addresses.is_empty();

@@ -161,6 +161,7 @@ impl MetricsSource {
             "Connections closed because the peer did not speak Thrift",
             counters.foreign_peers(),
         );
+        count(registry, "tls_handshake_failures", "Failed TLS handshakes on the Thrift port", counters.failed_handshakes());
     }
 }
 

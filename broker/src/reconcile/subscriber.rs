@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{Node, Watched};
 use hqueue_metadata::{Record, SubscriptionRecord, TopicsRecord, paths};
+use hqueue_protocol::dial::DialOptions;
 use hqueue_protocol::id::MessageId;
 use tokio::time::{Instant, sleep_until};
 
@@ -37,6 +38,7 @@ pub struct SubscriptionFactory {
     dead_letters: SharedDeadLetterBox,
     budget: Arc<DeliveryBudget>,
     calls: Arc<CallLog>,
+    dial: DialOptions,
     scope: TaskScope,
 }
 
@@ -45,9 +47,10 @@ impl SubscriptionFactory {
         checkpoints: Arc<CheckpointUpdater>,
         dead_letters: SharedDeadLetterBox,
         budget: Arc<DeliveryBudget>,
+        dial: DialOptions,
         scope: TaskScope,
     ) -> Self {
-        Self { checkpoints, dead_letters, budget, calls: Arc::default(), scope }
+        Self { checkpoints, dead_letters, budget, calls: Arc::default(), dial, scope }
     }
 
     pub(super) const fn checkpoints(&self) -> &Arc<CheckpointUpdater> {
@@ -69,6 +72,7 @@ impl SubscriptionFactory {
             queue.unread.clone(),
             Calls::new(&self.calls),
             Arc::clone(&self.budget),
+            self.dial.clone(),
         )
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_metadata::{Connections, Ordering, ProtocolChoice, SubscriptionConfig, TransportChoice};
+use hqueue_protocol::dial::Dialer;
 use hqueue_protocol::endpoint::{EndpointMemory, EndpointOptions};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -92,7 +93,7 @@ impl Endpoint {
             address: spec.address.as_str().into(),
             closed: shared.scope.stop.child_token(),
             sender_exited: Notify::new(),
-            memory: Arc::default(),
+            memory: Arc::new(EndpointMemory::with_dialer(Dialer::new(&spec.address, shared.dial.clone()))),
             spec,
             shared,
         }

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use hqueue_metadata::SubscriptionConfig;
+use hqueue_protocol::dial::DialOptions;
 use hqueue_protocol::id::MessageId;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -50,6 +51,8 @@ pub struct SubscriptionShared {
     pub(super) window: Arc<Window>,
     pub(super) budget: Arc<DeliveryBudget>,
     pub(super) cache: CacheAccount,
+    /// TLS and the allow-list, for every connection to an endpoint.
+    pub(super) dial: DialOptions,
     filter: Mutex<TopicFilter>,
     queue_disabled: Arc<AtomicBool>,
     /// Set if the queue retains unread messages.
@@ -114,6 +117,7 @@ impl SubscriptionShared {
         unread: Option<Arc<Unread>>,
         calls: Calls,
         budget: Arc<DeliveryBudget>,
+        dial: DialOptions,
     ) -> Self {
         let now = Instant::now();
         Self {
@@ -139,6 +143,7 @@ impl SubscriptionShared {
             unread,
             calls,
             budget,
+            dial,
         }
     }
 

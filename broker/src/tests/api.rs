@@ -32,10 +32,18 @@ async fn start() -> (tempfile::TempDir, Arc<Api>, MetadataStore) {
     let store = Arc::new(SegmentStore::open(StoreOptions::new(dir.path()), Arc::new(SystemClock::default()), disk()).unwrap());
     let identity = BrokerIdentity { name: "test".to_owned(), address: "localhost:1".to_owned() };
     let memory = MemoryBudgets::new(None, &crate::Options::default());
-    let api = Services::start(identity, metadata.clone(), store, Placement::Standalone, &memory, &TaskScope::current())
-        .await
-        .unwrap()
-        .api;
+    let api = Services::start(
+        identity,
+        metadata.clone(),
+        store,
+        Placement::Standalone,
+        &memory,
+        Default::default(),
+        &TaskScope::current(),
+    )
+    .await
+    .unwrap()
+    .api;
     let spec = TQueueSpec { name: Some("q".into()), partitions: Some(2), ttl_seconds: Some(600), ..Default::default() };
     api.queues().create(client(), rpc::CreateQueueArgs { spec }).await.unwrap();
     (dir, api, metadata)

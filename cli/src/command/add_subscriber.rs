@@ -22,8 +22,8 @@ pub(crate) struct AddSubscriber {
     queue: String,
     #[arg(value_parser = values::subscriber)]
     subscriber: String,
-    /// Endpoints that serve HQueueSubscriberService. Partitions are divided among them.
-    #[arg(long = "address", value_name = "HOST:PORT[,HOST:PORT]", value_delimiter = ',', value_parser = values::address)]
+    /// Endpoints that serve HQueueSubscriberService, with a tls:// prefix for TLS. Partitions are divided among them.
+    #[arg(long = "address", value_name = "HOST:PORT[,HOST:PORT]", value_delimiter = ',', value_parser = values::endpoint)]
     addresses: Vec<String>,
     /// Only messages with exactly this topic. Can be repeated.
     #[arg(long = "topic", value_name = "T", value_parser = values::topic())]

@@ -8,6 +8,7 @@ use hqueue_broker::{
     Broker, Coordination, Durability, HBaseOptions, MESSAGE_BYTES_LIMIT, MIN_MEMORY_LIMIT, Options, ProcessOptions,
     SMALLEST_TAIL_CACHE, Store,
 };
+use hqueue_protocol::dial::AllowRule;
 use hqueue_protocol::size;
 
 use crate::failure::Failure;
@@ -51,6 +52,10 @@ pub(crate) struct Serving {
     /// memory, at most 2GiB]
     #[arg(long, value_name = "SIZE", value_parser = values::bytes::<usize>(MIN_MEMORY_LIMIT as i128, UNLIMITED))]
     memory_limit: Option<usize>,
+    /// Push only to these CIDRs, IP addresses and host patterns, such as 10.0.0.0/8 or *.example.com. Can be repeated or
+    /// comma-separated [default: any address]
+    #[arg(long, value_name = "RULE", value_delimiter = ',')]
+    push_allow: Vec<AllowRule>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -108,6 +113,7 @@ impl Serving {
         let mut process = ProcessOptions::default();
         process.memory_limit = self.memory_limit;
         process.dropped_log_lines = Some(crate::logging::dropped_lines);
+        process.push_allow.clone_from(&self.push_allow);
         Ok(process)
     }
 

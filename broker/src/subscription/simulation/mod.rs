@@ -168,6 +168,7 @@ impl Simulation {
             Some(Arc::clone(unread)),
             Calls::new(&Arc::default()),
             Arc::clone(&self.budget),
+            hqueue_protocol::dial::DialOptions::default(),
         )
     }
 
