@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use hqueue::{ConnectOptions, Error, HQueue};
 
+use crate::credentials::CredentialFlags;
 use crate::failure::Failure;
 use crate::shell::Session;
 
@@ -24,6 +25,8 @@ pub(crate) struct Connection {
     /// Output format.
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t = Format::Text)]
     pub(crate) format: Format,
+    #[command(flatten)]
+    pub(crate) credentials: CredentialFlags,
 }
 
 /// Not shown when the command is printed for debugging.
@@ -58,7 +61,7 @@ impl Connection {
     pub(crate) async fn make(&self) -> Result<HQueue, Failure> {
         let auth = self.zookeeper_auth.clone().map(|UserAndPassword(user, password)| (user, password));
         let options = ConnectOptions { connect_timeout: CONNECT_TIMEOUT, zookeeper_auth: auth, ..ConnectOptions::default() };
-        HQueue::connect_with(&self.connect, options).await.map_err(|error| match error {
+        HQueue::connect_secured(&self.connect, options, self.credentials.load()?).await.map_err(|error| match error {
             Error::Invalid(reason) => Failure::Usage(reason),
             other => other.into(),
         })

@@ -44,7 +44,12 @@ impl Failure {
 
 impl From<hqueue::Error> for Failure {
     fn from(error: hqueue::Error) -> Self {
-        Self::failed(error)
+        match error.code() {
+            Some(hqueue::ErrorCode::Unauthenticated) => {
+                Self::Failed(format!("{error} (see --tls-ca, --token-file and HQUEUE_TOKEN)"))
+            }
+            _ => Self::failed(error),
+        }
     }
 }
 

@@ -5,6 +5,7 @@ mod check;
 mod command;
 mod confirm;
 mod connection;
+mod credentials;
 mod failure;
 mod input;
 mod logging;

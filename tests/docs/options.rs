@@ -34,7 +34,7 @@ fn table() -> String {
     let broker = Broker::start();
     broker.create("q", 1);
     let help = run(["add_subscriber", "--help"], b"");
-    let options = options(help.text());
+    let options = options(help.text().split("TLS and authentication:").next().unwrap());
     assert!(options.len() >= 17, "{options:?}");
     let mut table = "| option | effect | default | values |\n|---|---|---|---|\n".to_owned();
     for Described { name, effect, default, choices } in options {

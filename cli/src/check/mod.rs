@@ -16,6 +16,7 @@ mod trials;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use hqueue_protocol::dial::{DialOptions, Dialer};
 use hqueue_protocol::duration::format;
 use hqueue_protocol::endpoint::{CallError, EndpointCaller, EndpointMemory, EndpointOptions};
 use hqueue_protocol::wire::{Dialect, Protocol, Transport};
@@ -34,6 +35,7 @@ const SECOND_THOUGHT: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug)]
 pub(crate) struct Plan {
     pub(crate) address: String,
+    pub(crate) dial: DialOptions,
     pub(crate) call_timeout: Duration,
     /// So many small messages in one call.
     pub(crate) batch: Option<u32>,
@@ -90,7 +92,7 @@ impl Plan {
 
     /// Finds out the dialect by an empty call. What is not answered with 0 is an error.
     async fn ask(&self, options: &EndpointOptions) -> Result<Found, Result<i32, CallError>> {
-        let memory = Arc::new(EndpointMemory::default());
+        let memory = self.memory();
         let mut caller = EndpointCaller::new(options.clone(), Arc::clone(&memory));
         let answer = caller.consume(&[]).await;
         // Once more, in the dialect that is known now, for how long it takes.
@@ -108,7 +110,8 @@ impl Plan {
     /// `slow`: how long an empty call takes, if that is too long for a broker's detection.
     async fn look_at(&self, found: Found, slow: Option<Duration>) -> Result<Subscriber, Stranger> {
         let Found { memory, caller, dialect, .. } = found;
-        let second_connection = SecondConnection::try_beside(&self.address, dialect, slow.unwrap_or_default()).await;
+        let second_connection =
+            SecondConnection::try_beside(&self.address, self.memory(), dialect, slow.unwrap_or_default()).await;
         // Neither of those two connections is good for more if the server serves one at a time.
         drop(caller);
         let mut caller = EndpointCaller::new(self.options(), memory);
@@ -139,6 +142,10 @@ impl Plan {
             follows: Vec::new(),
         };
         Ok(Subscriber { follows: follows::of(&found, self.call_timeout), ..found })
+    }
+
+    fn memory(&self) -> Arc<EndpointMemory> {
+        Arc::new(EndpointMemory::with_dialer(Dialer::new(&self.address, self.dial.clone())))
     }
 
     /// Those of a broker.

@@ -6,6 +6,7 @@
 use std::io;
 use std::time::Duration;
 
+use hqueue_protocol::dial::split_tls;
 use hqueue_protocol::endpoint::CallError;
 use hqueue_protocol::limits::MAX_REQUEST_BYTES;
 use hqueue_protocol::stored::consume_call;
@@ -52,6 +53,10 @@ impl Stranger {
         Self { looks_like, reason: reason.into() }
     }
 
+    fn tls() -> Self {
+        Self::new(Looks::Tls, "it looks like TLS, and was called without TLS; use tls://HOST:PORT")
+    }
+
     /// It has not said a word.
     pub(super) const fn is_unheard(&self) -> bool {
         matches!(self.looks_like, Looks::Silent | Looks::Closes)
@@ -64,6 +69,7 @@ impl Stranger {
                 Looks::FailingSubscriber,
                 format!("it serves consumeMessages, and answered a call without messages with {number} instead of 0"),
             ),
+            Err(CallError::Connect { reason, .. }) if reason.contains("requires TLS") => Self::tls(),
             Err(CallError::Connect { reason, .. }) => Self::new(Looks::Unreachable, format!("cannot connect: {reason}")),
             Err(CallError::Exception { text, .. }) if text.ends_with("unknown method") || text.ends_with("(unknown method)") => {
                 Self::new(
@@ -79,6 +85,10 @@ impl Stranger {
                     "it is a Thrift server, and answered a call without messages with an exception: {text}. The handler has to return 0 \
                      for an empty list"
                 ),
+            ),
+            Err(CallError::Undetected { tried, silent, .. }) if split_tls(address).0 => Self::new(
+                if silent { Looks::Silent } else { Looks::Unknown },
+                format!("it completes the TLS handshake but answers no Thrift call; it may accept brokers only ({tried})"),
             ),
             Err(CallError::Undetected { tried, .. }) => look(address, PATIENCE, &tried).await,
             Err(error) => Self::new(Looks::Unknown, error.to_string()),
@@ -109,10 +119,7 @@ impl Stranger {
                     "it looks like HTTP (\"{first}\"); a subscriber is a Thrift server on a plain socket, without HTTP around it"
                 ),
             ),
-            Foreign::Tls => Self::new(
-                Looks::Tls,
-                "it looks like TLS; brokers call subscribers over plain connections, so it needs a port without TLS",
-            ),
+            Foreign::Tls => Self::tls(),
             Foreign::Ssh => Self::new(Looks::Ssh, format!("it looks like SSH (\"{first}\")")),
             Foreign::Text => Self::new(Looks::Text, format!("it speaks text (\"{first}\") and not Thrift")),
             Foreign::Frame(_) | Foreign::Unknown => {

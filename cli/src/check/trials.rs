@@ -63,16 +63,19 @@ pub(super) enum SecondConnection {
 }
 
 impl SecondConnection {
-    pub(super) async fn try_beside(address: &str, dialect: Dialect, took: Duration) -> Self {
+    pub(super) async fn try_beside(address: &str, memory: Arc<EndpointMemory>, dialect: Dialect, took: Duration) -> Self {
         let options = EndpointOptions {
             transport: Some(dialect.transport),
             protocol: Some(dialect.protocol),
             call_timeout: SECOND_CONNECTION.max(took * 3),
             ..EndpointOptions::new(address)
         };
-        match EndpointCaller::new(options, Arc::new(EndpointMemory::default())).consume(&[]).await {
+        let connect_deadline = Instant::now() + options.connect_timeout;
+        match EndpointCaller::new(options, memory).consume(&[]).await {
             Ok(_) | Err(CallError::Exception { .. }) => Self::Served,
             Err(CallError::Timeout { .. }) => Self::Waits,
+            // A busy TLS server does not even answer the handshake.
+            Err(CallError::Connect { .. }) if Instant::now() >= connect_deadline => Self::Waits,
             Err(_) => Self::Refused,
         }
     }

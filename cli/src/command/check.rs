@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use clap::Args;
+use hqueue::tls::{Roots, TlsConnector};
+use hqueue_protocol::dial::{DialOptions, split_tls};
 
 use crate::check::{Plan, print_stranger, print_subscriber};
 use crate::connection::Format;
+use crate::credentials::TlsFiles;
 use crate::failure::Failure;
 use crate::values;
 
@@ -18,8 +21,8 @@ use crate::values;
 /// even if optional tests fail, and 1 otherwise.
 #[derive(Args, Debug)]
 pub(crate) struct Check {
-    /// The endpoint's address.
-    #[arg(value_name = "HOST:PORT", value_parser = values::address)]
+    /// The endpoint's address. With a tls:// prefix, --tls-ca, --tls-cert and --tls-key apply.
+    #[arg(value_name = "HOST:PORT", value_parser = values::endpoint)]
     address: String,
     /// Also send N small test messages in one call (topic hq-check, header hq-check, partition 0). The consumer processes them
     /// like any other message.
@@ -37,12 +40,19 @@ pub(crate) struct Check {
     /// Output format.
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t = Format::Text)]
     format: Format,
+    #[command(flatten)]
+    tls: TlsFiles,
 }
 
 impl Check {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let Self { address, batch, large, idle, call_timeout, format } = self;
-        let plan = Plan { address, call_timeout, batch, large, idle };
+        let Self { address, batch, large, idle, call_timeout, format, tls } = self;
+        let mut dial = DialOptions::default();
+        if split_tls(&address).0 {
+            let roots = tls.ca()?.map_or_else(Roots::system, |ca| ca.with_system());
+            dial.tls = Some(TlsConnector::new(roots, tls.identity()?.as_ref()).map_err(Failure::failed)?);
+        }
+        let plan = Plan { address, dial, call_timeout, batch, large, idle };
         match plan.run().await {
             Ok(found) => print_subscriber(format, &found),
             Err(stranger) => print_stranger(format, &plan.address, &stranger),

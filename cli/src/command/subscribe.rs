@@ -3,14 +3,16 @@
 use std::ffi::OsString;
 use std::io::{self, Write};
 use std::net::SocketAddr;
+use std::path::PathBuf;
 
 use clap::Args;
+use hqueue::tls::{ClientAuth, Identity, TlsAcceptor};
 use hqueue::{Listeners, Message, Position, Subscription};
 use tokio::sync::mpsc;
 
 use crate::connection::{Connection, Format};
 use crate::failure::Failure;
-use crate::output::write_message;
+use crate::output::{warn, write_message};
 use crate::signals::Signals;
 use crate::values;
 
@@ -37,6 +39,18 @@ pub(crate) struct Subscribe {
     /// Address for the broker's calls [default: a free port on the interface that reaches the broker]
     #[arg(long, value_name = "HOST:PORT", value_parser = values::listen)]
     listen: Option<SocketAddr>,
+    /// The address that brokers call, if it differs from --listen, such as the host name in --listen-cert.
+    #[arg(long, value_name = "HOST:PORT", value_parser = values::address, requires = "listen")]
+    advertise: Option<String>,
+    /// Receive pushes over TLS with this PEM certificate, and only from brokers whose certificate is signed by --tls-ca.
+    #[arg(long, value_name = "FILE", requires = "listen_key")]
+    listen_cert: Option<PathBuf>,
+    /// The private key of --listen-cert.
+    #[arg(long, value_name = "FILE", requires = "listen_cert")]
+    listen_key: Option<PathBuf>,
+    /// Recognize brokers by this certificate name instead of OU=hqueue-broker. Can be repeated.
+    #[arg(long = "broker-name", value_name = "NAME", requires = "listen_cert")]
+    broker_names: Vec<String>,
     #[command(flatten)]
     connection: Connection,
 }
@@ -44,6 +58,7 @@ pub(crate) struct Subscribe {
 impl Subscribe {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let mut signals = Signals::new()?;
+        let acceptor = self.acceptor()?;
         let queue = self.connection.open().await?.queue(&self.queue)?;
         let mut wanted = Subscription::new(self.name).from(self.from);
         wanted.topics = values::topic_filter(&self.topics);
@@ -54,6 +69,16 @@ impl Subscribe {
         if let Some(listen) = self.listen {
             subscriber = subscriber.listen(listen);
         }
+        if let Some(address) = self.advertise {
+            subscriber = subscriber.advertise(address);
+        }
+        match acceptor {
+            Some(acceptor) => subscriber = subscriber.tls(acceptor),
+            None if self.connection.credentials.uses_tls() => {
+                warn("messages are pushed in plaintext; set --listen-cert, or use poll")
+            }
+            None => {}
+        }
         subscriber.start().await?;
         let (reason, ended) = tokio::select! {
             name = signals.next() => (name, Ok(())),
@@ -61,6 +86,15 @@ impl Subscribe {
         };
         signals.or_end(subscriber.stop(reason)).await;
         ended
+    }
+
+    fn acceptor(&self) -> Result<Option<TlsAcceptor>, Failure> {
+        let (Some(certificate), Some(key)) = (&self.listen_cert, &self.listen_key) else { return Ok(None) };
+        let roots = self.connection.credentials.files.ca()?;
+        let roots = roots.ok_or_else(|| Failure::usage("--listen-cert requires --tls-ca, to verify brokers"))?;
+        let identity = Identity::from_files(certificate, key).map_err(Failure::failed)?;
+        let clients = ClientAuth::Brokers { roots, names: self.broker_names.clone() };
+        TlsAcceptor::new(&identity, clients).map(Some).map_err(Failure::failed)
     }
 }
 

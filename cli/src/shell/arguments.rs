@@ -9,6 +9,7 @@ use hqueue_protocol::text::{self, nearest};
 use super::error::LineError;
 use super::line::{Dictionary, Line, Words};
 use super::scanner::Word;
+use crate::credentials::CredentialFlags;
 use crate::table::{self, Entry, Kind, Original};
 
 /// Flags that no dictionary sets: they belong to the connection, or to the command line alone.
@@ -161,6 +162,7 @@ pub(super) fn flags_of_dictionary<'a>(entry: &'a Entry, clap: &'a Command) -> im
     let command = clap.find_subcommand(entry.name).into_iter();
     let flags = command.flat_map(|command| command.get_opts().chain(command.get_arguments().filter(|a| is_switch(a))));
     flags
+        .filter(|flag| !CredentialFlags::contains(flag))
         .filter(move |flag| flag.get_long().is_some_and(|name| !NOT_IN_DICTIONARIES.contains(&name) && !by_place.contains(&name)))
 }
 

@@ -12,6 +12,7 @@ use super::line::{self, Line, Words};
 use super::scanner::Word;
 use crate::command::{Arguments, Command};
 use crate::connection::{Connection, Format};
+use crate::credentials::CredentialFlags;
 use crate::output::warn;
 use crate::table::{self, ENTRIES, Entry};
 
@@ -134,6 +135,10 @@ fn inherit(arg: clap::Arg, connection: &Connection) -> clap::Arg {
         }),
         // The shell does not ask, as the original's did not.
         "yes" => arg.default_value("true").hide(true),
+        _ if CredentialFlags::contains(&arg) => {
+            let inherited = connection.credentials.value_of(&arg);
+            arg.env(None).default_values(inherited).hide(true)
+        }
         _ => arg,
     }
 }

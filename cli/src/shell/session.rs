@@ -42,8 +42,10 @@ impl Session {
 
     /// A line may name another broker.
     pub(crate) fn serves(&self, wanted: &Connection) -> bool {
-        let Connection { connect, zookeeper_auth, .. } = &self.0.connection;
-        wanted.connect == *connect && (wanted.zookeeper_auth.is_none() || wanted.zookeeper_auth == *zookeeper_auth)
+        let Connection { connect, zookeeper_auth, credentials, .. } = &self.0.connection;
+        wanted.connect == *connect
+            && wanted.credentials == *credentials
+            && (wanted.zookeeper_auth.is_none() || wanted.zookeeper_auth == *zookeeper_auth)
     }
 
     pub(crate) async fn open(&self) -> Result<HQueue, Failure> {

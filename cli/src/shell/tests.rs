@@ -13,7 +13,12 @@ use crate::table::{ENTRIES, Entry, Kind, Word};
 /// Made once: clap takes its time.
 fn parser() -> &'static Parser {
     static PARSER: LazyLock<Parser> = LazyLock::new(|| {
-        Parser::new(&Connection { connect: "hqueue://127.0.0.1:1".to_owned(), zookeeper_auth: None, format: Format::Text })
+        Parser::new(&Connection {
+            connect: "hqueue://127.0.0.1:1".to_owned(),
+            zookeeper_auth: None,
+            credentials: Default::default(),
+            format: Format::Text,
+        })
     });
     &PARSER
 }
@@ -132,8 +137,12 @@ fn dictionaries_are_flags() {
 
 #[test]
 fn commands_that_destroy_do_not_ask_and_lines_follow_the_shell() {
-    let parser =
-        Parser::new(&Connection { connect: "hqueue://127.0.0.1:7".to_owned(), zookeeper_auth: None, format: Format::Json });
+    let parser = Parser::new(&Connection {
+        connect: "hqueue://127.0.0.1:7".to_owned(),
+        zookeeper_auth: None,
+        credentials: Default::default(),
+        format: Format::Json,
+    });
     for line in ["drop 'q'", "truncate_queue q", "delete_subscriber 'q', 's'", "dlq drop q s"] {
         let command = command(&parser, line);
         assert!(command.contains("yes: true") && command.contains("format: Json") && command.contains(":7\""), "{command}");

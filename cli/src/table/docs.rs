@@ -6,6 +6,7 @@ use clap::{Arg, ArgAction, Command};
 
 use super::help::about;
 use super::{ENTRIES, Entry, Group, Scope, command_line};
+use crate::credentials::CredentialFlags;
 
 const HEAD: &str = "# Commands
 
@@ -37,7 +38,7 @@ pub(super) fn page() -> String {
     let mut clap = command_line();
     clap.build();
     let mut text = HEAD.to_owned();
-    let list = clap.find_subcommand("list").map(Command::get_opts).into_iter().flatten();
+    let list = clap.find_subcommand("list").into_iter().flat_map(Command::get_arguments).filter(|arg| arg.get_id() != "help");
     text.push_str("Commands that talk to a broker have these flags:\n\n");
     list.for_each(|flag| option(&mut text, flag));
     for group in Group::ALL {
@@ -81,6 +82,7 @@ fn section(text: &mut String, clap: &Command, entry: &Entry) {
 
 fn is_common(arg: &Arg) -> bool {
     matches!(arg.get_id().as_str(), "connect" | "zookeeper_auth" | "format" | "help" | "version")
+        || CredentialFlags::contains(arg)
 }
 
 fn option(text: &mut String, arg: &Arg) {
