@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use clap::{Args, ValueEnum};
-use serde::Serialize;
+use hqueue_json::BalancerState;
 
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -27,11 +27,6 @@ enum What {
     Status,
 }
 
-#[derive(Debug, Serialize)]
-struct State {
-    balancer: &'static str,
-}
-
 impl Balancer {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
@@ -39,11 +34,11 @@ impl Balancer {
             What::On => Ok(admin.switch_balancer(true).await?),
             What::Off => Ok(admin.switch_balancer(false).await?),
             What::Status => {
-                let balancer = if admin.is_balancer_on().await? { "on" } else { "off" };
+                let on = admin.is_balancer_on().await?;
                 if self.connection.is_json() {
-                    return print_json(&State { balancer });
+                    return print_json(&BalancerState::new(on));
                 }
-                Ok(writeln!(io::stdout(), "{balancer}")?)
+                Ok(writeln!(io::stdout(), "{}", if on { "on" } else { "off" })?)
             }
         }
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use clap::Args;
-use serde_json::json;
+use hqueue_json::Decommissioned;
 
 use crate::confirm::Confirm;
 use crate::connection::Connection;
@@ -37,7 +37,7 @@ impl Decommission {
             lost = admin.decommission_broker(&self.broker).await?;
         }
         if self.connection.is_json() {
-            return print_json(&json!({"broker": self.broker, "dry_run": self.dry_run, "partitions": lost}));
+            return print_json(&Decommissioned { broker: self.broker, dry_run: self.dry_run, partitions: lost });
         }
         let verb = if self.dry_run { "would lose the messages in" } else { "reassigned" };
         Ok(writeln!(io::stdout(), "{verb} {}", describe(&lost))?)

@@ -1,10 +1,11 @@
 //! `hqueue describe`
 
 use clap::Args;
+use hqueue_protocol::rpc;
 
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{print_description, say};
+use crate::output::{print_description, print_json, say};
 use crate::values;
 
 /// Show a queue's settings and state.
@@ -18,8 +19,12 @@ pub(crate) struct Describe {
 
 impl Describe {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let queue = self.connection.open().await?.admin().describe_queue(&self.queue).await?;
-        queue.notices.iter().for_each(|notice| say(format_args!("note: {notice}")));
-        print_description(self.connection.format, &queue)
+        let admin = self.connection.open().await?.admin();
+        let queue = admin.call::<rpc::DescribeQueue>(&rpc::DescribeQueueArgs { queue_name: self.queue.into() }).await?;
+        queue.notices.iter().flatten().for_each(|notice| say(format_args!("note: {notice}")));
+        if self.connection.is_json() {
+            return print_json(&hqueue_json::QueueDescription::from(queue));
+        }
+        print_description(&queue.into())
     }
 }

@@ -2,10 +2,12 @@
 
 use clap::Args;
 use hqueue::MessageId;
+use hqueue_protocol::generated::TMessageID;
+use hqueue_protocol::rpc;
 
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::print_explanation;
+use crate::output::{print_explanation, print_json};
 use crate::values;
 
 /// Show the delivery status of one message for each subscriber.
@@ -32,7 +34,12 @@ pub(crate) struct Explain {
 impl Explain {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
+        if self.connection.is_json() {
+            let (id, subscriber) = (TMessageID::new(self.id.timestamp, self.id.sequence), self.name.unwrap_or_default().into());
+            let args = rpc::ExplainMessageArgs { queue_name: self.queue.into(), partition: self.partition, id, subscriber };
+            return print_json(&hqueue_json::Explanation::from(admin.call::<rpc::ExplainMessage>(&args).await?));
+        }
         let explanation = admin.explain_message(&self.queue, self.partition, self.id, self.name.as_deref()).await?;
-        print_explanation(self.connection.format, &explanation)
+        print_explanation(&explanation)
     }
 }

@@ -1,10 +1,11 @@
 //! `hqueue list`
 
 use clap::Args;
+use hqueue_protocol::rpc;
 
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::print_queues;
+use crate::output::{print_json, print_queues};
 
 /// List the queues.
 #[derive(Args, Debug)]
@@ -15,7 +16,10 @@ pub(crate) struct List {
 
 impl List {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let queues = self.connection.open().await?.admin().list_queues().await?;
-        print_queues(self.connection.format, &queues)
+        let admin = self.connection.open().await?.admin();
+        if self.connection.is_json() {
+            return print_json(&hqueue_json::QueueList::from(admin.call::<rpc::ListQueues>(&rpc::ListQueuesArgs {}).await?));
+        }
+        print_queues(&admin.list_queues().await?)
     }
 }

@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use serde::Serialize;
+use hqueue_json::OfflinePartition;
 
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -22,31 +22,13 @@ pub(crate) struct Locations {
     connection: Connection,
 }
 
-#[derive(Debug, Serialize)]
-struct Owners {
-    /// Empty texts where nobody serves the partition.
-    locations: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    offline: Vec<Offline>,
-    /// Where they are in HBase.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    region_servers: Vec<String>,
-}
-
-#[derive(Debug, Serialize)]
-struct Offline {
-    partition: i16,
-    /// The name of the broker that has it; empty if none has.
-    broker: String,
-}
-
 impl Locations {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let locations = admin.locations(&self.queue).await?;
-        let mut offline: Vec<Offline> = numbered(&locations)
+        let mut offline: Vec<OfflinePartition> = numbered(&locations)
             .filter(|(_, address)| address.is_empty())
-            .map(|(partition, _)| Offline { partition, broker: String::new() })
+            .map(|(partition, _)| OfflinePartition { partition, broker: String::new() })
             .collect();
         if !offline.is_empty() {
             let status = admin.queue_status(&self.queue).await?;
@@ -59,7 +41,7 @@ impl Locations {
         // Brokers are known although HBase is away.
         let region_servers = if in_hbase { admin.data_locations(&self.queue).await.unwrap_or_default() } else { Vec::new() };
         if self.connection.is_json() {
-            return print_json(&Owners { locations, offline, region_servers });
+            return print_json(&hqueue_json::Locations { locations, offline, region_servers });
         }
         let mut out = io::stdout().lock();
         for (partition, address) in numbered(&locations) {

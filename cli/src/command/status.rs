@@ -3,10 +3,11 @@
 use clap::Args;
 use futures_util::stream::{self, StreamExt};
 use hqueue::{Admin, ClusterStatus, ErrorCode, HQueue, QueueReport};
+use hqueue_protocol::rpc;
 
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{OldestLetter, Subscribers, print_cluster_json, print_cluster_text, print_queue_status};
+use crate::output::{OldestLetter, Subscribers, print_cluster_text, print_json, print_queue_status};
 use crate::values;
 
 /// Queues that are asked after at once.
@@ -29,18 +30,26 @@ impl Status {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let hqueue = self.connection.open().await?;
         let admin = hqueue.admin();
+        if self.connection.is_json() {
+            return print_status_json(&admin, self.queue).await;
+        }
         if let Some(queue) = &self.queue {
             let status = admin.queue_report(queue).await?;
-            let letters = if self.connection.is_json() { Vec::new() } else { letters(&hqueue, &status).await };
-            return print_queue_status(self.connection.format, &status, &letters);
+            return print_queue_status(&status, &letters(&hqueue, &status).await);
         }
         let status = admin.cluster_report().await?;
-        if self.connection.is_json() {
-            return print_cluster_json(&status);
-        }
         let subscribers = subscribers(&admin, &status.status).await;
         print_cluster_text(&status, &subscribers)
     }
+}
+
+async fn print_status_json(admin: &Admin, queue: Option<String>) -> Result<(), Failure> {
+    let Some(queue_name) = queue.map(String::into_bytes) else {
+        return print_json(&hqueue_json::ClusterStatus::from(
+            admin.call::<rpc::ClusterStatus>(&rpc::ClusterStatusArgs {}).await?,
+        ));
+    };
+    print_json(&hqueue_json::QueueStatus::from(admin.call::<rpc::QueueStatus>(&rpc::QueueStatusArgs { queue_name }).await?))
 }
 
 /// The oldest dead letter of each subscriber that has any: the count in the status begins anew with a broker's start, letters stay.

@@ -1,72 +1,16 @@
-//! What became of a message, for people or as JSON.
+//! The delivery status of a message, as text.
 
 use std::io::{self, Write};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use hqueue::{CallDetails, Explanation, MessageStanding};
-use serde::Serialize;
+use hqueue::{CallDetails, Explanation};
 
+use super::escaped;
 use super::table::Table;
-use super::{escaped, print_json};
-use crate::connection::Format;
 use crate::failure::Failure;
 
-/// Field by field in the order in which they are printed; what is not known is left out.
-#[derive(Debug, Serialize)]
-struct Explained<'a> {
-    queue: &'a str,
-    partition: i16,
-    id: String,
-    state: &'a str,
-    text: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    topic: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    topic_base64: Option<String>,
-    subscriptions: Vec<Standing<'a>>,
-}
-
-#[derive(Debug, Serialize)]
-struct Standing<'a> {
-    name: &'a str,
-    state: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    reason: Option<&'a str>,
-    text: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    time: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    endpoint: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    attempts: Option<i32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    last_error: Option<&'a str>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    behind: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    ahead: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    wait_ms: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    letter: Option<String>,
-    calls: Vec<Call<'a>>,
-}
-
-#[derive(Debug, Serialize)]
-struct Call<'a> {
-    time: &'a str,
-    endpoint: &'a str,
-    attempt: i32,
-    result: &'a str,
-}
-
 /// `explain`.
-pub(crate) fn print_explanation(format: Format, explanation: &Explanation) -> Result<(), Failure> {
-    match format {
-        Format::Json => print_json(&Explained::from(explanation)),
-        Format::Text => Ok(write_text(&mut io::stdout().lock(), explanation)?),
-    }
+pub(crate) fn print_explanation(explanation: &Explanation) -> Result<(), Failure> {
+    Ok(write_text(&mut io::stdout().lock(), explanation)?)
 }
 
 fn write_text(out: &mut impl Write, explanation: &Explanation) -> io::Result<()> {
@@ -93,47 +37,9 @@ fn write_text(out: &mut impl Write, explanation: &Explanation) -> io::Result<()>
     Ok(())
 }
 
-impl<'a> From<&'a Explanation> for Explained<'a> {
-    fn from(explanation: &'a Explanation) -> Self {
-        let Explanation { queue, partition, id, state, text, topic, subscriptions } = explanation;
-        let plain = topic.as_deref().and_then(|topic| std::str::from_utf8(topic).ok());
-        Self {
-            queue,
-            partition: *partition,
-            id: id.to_string(),
-            state,
-            text,
-            topic: plain,
-            topic_base64: topic.as_ref().filter(|_| plain.is_none()).map(|topic| STANDARD.encode(topic)),
-            subscriptions: subscriptions.iter().map(Standing::from).collect(),
-        }
-    }
-}
-
-impl<'a> From<&'a MessageStanding> for Standing<'a> {
-    fn from(s: &'a MessageStanding) -> Self {
-        let call = |c: &'a CallDetails| Call { time: &c.time, endpoint: &c.endpoint, attempt: c.attempt, result: &c.result };
-        Self {
-            name: &s.subscriber,
-            state: &s.state,
-            reason: s.reason.as_deref(),
-            text: &s.text,
-            time: s.time.as_deref(),
-            endpoint: s.endpoint.as_deref(),
-            attempts: s.attempts,
-            last_error: s.last_error.as_deref(),
-            behind: s.behind.map(|id| id.to_string()),
-            ahead: s.ahead,
-            wait_ms: s.wait_ms,
-            letter: s.letter.map(|id| id.to_string()),
-            calls: s.calls.iter().map(call).collect(),
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use hqueue::MessageId;
+    use hqueue::{MessageId, MessageStanding};
 
     use super::*;
 
@@ -179,17 +85,5 @@ mod tests {
         let mut out = Vec::new();
         write_text(&mut out, &Explanation { topic: None, subscriptions: Vec::new(), ..explanation() }).unwrap();
         assert_eq!(String::from_utf8(out).unwrap(), "message 7:8 of partition 3 of queue q: it is stored\n");
-    }
-
-    #[test]
-    fn programs_read_an_object() {
-        assert_eq!(
-            serde_json::to_string(&Explained::from(&explanation())).unwrap(),
-            "{\"queue\":\"q\",\"partition\":3,\"id\":\"7:8\",\"state\":\"stored\",\"text\":\"it is stored\",\"topic_base64\":\"Yf8=\",\
-             \"subscriptions\":[{\"name\":\"s\",\"state\":\"waiting\",\"reason\":\"retrying\",\"text\":\"its batch\\nhas failed\",\
-             \"behind\":\"5:6\",\"ahead\":2,\"calls\":[\
-             {\"time\":\"2026-03-29T02:30:00.000Z\",\"endpoint\":\"a:1\",\"attempt\":1,\"result\":\"no\"},\
-             {\"time\":\"2026-03-29T02:30:00.000Z\",\"endpoint\":\"a:1\",\"attempt\":2,\"result\":\"no\"}]}]}"
-        );
     }
 }

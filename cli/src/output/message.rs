@@ -1,47 +1,12 @@
 //! A message, or where it went, in a line.
 
-use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use hqueue::{DeadLetter, Message, Placed};
 use serde::Serialize;
 
 use super::escaped;
-use super::status::rfc3339;
 use crate::connection::Format;
-
-/// What is not UTF-8 stands in the field behind, in base64.
-#[derive(Debug, Serialize)]
-struct MessageLine<'a> {
-    partition: i16,
-    id: String,
-    #[serde(flatten)]
-    topic: Topic<'a>,
-    #[serde(flatten)]
-    value: Value<'a>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    headers: BTreeMap<&'a str, &'a str>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    headers_base64: BTreeMap<&'a str, String>,
-}
-
-#[derive(Debug, Serialize)]
-enum Topic<'a> {
-    #[serde(rename = "topic")]
-    Text(&'a str),
-    #[serde(rename = "topic_base64")]
-    Bytes(String),
-}
-
-#[derive(Debug, Serialize)]
-enum Value<'a> {
-    #[serde(rename = "value")]
-    Text(&'a str),
-    #[serde(rename = "value_base64")]
-    Bytes(String),
-}
 
 #[derive(Debug, Serialize)]
 struct PlacedLine {
@@ -67,37 +32,12 @@ pub(crate) fn write_message(out: &mut impl Write, format: Format, message: &Mess
     if format == Format::Text {
         return writeln!(out, "{partition}\t{id}\t{}\t{}", escaped(topic), escaped(value));
     }
-    serde_json::to_writer(&mut *out, &MessageLine::from(message))?;
+    serde_json::to_writer(&mut *out, &to_json(message))?;
     out.write_all(b"\n")
 }
 
-impl<'a> From<&'a Message> for MessageLine<'a> {
-    fn from(Message { partition, id, topic, value, headers }: &'a Message) -> Self {
-        let mut line = Self {
-            partition: *partition,
-            id: id.to_string(),
-            topic: std::str::from_utf8(topic).map_or_else(|_| Topic::Bytes(STANDARD.encode(topic)), Topic::Text),
-            value: std::str::from_utf8(value).map_or_else(|_| Value::Bytes(STANDARD.encode(value)), Value::Text),
-            headers: BTreeMap::new(),
-            headers_base64: BTreeMap::new(),
-        };
-        for (name, value) in headers {
-            match std::str::from_utf8(value) {
-                Ok(text) => drop(line.headers.insert(name, text)),
-                Err(_) => drop(line.headers_base64.insert(name, STANDARD.encode(value))),
-            }
-        }
-        line
-    }
-}
-
-#[derive(Debug, Serialize)]
-struct DeadLetterLine<'a> {
-    #[serde(flatten)]
-    message: MessageLine<'a>,
-    attempts: u32,
-    last_error: &'a str,
-    since: String,
+fn to_json(Message { partition, id, topic, value, headers }: &Message) -> hqueue_json::Message<'_> {
+    hqueue_json::Message::new(*partition, *id, topic, value, headers.iter().map(|(name, value)| (name.as_str(), &**value)))
 }
 
 /// `PARTITION`, `ID`, `ATTEMPTS`, `LAST ERROR`, `TOPIC` and `VALUE` with tabs between them, or an object.
@@ -108,7 +48,7 @@ pub(crate) fn write_dead_letter(out: &mut impl Write, format: Format, letter: &D
         let error = escaped(last_error.as_bytes());
         return writeln!(out, "{partition}\t{id}\t{attempts}\t{error}\t{}\t{}", escaped(topic), escaped(value));
     }
-    let line = DeadLetterLine { message: message.into(), attempts: *attempts, last_error, since: rfc3339(*since_ms) };
+    let line = hqueue_json::DeadLetter::new(to_json(message), *attempts, last_error, *since_ms);
     serde_json::to_writer(&mut *out, &line)?;
     out.write_all(b"\n")
 }

@@ -1,8 +1,6 @@
 //! What is printed on standard output.
 
-mod escape;
 mod explanation;
-mod json;
 mod message;
 mod ranges;
 mod status;
@@ -10,13 +8,13 @@ mod table;
 mod trouble;
 mod verification;
 
-pub(crate) use self::escape::escaped;
+pub(crate) use hqueue_json::escaped;
+
 pub(crate) use self::explanation::print_explanation;
 pub(crate) use self::message::{write_dead_letter, write_message, write_placed};
 pub(crate) use self::ranges::partitions;
 pub(crate) use self::status::{
-    OldestLetter, Subscribers, print_cluster_json, print_cluster_text, print_description, print_queue_status, print_queues,
-    print_subscribers,
+    OldestLetter, Subscribers, print_cluster_text, print_description, print_queue_status, print_queues, print_subscribers,
 };
 pub(crate) use self::trouble::whose;
 pub(crate) use self::verification::print_verification;

@@ -1,24 +1,16 @@
-//! Queues and subscriptions, as tables for people or as JSON.
+//! Queues and subscriptions, as tables.
 
 use std::io::{self, Write};
 
 use hqueue::{ClusterReport, DeadLetter, Error, MessageId, QueueDescription, QueueReport, SubscriptionReport};
+use hqueue_json::rfc3339;
 
 use super::table::Table;
-use super::{escaped, json, print_json, say, trouble};
-use crate::connection::Format;
+use super::{escaped, say, trouble};
 use crate::failure::Failure;
 
-/// Milliseconds since 1970 as a time that people read.
-pub(super) fn rfc3339(ms: i64) -> String {
-    jiff::Timestamp::from_millisecond(ms).map_or_else(|_| ms.to_string(), |time| time.to_string())
-}
-
 /// `list`.
-pub(crate) fn print_queues(format: Format, queues: &[QueueDescription]) -> Result<(), Failure> {
-    if format == Format::Json {
-        return print_json(&json::Queues::from(queues));
-    }
+pub(crate) fn print_queues(queues: &[QueueDescription]) -> Result<(), Failure> {
     let mut table = Table::new(&["NAME", ">PARTITIONS", ">TTL SECONDS", "STATE"]);
     for q in queues {
         table.row(vec![q.name.clone(), q.partitions.to_string(), q.ttl_seconds.to_string(), q.state.clone()]);
@@ -27,10 +19,7 @@ pub(crate) fn print_queues(format: Format, queues: &[QueueDescription]) -> Resul
 }
 
 /// `describe`.
-pub(crate) fn print_description(format: Format, queue: &QueueDescription) -> Result<(), Failure> {
-    if format == Format::Json {
-        return print_json(&json::Described::from(queue));
-    }
+pub(crate) fn print_description(queue: &QueueDescription) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     writeln!(out, "name         {}", queue.name)?;
     writeln!(out, "partitions   {}", queue.partitions)?;
@@ -52,11 +41,6 @@ pub(crate) type Subscribers = (String, Result<Vec<SubscriptionReport>, Error>);
 
 /// A subscriber with dead letters, and the oldest of these with its TTL in seconds, or why it is not known.
 pub(crate) type OldestLetter = (String, Result<(DeadLetter, Option<i64>), Error>);
-
-/// `status --format json` without a queue.
-pub(crate) fn print_cluster_json(status: &ClusterReport) -> Result<(), Failure> {
-    print_json(&json::Cluster::from(status))
-}
 
 /// `status` without a queue.
 pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &[Subscribers]) -> Result<(), Failure> {
@@ -100,10 +84,7 @@ pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &[Subscrib
 }
 
 /// `status QUEUE`.
-pub(crate) fn print_queue_status(format: Format, queue: &QueueReport, letters: &[OldestLetter]) -> Result<(), Failure> {
-    if format == Format::Json {
-        return print_json(&json::Status::from(queue));
-    }
+pub(crate) fn print_queue_status(queue: &QueueReport, letters: &[OldestLetter]) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     writeln!(out, "queue {}, {}\n", queue.name, queue.state)?;
     let mut table = Table::new(&[">PARTITION", "OWNER", "STATE", "FIRST ID", "LAST ID", ">MESSAGES", ">BYTES"]);
@@ -124,10 +105,7 @@ pub(crate) fn print_queue_status(format: Format, queue: &QueueReport, letters: &
 }
 
 /// `list_subscribers`.
-pub(crate) fn print_subscribers(format: Format, subscribers: &[SubscriptionReport]) -> Result<(), Failure> {
-    if format == Format::Json {
-        return print_json(&json::Subscribers::from(subscribers));
-    }
+pub(crate) fn print_subscribers(subscribers: &[SubscriptionReport]) -> Result<(), Failure> {
     Ok(write_subscriptions(&mut io::stdout().lock(), subscribers, Vec::new(), Vec::new())?)
 }
 

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use hqueue::{ClusterStatus, PartitionReport, SubscriptionReport, SubscriptionStatus};
+use hqueue_json::rfc3339;
 
-use super::status::{OldestLetter, rfc3339};
+use super::status::OldestLetter;
 use super::{escaped, partitions};
 
 /// Prints the lines under a heading; nothing if there are none.

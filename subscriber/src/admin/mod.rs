@@ -92,6 +92,11 @@ impl Admin {
         Self { client: client.with_call_timeout(CALL_TIMEOUT) }
     }
 
+    /// Calls any method of the IDL and returns its Thrift result, including fields that the other methods leave out.
+    pub async fn call<M: rpc::Method>(&self, args: &M::Args) -> Result<M::Success, Error> {
+        Ok(self.client.call::<M>(args).await?)
+    }
+
     /// Makes a queue; returns when every partition has an owner. Says which parts of the configuration have no effect here.
     pub async fn create_queue(&self, spec: &QueueSpec) -> Result<Vec<String>, Error> {
         self.create(spec, false).await

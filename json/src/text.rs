@@ -1,10 +1,36 @@
-//! Bytes as text that harms no terminal and no tool that works line by line.
+//! Conversions of bytes, ids and times to text.
 
 use std::borrow::Cow;
 
-/// Printable UTF-8 as it is; everything else, and the backslash, escaped: `\t`, `\n`, `\r`, `\\`, `\xff` for a byte, `\u{200b}` for
-/// a character.
-pub(crate) fn escaped(bytes: &[u8]) -> Cow<'_, str> {
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use hqueue_protocol::generated::TMessageID;
+use hqueue_protocol::id::MessageId;
+
+/// Formats milliseconds since 1970 in UTC.
+pub fn rfc3339(ms: i64) -> String {
+    jiff::Timestamp::from_millisecond(ms).map_or_else(|_| ms.to_string(), |time| time.to_string())
+}
+
+pub(crate) fn text_or_base64(bytes: &[u8]) -> (Option<&str>, Option<String>) {
+    std::str::from_utf8(bytes).map_or_else(|_| (None, Some(STANDARD.encode(bytes))), |text| (Some(text), None))
+}
+
+pub(crate) fn name(bytes: Option<Vec<u8>>) -> String {
+    String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()
+}
+
+pub(crate) fn id(id: &TMessageID) -> MessageId {
+    MessageId::new(id.timestamp.unwrap_or_default(), id.sequence_i_d.unwrap_or_default())
+}
+
+pub(crate) fn list<T, U: From<T>>(items: Option<Vec<T>>) -> Vec<U> {
+    items.into_iter().flatten().map(U::from).collect()
+}
+
+/// Makes bytes safe for a terminal and for line-based tools. Printable UTF-8 is kept, and the rest is escaped: `\t`, `\n`, `\r`, `\\`,
+/// `\xff` for a byte and `\u{200b}` for a character.
+pub fn escaped(bytes: &[u8]) -> Cow<'_, str> {
     if let Ok(text) = std::str::from_utf8(bytes)
         && text.chars().all(is_plain)
     {
@@ -30,7 +56,7 @@ pub(crate) fn escaped(bytes: &[u8]) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// Printable, and neither invisible nor able to turn the direction of writing.
+/// Printable, and neither invisible nor a bidirectional control.
 fn is_plain(c: char) -> bool {
     let invisible = matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}');
     c != '\\' && !c.is_control() && !invisible

@@ -1,0 +1,166 @@
+//! Brokers, and summaries of all queues.
+
+use std::collections::BTreeMap;
+
+use hqueue_protocol::generated::{TBrokerStatus, TClusterStatus, TQueueSummary};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::subscriber::Subscription;
+use crate::text::{list, name};
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct ClusterStatus {
+    brokers: Vec<Broker>,
+    queues: Vec<QueueSummary>,
+    /// Why this status may be incomplete or stale.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    trouble: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+}
+
+impl From<TClusterStatus> for ClusterStatus {
+    fn from(status: TClusterStatus) -> Self {
+        Self {
+            brokers: list(status.brokers),
+            queues: list(status.queues),
+            trouble: status.trouble,
+            warnings: status.warnings.unwrap_or_default(),
+        }
+    }
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Broker {
+    name: String,
+    address: String,
+    /// `online` or `offline`
+    state: String,
+    /// The id of its ZooKeeper session.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    session: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partitions: Option<i32>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    balancer: bool,
+}
+
+impl From<TBrokerStatus> for Broker {
+    fn from(broker: TBrokerStatus) -> Self {
+        Self {
+            name: broker.name.unwrap_or_default(),
+            address: broker.address.unwrap_or_default(),
+            state: broker.state.unwrap_or_default(),
+            session: broker.session,
+            partitions: broker.partitions,
+            balancer: broker.balancer.unwrap_or_default(),
+        }
+    }
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct QueueSummary {
+    name: String,
+    partitions: i32,
+    /// The number of offline partitions.
+    offline: i32,
+    subscriptions: i32,
+    lag_messages: i64,
+}
+
+impl From<TQueueSummary> for QueueSummary {
+    fn from(queue: TQueueSummary) -> Self {
+        Self {
+            name: name(queue.name),
+            partitions: queue.partitions.unwrap_or_default(),
+            offline: queue.offline.unwrap_or_default(),
+            subscriptions: queue.subscriptions.unwrap_or_default(),
+            lag_messages: queue.lag_messages.unwrap_or_default(),
+        }
+    }
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Overview {
+    /// The broker's clock, for computing rates from two samples.
+    time_ms: i64,
+    brokers: Vec<Broker>,
+    warnings: Vec<String>,
+    /// A dead-letter queue is listed only if it is offline or has subscribers.
+    queues: Vec<QueueOverview>,
+}
+
+impl Overview {
+    pub fn new(status: TClusterStatus, time_ms: i64) -> Self {
+        let mut queues: Vec<QueueOverview> = list(status.queues);
+        queues.retain(|QueueOverview { summary, .. }| {
+            !summary.name.ends_with(".dlq") || summary.offline > 0 || summary.subscriptions > 0
+        });
+        let warnings = status.trouble.into_iter().chain(status.warnings.unwrap_or_default()).collect();
+        Self { time_ms, brokers: list(status.brokers), warnings, queues }
+    }
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct QueueOverview {
+    state: String,
+    /// The age of the oldest message that any subscriber has yet to consume.
+    lag_seconds: f64,
+    /// A counter that falls when a broker restarts.
+    put_messages: i64,
+    /// A counter over all subscribers that falls when a broker restarts.
+    delivered_messages: i64,
+    /// Stored dead letters by subscriber.
+    dead_letters: BTreeMap<String, i64>,
+    /// Subscribers that need attention, with the figures of the brokers on which they do. Checkpoints are omitted.
+    unhealthy: Vec<Subscription>,
+    #[serde(flatten)]
+    summary: QueueSummary,
+}
+
+impl From<TQueueSummary> for QueueOverview {
+    fn from(mut queue: TQueueSummary) -> Self {
+        Self {
+            state: queue.state.take().unwrap_or_default(),
+            lag_seconds: queue.lag_seconds.map_or(0.0, f64::from),
+            put_messages: queue.put_messages.unwrap_or_default(),
+            delivered_messages: queue.delivered_messages.unwrap_or_default(),
+            dead_letters: queue.dead_letters.take().unwrap_or_default(),
+            unhealthy: list(queue.unhealthy.take()),
+            summary: queue.into(),
+        }
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BalancerState {
+    #[schema(inline)]
+    balancer: Switch,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum Switch {
+    On,
+    Off,
+}
+
+impl BalancerState {
+    pub const fn new(on: bool) -> Self {
+        Self { balancer: if on { Switch::On } else { Switch::Off } }
+    }
+
+    pub fn is_on(&self) -> bool {
+        self.balancer == Switch::On
+    }
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Decommissioned {
+    pub broker: String,
+    pub dry_run: bool,
+    /// The partitions that lose their messages, by queue.
+    pub partitions: BTreeMap<String, Vec<i16>>,
+}

@@ -1,0 +1,147 @@
+//! The delivery status of one message. The IDL lists the states and reasons.
+
+use hqueue_protocol::generated::{TCallDetails, TExplanation, TMessageID, TMessageStanding};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::text::{id, list, name, text_or_base64};
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Explanation {
+    queue: String,
+    partition: i16,
+    id: String,
+    state: String,
+    text: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topic: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topic_base64: Option<String>,
+    subscriptions: Vec<DeliveryStatus>,
+}
+
+impl From<TExplanation> for Explanation {
+    fn from(message: TExplanation) -> Self {
+        Self {
+            queue: name(message.queue_name),
+            partition: message.partition.unwrap_or_default(),
+            id: id_text(message.id).unwrap_or_default(),
+            state: message.state.unwrap_or_default(),
+            text: message.text.unwrap_or_default(),
+            topic: message.topic.as_deref().and_then(|topic| text_or_base64(topic).0).map(str::to_owned),
+            topic_base64: message.topic.as_deref().and_then(|topic| text_or_base64(topic).1),
+            subscriptions: list(message.subscriptions),
+        }
+    }
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct DeliveryStatus {
+    name: String,
+    state: String,
+    /// Why the message is waiting.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
+    text: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    endpoint: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    attempts: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_error: Option<String>,
+    /// The oldest message that it is waiting for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    behind: Option<String>,
+    /// The number of messages that will be delivered before it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ahead: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    wait_ms: Option<i64>,
+    /// Its id in the dead-letter queue.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    letter: Option<String>,
+    calls: Vec<Call>,
+}
+
+impl From<TMessageStanding> for DeliveryStatus {
+    fn from(status: TMessageStanding) -> Self {
+        Self {
+            name: name(status.subscriber),
+            state: status.state.unwrap_or_default(),
+            reason: status.reason,
+            text: status.text.unwrap_or_default(),
+            time: status.time,
+            endpoint: status.endpoint,
+            attempts: status.attempts,
+            last_error: status.last_error,
+            behind: id_text(status.behind),
+            ahead: status.ahead,
+            wait_ms: status.wait_ms,
+            letter: id_text(status.letter_i_d),
+            calls: list(status.calls),
+        }
+    }
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Call {
+    time: String,
+    endpoint: String,
+    attempt: i32,
+    result: String,
+}
+
+impl From<TCallDetails> for Call {
+    fn from(call: TCallDetails) -> Self {
+        Self {
+            time: call.time.unwrap_or_default(),
+            endpoint: call.endpoint.unwrap_or_default(),
+            attempt: call.attempt.unwrap_or_default(),
+            result: call.result.unwrap_or_default(),
+        }
+    }
+}
+
+fn id_text(wire: Option<TMessageID>) -> Option<String> {
+    wire.map(|wire| id(&wire).to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_explanation_keeps_its_released_form() {
+        let call =
+            |attempt: i32| TCallDetails::new("2026-03-29T02:30:00.000Z".to_owned(), "a:1".to_owned(), attempt, "no".to_owned());
+        let status = TMessageStanding {
+            subscriber: Some("s".into()),
+            state: Some("waiting".into()),
+            reason: Some("retrying".into()),
+            text: Some("its batch\nhas failed".into()),
+            behind: Some(TMessageID::new(5, 6)),
+            ahead: Some(2),
+            calls: Some(vec![call(1), call(2)]),
+            ..crate::unset()
+        };
+        let explanation = TExplanation {
+            queue_name: Some("q".into()),
+            partition: Some(3),
+            id: Some(TMessageID::new(7, 8)),
+            state: Some("stored".into()),
+            text: Some("it is stored".into()),
+            topic: Some(b"a\xff".to_vec()),
+            subscriptions: Some(vec![status]),
+        };
+        assert_eq!(
+            serde_json::to_string(&Explanation::from(explanation)).unwrap(),
+            "{\"queue\":\"q\",\"partition\":3,\"id\":\"7:8\",\"state\":\"stored\",\"text\":\"it is stored\",\"topic_base64\":\"Yf8=\",\
+             \"subscriptions\":[{\"name\":\"s\",\"state\":\"waiting\",\"reason\":\"retrying\",\"text\":\"its batch\\nhas failed\",\
+             \"behind\":\"5:6\",\"ahead\":2,\"calls\":[\
+             {\"time\":\"2026-03-29T02:30:00.000Z\",\"endpoint\":\"a:1\",\"attempt\":1,\"result\":\"no\"},\
+             {\"time\":\"2026-03-29T02:30:00.000Z\",\"endpoint\":\"a:1\",\"attempt\":2,\"result\":\"no\"}]}]}"
+        );
+    }
+}

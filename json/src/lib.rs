@@ -1,0 +1,25 @@
+//! The JSON that `hqueue --format json` prints and the HTTP API exchanges, converted from and to the Thrift structs.
+//!
+//! Field names and their order are part of the released output. Doc comments become the descriptions in `openapi.json`.
+
+mod cluster;
+mod explanation;
+mod message;
+mod new_message;
+mod queue;
+mod subscriber;
+mod text;
+
+pub use self::cluster::*;
+pub use self::explanation::*;
+pub use self::message::*;
+pub use self::new_message::*;
+pub use self::queue::*;
+pub use self::subscriber::*;
+pub use self::text::{escaped, rfc3339};
+
+/// A Thrift struct with no field set. The generated `Default` sets them all.
+#[cfg(test)]
+fn unset<T: thrift::protocol::TSerializable>() -> T {
+    T::read_from_in_protocol(&mut thrift::protocol::TBinaryInputProtocol::new(&[0_u8][..], true)).unwrap()
+}

@@ -1,0 +1,130 @@
+//! Stored messages, dead letters and the results of puts.
+
+use std::collections::BTreeMap;
+
+use hqueue_protocol::generated::{TDelayedPut, TMessage, TPublishResult};
+use hqueue_protocol::id::MessageId;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::text::{escaped, id, rfc3339, text_or_base64};
+
+/// A stored message. A topic, value or header that is not UTF-8 is in the `_base64` field instead.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Message<'a> {
+    partition: i16,
+    /// `milliseconds:sequence`
+    id: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topic: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topic_base64: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value_base64: Option<String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    headers: BTreeMap<&'a str, &'a str>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    headers_base64: BTreeMap<&'a str, String>,
+}
+
+impl<'a> Message<'a> {
+    pub fn new(
+        partition: i16,
+        id: MessageId,
+        topic: &'a [u8],
+        value: &'a [u8],
+        all_headers: impl IntoIterator<Item = (&'a str, &'a [u8])>,
+    ) -> Self {
+        let ((topic, topic_base64), (value, value_base64)) = (text_or_base64(topic), text_or_base64(value));
+        let (mut headers, mut headers_base64) = (BTreeMap::new(), BTreeMap::new());
+        for (name, value) in all_headers {
+            let (text, base64) = text_or_base64(value);
+            headers.extend(text.map(|text| (name, text)));
+            headers_base64.extend(base64.map(|base64| (name, base64)));
+        }
+        Self { partition, id: id.to_string(), topic, topic_base64, value, value_base64, headers, headers_base64 }
+    }
+}
+
+impl<'a> From<&'a TMessage> for Message<'a> {
+    fn from(message: &'a TMessage) -> Self {
+        Self::new(
+            message.partition_i_d.unwrap_or_default(),
+            message.id.as_ref().map_or(MessageId::MIN, id),
+            message.topic.as_deref().unwrap_or_default(),
+            message.value.as_deref().unwrap_or_default(),
+            message.headers.iter().flatten().map(|(name, value)| (name.as_str(), value.as_slice())),
+        )
+    }
+}
+
+/// A message that a subscriber could not consume, with its original partition and id.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct DeadLetter<'a> {
+    #[serde(flatten)]
+    message: Message<'a>,
+    attempts: u32,
+    last_error: &'a str,
+    /// When it was dead-lettered.
+    since: String,
+}
+
+impl<'a> DeadLetter<'a> {
+    pub fn new(message: Message<'a>, attempts: u32, last_error: &'a str, since_ms: i64) -> Self {
+        Self { message, attempts, last_error, since: rfc3339(since_ms) }
+    }
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Published {
+    partition: i16,
+    /// In the order of the messages. Empty for a delayed put.
+    ids: Vec<String>,
+    /// The idempotency key was already used, and nothing was stored.
+    duplicate: bool,
+    /// Identifies a delayed put.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    handle: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    deliver_at: Option<String>,
+}
+
+impl From<TPublishResult> for Published {
+    fn from(result: TPublishResult) -> Self {
+        Self {
+            partition: result.partition_i_d.unwrap_or_default(),
+            ids: result.ids.iter().flatten().map(|stored| id(stored).to_string()).collect(),
+            duplicate: result.duplicate.unwrap_or_default(),
+            handle: result.handle,
+            deliver_at: result.deliver_at_ms.map(rfc3339),
+        }
+    }
+}
+
+/// A delayed put that is not due yet.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct DelayedPut {
+    handle: String,
+    partition: i16,
+    deliver_at: String,
+    messages: i32,
+    bytes: i64,
+    /// The topic of the first message.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    topic: Option<String>,
+}
+
+impl From<TDelayedPut> for DelayedPut {
+    fn from(put: TDelayedPut) -> Self {
+        Self {
+            handle: put.handle.unwrap_or_default(),
+            partition: put.partition_i_d.unwrap_or_default(),
+            deliver_at: rfc3339(put.deliver_at_ms.unwrap_or_default()),
+            messages: put.messages.unwrap_or_default(),
+            bytes: put.bytes.unwrap_or_default(),
+            topic: put.topic.map(|topic| escaped(&topic).into_owned()),
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! Queues: their settings and status.
+
+use std::collections::BTreeMap;
+
+use hqueue_protocol::generated::{TPartitionStatus, TQueueChanges, TQueueDescription, TQueueSpec, TQueueStatus};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::subscriber::Subscription;
+use crate::text::{list, name, rfc3339};
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct QueueList {
+    queues: Vec<Queue>,
+}
+
+impl From<Vec<TQueueDescription>> for QueueList {
+    fn from(queues: Vec<TQueueDescription>) -> Self {
+        Self { queues: list(Some(queues)) }
+    }
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Queue {
+    name: String,
+    partitions: i32,
+    ttl_seconds: i64,
+    /// `enabled` or `disabled`
+    state: String,
+}
+
+impl From<TQueueDescription> for Queue {
+    fn from(queue: TQueueDescription) -> Self {
+        Self {
+            name: name(queue.name),
+            partitions: queue.partitions.unwrap_or_default(),
+            ttl_seconds: queue.ttl_seconds.unwrap_or_default(),
+            state: queue.state.unwrap_or_default(),
+        }
+    }
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct QueueDescription {
+    #[serde(flatten)]
+    queue: Queue,
+    configuration: BTreeMap<String, String>,
+    created: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    max_bytes: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    when_full: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keep_unread: Option<bool>,
+    /// The attributes of the queue's HBase table.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    stored: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dedup_window_ms: Option<i64>,
+}
+
+impl From<TQueueDescription> for QueueDescription {
+    fn from(queue: TQueueDescription) -> Self {
+        Self {
+            queue: queue.clone().into(),
+            configuration: queue.configuration.unwrap_or_default(),
+            created: rfc3339(queue.created_ms.unwrap_or_default()),
+            max_bytes: queue.max_bytes,
+            when_full: queue.when_full,
+            keep_unread: queue.keep_unread,
+            stored: queue.stored.unwrap_or_default(),
+            dedup_window_ms: queue.dedup_window_ms,
+        }
+    }
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct QueueStatus {
+    name: String,
+    state: String,
+    partitions: Vec<Partition>,
+    subscriptions: Vec<Subscription>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    delayed_messages: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    delayed_bytes: Option<i64>,
+}
+
+impl From<TQueueStatus> for QueueStatus {
+    fn from(queue: TQueueStatus) -> Self {
+        Self {
+            name: name(queue.name),
+            state: queue.state.unwrap_or_default(),
+            partitions: list(queue.partitions),
+            subscriptions: list(queue.subscriptions),
+            warnings: queue.warnings.unwrap_or_default(),
+            delayed_messages: queue.delayed_messages.filter(|count| *count > 0),
+            delayed_bytes: queue.delayed_bytes.filter(|bytes| *bytes > 0),
+        }
+    }
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Partition {
+    partition: i16,
+    owner: String,
+    /// `online` or `offline`
+    state: String,
+    first_id: Option<String>,
+    last_id: Option<String>,
+    messages: i64,
+    bytes: i64,
+    /// Why the partition is offline or rejects puts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<String>,
+}
+
+impl From<TPartitionStatus> for Partition {
+    fn from(status: TPartitionStatus) -> Self {
+        Self {
+            partition: status.partition.unwrap_or_default(),
+            owner: status.owner.unwrap_or_default(),
+            state: status.state.unwrap_or_default(),
+            first_id: status.first_i_d,
+            last_id: status.last_i_d,
+            messages: status.messages.unwrap_or_default(),
+            bytes: status.bytes.unwrap_or_default(),
+            reason: status.reason.filter(|reason| !reason.is_empty()),
+        }
+    }
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Locations {
+    /// The address of each partition's owner. Empty for an offline partition.
+    pub locations: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub offline: Vec<OfflinePartition>,
+    /// With HBase, the region server of each partition.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub region_servers: Vec<String>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct OfflinePartition {
+    pub partition: i16,
+    /// The broker that it is assigned to, or empty.
+    pub broker: String,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct NewQueue {
+    #[schema(example = "orders")]
+    name: String,
+    #[schema(minimum = 1, maximum = 32767, example = 4)]
+    partitions: i32,
+    #[schema(minimum = 1, example = 86400)]
+    ttl_seconds: i64,
+    max_bytes: Option<i64>,
+    /// `reject` or `drop_oldest`
+    when_full: Option<String>,
+    keep_unread: Option<bool>,
+    dedup_window_ms: Option<i64>,
+    configuration: Option<BTreeMap<String, String>>,
+    /// Restore the stored messages of an earlier queue of this name whose metadata was lost.
+    adopt: Option<bool>,
+}
+
+impl From<NewQueue> for TQueueSpec {
+    fn from(queue: NewQueue) -> Self {
+        Self {
+            name: Some(queue.name.into_bytes()),
+            partitions: Some(queue.partitions),
+            ttl_seconds: Some(queue.ttl_seconds),
+            configuration: queue.configuration,
+            max_bytes: queue.max_bytes,
+            when_full: queue.when_full,
+            keep_unread: queue.keep_unread,
+            adopt: queue.adopt,
+            dedup_window_ms: queue.dedup_window_ms,
+        }
+    }
+}
+
+/// Absent fields keep their values.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct QueueChanges {
+    /// Can only grow.
+    partitions: Option<i32>,
+    ttl_seconds: Option<i64>,
+    /// 0 removes the limit.
+    max_bytes: Option<i64>,
+    when_full: Option<String>,
+    keep_unread: Option<bool>,
+    dedup_window_ms: Option<i64>,
+}
+
+impl From<QueueChanges> for TQueueChanges {
+    fn from(QueueChanges { partitions, ttl_seconds, max_bytes, when_full, keep_unread, dedup_window_ms }: QueueChanges) -> Self {
+        Self { partitions, ttl_seconds, max_bytes, when_full, keep_unread, dedup_window_ms }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_description_keeps_its_released_form() {
+        let queue = TQueueDescription { name: Some("q".into()), created_ms: Some(1_700_000_000_123), ..crate::unset() };
+        assert_eq!(
+            serde_json::to_string(&QueueDescription::from(queue.clone())).unwrap(),
+            r#"{"name":"q","partitions":0,"ttl_seconds":0,"state":"","configuration":{},"created":"2023-11-14T22:13:20.123Z"}"#
+        );
+        let limited =
+            TQueueDescription { max_bytes: Some(5), when_full: Some("drop_oldest".into()), keep_unread: Some(false), ..queue };
+        let text = serde_json::to_string(&QueueDescription::from(limited)).unwrap();
+        assert!(text.ends_with(r#""max_bytes":5,"when_full":"drop_oldest","keep_unread":false}"#), "{text}");
+    }
+}

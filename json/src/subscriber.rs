@@ -1,0 +1,237 @@
+//! Subscribers: their settings and status.
+
+use std::collections::BTreeMap;
+
+use hqueue_protocol::generated::{
+    TCheckpoint, TRedriven, TSeekPreview, TSubscriberChanges, TSubscriberSpec, TSubscriptionStatus,
+};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::text::{escaped, list, name};
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct SubscriberList {
+    subscribers: Vec<Subscription>,
+}
+
+impl From<Vec<TSubscriptionStatus>> for SubscriberList {
+    fn from(subscribers: Vec<TSubscriptionStatus>) -> Self {
+        Self { subscribers: list(Some(subscribers)) }
+    }
+}
+
+/// A subscriber's status. Counters start at zero when a broker starts.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Subscription {
+    name: String,
+    /// `active`, `waiting`, `retrying`, `failing`, `blocked`, `paused` or `broken`
+    state: String,
+    endpoints: Vec<String>,
+    /// Empty means all. Backslashes and unprintable bytes are escaped.
+    topics: Vec<String>,
+    lag_messages: i64,
+    /// Present, as `false`, only if `lag_messages` is an estimate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_exact: Option<bool>,
+    /// The age of the oldest unconsumed message.
+    lag_seconds: f64,
+    in_flight: i64,
+    attempts: i32,
+    delivered: i64,
+    failed: i64,
+    expired_messages: i64,
+    dead_lettered: i64,
+    last_error: Option<String>,
+    last_error_time: Option<String>,
+    checkpoints: Vec<Checkpoint>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    connections: Option<i32>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    blocked_keys: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+}
+
+impl From<TSubscriptionStatus> for Subscription {
+    fn from(status: TSubscriptionStatus) -> Self {
+        Self {
+            name: name(status.name),
+            state: status.state.unwrap_or_default(),
+            endpoints: status.endpoints.unwrap_or_default(),
+            topics: escape_all(status.topics),
+            lag_messages: status.lag_messages.unwrap_or_default(),
+            lag_exact: status.lag_exact.filter(|exact| !exact),
+            lag_seconds: status.lag_seconds.map_or(0.0, f64::from),
+            in_flight: status.in_flight.unwrap_or_default(),
+            attempts: status.attempts.unwrap_or_default(),
+            delivered: status.delivered.unwrap_or_default(),
+            failed: status.failed.unwrap_or_default(),
+            expired_messages: status.expired_messages.unwrap_or_default(),
+            dead_lettered: status.dead_lettered.unwrap_or_default(),
+            last_error: status.last_error,
+            last_error_time: status.last_error_time,
+            checkpoints: list(status.checkpoints),
+            connections: status.connections,
+            blocked_keys: escape_all(status.blocked_keys),
+            warnings: status.warnings.unwrap_or_default(),
+        }
+    }
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Checkpoint {
+    partition: i16,
+    id: String,
+}
+
+impl From<TCheckpoint> for Checkpoint {
+    fn from(checkpoint: TCheckpoint) -> Self {
+        Self { partition: checkpoint.partition.unwrap_or_default(), id: checkpoint.id.unwrap_or_default() }
+    }
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct SubscriberDetails {
+    options: BTreeMap<String, String>,
+    /// The endpoints that were configured, as opposed to registered.
+    addresses: Vec<String>,
+    /// A moving average of recent calls, on the slowest broker.
+    call_latency_ms: Option<f64>,
+    /// Dead letters waiting to be redriven or dropped.
+    dead_letters: i64,
+    #[serde(flatten)]
+    status: Subscription,
+}
+
+impl SubscriberDetails {
+    pub fn new(mut status: TSubscriptionStatus, dead_letters: i64) -> Self {
+        Self {
+            options: status.options.take().unwrap_or_default(),
+            addresses: status.addresses.take().unwrap_or_default(),
+            call_latency_ms: status.call_latency_ms.map(f64::from),
+            dead_letters,
+            status: status.into(),
+        }
+    }
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct SeekPreview {
+    /// Messages that would be delivered again.
+    replayed: i64,
+    /// Messages that would never be delivered.
+    skipped: i64,
+    /// If false, the counts are upper bounds.
+    exact: bool,
+}
+
+impl From<TSeekPreview> for SeekPreview {
+    fn from(preview: TSeekPreview) -> Self {
+        Self {
+            replayed: preview.replayed.unwrap_or_default(),
+            skipped: preview.skipped.unwrap_or_default(),
+            exact: preview.exact.unwrap_or_default(),
+        }
+    }
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct Redriven {
+    accepted: i32,
+    /// Repeat the request to redrive the rest.
+    more: bool,
+    /// Why the redrive stopped. Dead letters that were not accepted are kept.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+}
+
+impl From<TRedriven> for Redriven {
+    fn from(result: TRedriven) -> Self {
+        Self { accepted: result.accepted.unwrap_or_default(), more: result.more.unwrap_or_default(), error: result.error }
+    }
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[expect(missing_debug_implementations, reason = "holds secrets")]
+pub struct NewSubscriber {
+    #[schema(example = "mailer")]
+    name: String,
+    /// `host:port`, `tls://host:port` or webhook URLs. None for a pull consumer, or one that registers.
+    addresses: Option<Vec<String>>,
+    topics: Option<Vec<String>>,
+    partitions: Option<Vec<i16>>,
+    /// The start position. The default is `latest`.
+    from: Option<String>,
+    /// The flags of `hqueue add_subscriber` without the dashes, such as `"call-timeout": "5s"`.
+    options: Option<BTreeMap<String, String>>,
+    /// Webhook signing secrets. They are never returned.
+    secrets: Option<Vec<String>>,
+}
+
+impl From<NewSubscriber> for TSubscriberSpec {
+    fn from(NewSubscriber { name, addresses, topics, partitions, from, options, secrets }: NewSubscriber) -> Self {
+        Self {
+            name: Some(name.into()),
+            addresses,
+            topics: topics.map(to_bytes),
+            partitions,
+            start_position: from,
+            options,
+            secrets,
+        }
+    }
+}
+
+/// Absent fields and options keep their values. A list replaces the old one.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[expect(missing_debug_implementations, reason = "holds secrets")]
+pub struct SubscriberChanges {
+    addresses: Option<Vec<String>>,
+    topics: Option<Vec<String>>,
+    options: Option<BTreeMap<String, String>>,
+    secrets: Option<Vec<String>>,
+}
+
+impl From<SubscriberChanges> for TSubscriberChanges {
+    fn from(SubscriberChanges { addresses, topics, options, secrets }: SubscriberChanges) -> Self {
+        Self { addresses, topics: topics.map(to_bytes), options, secrets }
+    }
+}
+
+fn to_bytes(texts: Vec<String>) -> Vec<Vec<u8>> {
+    texts.into_iter().map(String::into_bytes).collect()
+}
+
+fn escape_all(values: Option<Vec<Vec<u8>>>) -> Vec<String> {
+    values.iter().flatten().map(|value| escaped(value).into_owned()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_subscription_keeps_its_released_form() {
+        let mut status = TSubscriptionStatus {
+            name: Some("s".into()),
+            topics: Some(vec![b"a\xff".to_vec()]),
+            lag_exact: Some(true),
+            checkpoints: Some(vec![TCheckpoint::new(2, "5:6".to_owned())]),
+            ..crate::unset()
+        };
+        assert_eq!(
+            serde_json::to_string(&Subscription::from(status.clone())).unwrap(),
+            "{\"name\":\"s\",\"state\":\"\",\"endpoints\":[],\"topics\":[\"a\\\\xff\"],\"lag_messages\":0,\"lag_seconds\":0.0,\
+             \"in_flight\":0,\"attempts\":0,\"delivered\":0,\"failed\":0,\"expired_messages\":0,\"dead_lettered\":0,\
+             \"last_error\":null,\"last_error_time\":null,\"checkpoints\":[{\"partition\":2,\"id\":\"5:6\"}]}"
+        );
+        (status.lag_exact, status.connections) = (Some(false), Some(3));
+        (status.blocked_keys, status.warnings) = (Some(vec!["k".into()]), Some(vec!["w".into()]));
+        let text = serde_json::to_string(&Subscription::from(status)).unwrap();
+        assert!(text.contains(r#""lag_exact":false"#), "{text}");
+        assert!(text.ends_with(r#""connections":3,"blocked_keys":["k"],"warnings":["w"]}"#), "{text}");
+    }
+}
