@@ -15,6 +15,7 @@ mod dlq;
 mod drop;
 mod enable;
 mod explain;
+mod import;
 mod list;
 mod list_subscribers;
 mod locations;
@@ -65,6 +66,7 @@ pub(crate) enum Command {
     Broker(Box<broker::Broker>),
     Put(put::Put),
     Scan(scan::Scan),
+    Import(import::Import),
     Subscribe(subscribe::Subscribe),
     Poll(poll::Poll),
     Status(status::Status),
@@ -126,6 +128,7 @@ impl Command {
             Self::Broker(command) => command.run().await,
             Self::Put(command) => command.run().await,
             Self::Scan(command) => command.run().await,
+            Self::Import(command) => command.run().await,
             Self::Subscribe(command) => command.run().await,
             Self::Poll(command) => command.run().await,
             Self::Status(command) => command.run().await,

@@ -88,6 +88,7 @@ pub(crate) const ENTRIES: &[Entry] = &[
         example: "scan q1 --start -10m --topic greeting --topic farewell --limit 10",
         destroys: false,
     },
+    plain("import", Group::Messages, Scope::Everywhere, "import q1 messages.jsonl"),
     plain("poll", Group::Messages, Scope::Everywhere, "poll q1 --name s1 --from earliest --max 100"),
     plain("subscribe", Group::Messages, Scope::Everywhere, "subscribe q1 --name s1 --from earliest"),
     Entry {
