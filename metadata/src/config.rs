@@ -2,6 +2,7 @@
 //!
 //! [`SubscriptionOptions`] can be built with a struct literal, so it cannot gain fields. Newer options are added here.
 
+use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::str::FromStr;
 
@@ -26,6 +27,18 @@ impl SubscriptionConfig {
     #[must_use]
     pub fn for_new_subscription() -> Self {
         Self { connections: Some(Connections::Auto), ..Self::default() }
+    }
+
+    /// The options by name, in the form that [`set`](Self::set) takes.
+    #[must_use]
+    pub fn texts(&self) -> BTreeMap<String, String> {
+        let Ok(Value::Object(stored)) = serde_json::to_value(self) else { return BTreeMap::new() };
+        let stored =
+            stored.into_iter().map(|(name, value)| (name, value.as_str().map_or_else(|| value.to_string(), str::to_owned)));
+        let mut texts: BTreeMap<_, _> = stored.collect();
+        // Durations are stored without a unit.
+        texts.extend(self.limited().map(|(name, text)| (name.to_owned(), text)));
+        texts
     }
 
     /// Sets one option from its text.

@@ -244,7 +244,7 @@ impl SubscriptionOptions {
     }
 
     /// The options that have limits, as texts.
-    fn limited(&self) -> [(&'static str, String); 13] {
+    pub(crate) fn limited(&self) -> [(&'static str, String); 13] {
         let duration = duration::format;
         [
             ("retry-min", duration(self.retry_min)),

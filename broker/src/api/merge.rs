@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hqueue_protocol::generated::{TPartitionStatus, TQueueStatus, TSubscriptionStatus};
+use hqueue_protocol::generated::{TPartitionStatus, TQueueStatus, TQueueSummary, TSubscriptionStatus};
 
 /// The worst first: what is shown when brokers see a subscription differently.
 const STATES: [&str; 8] = ["broken", "blocked", "failing", "retrying", "paused", "active", "waiting", ""];
@@ -15,16 +15,38 @@ pub fn merge_statuses(status: &mut TQueueStatus, broker: &str, other: TQueueStat
             *ours = TPartitionStatus { owner: Some(broker.to_owned()), ..theirs };
         }
     }
-    let mut by_name: BTreeMap<Vec<u8>, TSubscriptionStatus> =
-        status.subscriptions.take().unwrap_or_default().into_iter().map(|s| (s.name.clone().unwrap_or_default(), s)).collect();
-    for theirs in other.subscriptions.unwrap_or_default() {
-        let name = theirs.name.clone().unwrap_or_default();
-        match by_name.remove(&name) {
-            Some(ours) => drop(by_name.insert(name, merge_subscription(ours, theirs))),
-            None => drop(by_name.insert(name, theirs)),
+    status.dead_letters.get_or_insert_default().extend(other.dead_letters.unwrap_or_default());
+    status.subscriptions = merge_by_name(status.subscriptions.take(), other.subscriptions, merge_subscription);
+}
+
+/// Adds another broker's figures for a queue, except the count of offline partitions.
+pub fn merge_summaries(ours: &mut TQueueSummary, theirs: &TQueueSummary) {
+    ours.subscriptions = ours.subscriptions.max(theirs.subscriptions);
+    ours.lag_messages = sum(ours.lag_messages, theirs.lag_messages);
+    ours.lag_seconds = ours.lag_seconds.max(theirs.lag_seconds);
+    ours.put_messages = sum(ours.put_messages, theirs.put_messages);
+    ours.delivered_messages = sum(ours.delivered_messages, theirs.delivered_messages);
+    ours.dead_letters.get_or_insert_default().extend(theirs.dead_letters.clone().unwrap_or_default());
+    ours.unhealthy = merge_by_name(ours.unhealthy.take(), theirs.unhealthy.clone(), combine);
+}
+
+fn merge_by_name(
+    ours: Option<Vec<TSubscriptionStatus>>,
+    theirs: Option<Vec<TSubscriptionStatus>>,
+    merge: fn(TSubscriptionStatus, TSubscriptionStatus) -> TSubscriptionStatus,
+) -> Option<Vec<TSubscriptionStatus>> {
+    let mut by_name = BTreeMap::new();
+    for mut status in ours.into_iter().chain(theirs).flatten() {
+        if let Some(earlier) = by_name.remove(&status.name) {
+            status = merge(earlier, status);
         }
+        by_name.insert(status.name.clone(), status);
     }
-    status.subscriptions = Some(by_name.into_values().collect());
+    Some(by_name.into_values().collect())
+}
+
+pub fn sum(a: Option<i64>, b: Option<i64>) -> Option<i64> {
+    Some(a.unwrap_or_default().saturating_add(b.unwrap_or_default()))
 }
 
 pub fn is_online(partition: &TPartitionStatus) -> bool {
@@ -36,13 +58,15 @@ fn merge_subscription(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscr
     let knows =
         |s: &TSubscriptionStatus| s.checkpoints.as_ref().is_some_and(|c| !c.is_empty()) || s.state.as_deref() == Some("broken");
     match (knows(&a), knows(&b)) {
-        (_, false) => return a,
-        (false, true) => return b,
-        (true, true) => {}
+        (_, false) => a,
+        (false, true) => b,
+        (true, true) => combine(a, b),
     }
+}
+
+fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatus {
     let newer = if b.last_error_time > a.last_error_time { &b } else { &a };
     let (last_error, last_error_time) = (newer.last_error.clone(), newer.last_error_time.clone());
-    let sum = |a: Option<i64>, b: Option<i64>| Some(a.unwrap_or_default().saturating_add(b.unwrap_or_default()));
     let rank = |state: &Option<String>| STATES.iter().position(|s| Some(*s) == state.as_deref()).unwrap_or(STATES.len());
     let state = if rank(&b.state) < rank(&a.state) { b.state } else { a.state };
     TSubscriptionStatus {
@@ -70,9 +94,9 @@ fn merge_subscription(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscr
         warnings: union(a.warnings, b.warnings),
         blocked_keys: union(a.blocked_keys, b.blocked_keys),
         connections: a.connections.into_iter().chain(b.connections).reduce(i32::saturating_add),
-        options: None,
-        call_latency_ms: None,
-        addresses: None,
+        options: a.options.or(b.options),
+        call_latency_ms: a.call_latency_ms.max(b.call_latency_ms),
+        addresses: a.addresses.or(b.addresses),
     }
 }
 

@@ -20,6 +20,7 @@ mod status;
 mod subscriber_records;
 mod subscription_status;
 mod subscriptions;
+mod summary;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -7,19 +7,22 @@ use std::time::Duration;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue_coordination::{CoordinationError, Observed, delete_tree};
 use hqueue_metadata::{Checkpoint, MetadataError, MetadataStore, paths};
-use hqueue_protocol::generated::{TErrorCode, TSubscriberSpec};
+use hqueue_protocol::generated::{TErrorCode, TSeekPreview, TSubscriberSpec};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::names::SubscriberName;
 use hqueue_protocol::position::{Position, text_of_id};
 use hqueue_protocol::rpc;
 
+use super::merge::sum;
 use super::subscriber_records::SubscriberRecords;
+use super::subscription_status::MAX_INSPECTED;
 use super::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::{Queue, QueueRegistry};
 use crate::refusal::Refusal;
 use crate::routing::{Access, Route, Router};
 use crate::subscription::CheckpointUpdater;
 use crate::time::Moment;
+use crate::wire::to_i64;
 
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const PEER_TIMEOUT: Duration = Duration::from_secs(10);
@@ -49,12 +52,7 @@ impl Positions {
         let queue = self.registry.find(&args.queue_name).await?;
         let name = String::from_utf8_lossy(&args.subscriber);
         args.position = absolute(parse_position(Some(&args.position))?, Moment::now());
-        let named = check_partitions(&queue, Some(args.partitions))?;
-        let record = self.records.require(&queue, &name).await?;
-        if let Some(p) = named.iter().find(|p| !record.reads(**p)) {
-            return Err(Refusal::invalid(format!("subscriber {name} does not read partition {p}")));
-        }
-        args.partitions = if named.is_empty() { queue.partitions_or_all(&record.partitions) } else { named };
+        args.partitions = self.partitions_to_seek(&queue, &name, args.partitions).await?;
         self.router.check_online(&queue, &args.partitions, "nothing is moved")?;
         self.seek_local(context, args.clone()).await?;
         self.router.broadcast_all::<rpc::SeekSubscriber>(&args, PEER_TIMEOUT).await?;
@@ -92,6 +90,56 @@ impl Positions {
         }
         self.checkpoints.flush().await;
         Ok(())
+    }
+
+    /// Counts the messages that [`seek`](Self::seek) would replay and skip.
+    pub async fn preview_seek(&self, context: RequestContext, mut args: rpc::PreviewSeekArgs) -> Result<TSeekPreview, Refusal> {
+        let queue = self.registry.find(&args.queue_name).await?;
+        args.position = absolute(parse_position(Some(&args.position))?, Moment::now());
+        args.partitions = self.partitions_to_seek(&queue, &String::from_utf8_lossy(&args.subscriber), args.partitions).await?;
+        self.router.check_online(&queue, &args.partitions, "the seek would fail")?;
+        let mut total = self.preview_seek_local(context, args.clone()).await?;
+        for (_, preview) in self.router.broadcast::<rpc::PreviewSeek>(&args, PEER_TIMEOUT).await {
+            let TSeekPreview { replayed, skipped, exact } = preview?;
+            total = TSeekPreview::new(sum(total.replayed, replayed), sum(total.skipped, skipped), total.exact.min(exact));
+        }
+        Ok(total)
+    }
+
+    pub async fn preview_seek_local(&self, _: RequestContext, args: rpc::PreviewSeekArgs) -> Result<TSeekPreview, Refusal> {
+        let queue = self.registry.find(&args.queue_name).await?;
+        let (name, position) = (check_name(&args.subscriber)?, parse_position(Some(&args.position))?);
+        let topics = queue.subscription(&name).map(|found| Arc::clone(found.shared().filter().topics())).unwrap_or_default();
+        let max_inspected = MAX_INSPECTED / args.partitions.len().max(1) as u64;
+        let (mut replayed, mut skipped, mut exact) = (0, 0, true);
+        for partition in args.partitions.into_iter().filter(|p| queue.owns(*p)) {
+            let target = queue.checkpoint_at(partition, &position)?;
+            let checkpoint = queue.worker(&name, partition).map(|worker| worker.checkpoint().id);
+            // With a lost checkpoint, any message may have been delivered before.
+            let current = checkpoint.unwrap_or(MessageId::MAX);
+            if target == current {
+                continue;
+            }
+            let count_after =
+                |id: MessageId| queue.store.count_from(partition, id.successor(), Arc::clone(&topics), max_inspected);
+            let committed = queue.store.committed(partition)?;
+            // In this order, a concurrent put can only increase the difference.
+            let (later, earlier) = (count_after(target.max(current)).await?, count_after(target.min(current)).await?);
+            let total = if target < current { &mut replayed } else { &mut skipped };
+            *total += earlier.messages.saturating_sub(if later.exact { later.messages } else { 0 });
+            exact &= checkpoint.is_some() && earlier.exact && later.exact && queue.store.committed(partition)? == committed;
+        }
+        Ok(TSeekPreview::new(to_i64(replayed), to_i64(skipped), exact))
+    }
+
+    /// Validates the named partitions. An empty list means all that the subscriber reads.
+    async fn partitions_to_seek(&self, queue: &Queue, name: &str, named: Vec<i16>) -> Result<Vec<i16>, Refusal> {
+        let named = check_partitions(queue, Some(named))?;
+        let record = self.records.require(queue, name).await?;
+        if let Some(p) = named.iter().find(|p| !record.reads(**p)) {
+            return Err(Refusal::invalid(format!("subscriber {name} does not read partition {p}")));
+        }
+        Ok(if named.is_empty() { queue.partitions_or_all(&record.partitions) } else { named })
     }
 
     /// Gives each partition a checkpoint unless it has one. The caller holds the subscriber's lock.

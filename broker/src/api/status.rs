@@ -11,10 +11,10 @@ use hqueue_protocol::rpc;
 use hqueue_storage::admin::StoreAdmin;
 use hqueue_storage::store::PartitionStatistics;
 
-use super::RequestContext;
 use super::diagnostics::{StoreProbe, queue_warnings, unserved_data};
-use super::merge::{is_online, merge_statuses, union};
+use super::merge::{is_online, merge_statuses, merge_summaries, union};
 use super::subscription_status::{lag, or_default_if_unowned, with_lag};
+use super::{RequestContext, summary};
 use crate::catalog::{Queue, QueueRegistry, Unavailable};
 use crate::cluster::hex;
 use crate::placement::Placement;
@@ -118,8 +118,8 @@ impl Status {
         };
         warnings.extend(probe.warning(&self.identity.name));
         Ok(TQueueStatus {
+            dead_letters: Some(summary::dead_letters(&self.registry, &args.queue_name)),
             name: Some(args.queue_name),
-            dead_letters: None,
             state: Some(state.name().to_owned()),
             partitions: Some(partitions),
             subscriptions: Some(subscriptions),
@@ -155,34 +155,14 @@ impl Status {
     pub async fn cluster_local(&self, _: RequestContext, _: rpc::ClusterStatusArgs) -> Result<TClusterStatus, Refusal> {
         let (mut queues, mut probe) = (BTreeMap::new(), StoreProbe::new(&*self.store));
         let mut warnings = unserved_data(&*self.store, &self.registry, &self.identity.name, None).await;
-        let mut add = |name: &str, partitions: i16, offline: i32, subscriptions: usize, lag: u64| {
-            let summary = TQueueSummary {
-                name: Some(name.into()),
-                partitions: Some(partitions.into()),
-                offline: Some(offline),
-                subscriptions: Some(to_i32(subscriptions)),
-                lag_messages: Some(to_i64(lag)),
-                put_messages: None,
-                delivered_messages: None,
-                unhealthy: None,
-                dead_letters: None,
-                lag_seconds: None,
-                state: None,
-            };
-            queues.insert(name.to_owned(), summary);
-        };
         for queue in self.registry.unavailable() {
-            let partitions = queue.record.as_ref().map_or(0, |record| record.partitions);
-            add(&queue.name, partitions, partitions.into(), 0, 0);
+            queues.insert(queue.name.clone(), summary::unavailable(&queue));
             warnings.push(self.warning(&queue));
         }
         for queue in self.registry.queues() {
-            let (subscriptions, mut total_lag) = (queue.subscriptions(), 0);
-            for subscription in &subscriptions {
-                total_lag += probe.read(lag(&queue, subscription)).await.unwrap_or_default().messages;
-            }
             let failed = queue.store.write_failure().map_or(0, |_| (0..queue.partitions()).filter(|p| queue.owns(*p)).count());
-            add(queue.name.as_str(), queue.partitions(), self.unrouted(&queue) + to_i32(failed), subscriptions.len(), total_lag);
+            let offline = self.unrouted(&queue) + to_i32(failed);
+            queues.insert(queue.name.to_string(), summary::open(&self.registry, &queue, offline, &mut probe).await);
             warnings.extend(self.open_queue_warnings(&queue).await);
         }
         warnings.extend(probe.warning(&self.identity.name));
@@ -251,8 +231,7 @@ impl Status {
     /// Adds a peer's figures. Without a report, all of its partitions count as offline.
     fn merge_summary(&self, ours: &mut TQueueSummary, broker: &str, theirs: Option<&TQueueSummary>) {
         if let Some(theirs) = theirs {
-            ours.lag_messages = ours.lag_messages.map(|lag| lag.saturating_add(theirs.lag_messages.unwrap_or_default()));
-            ours.subscriptions = ours.subscriptions.max(theirs.subscriptions);
+            merge_summaries(ours, theirs);
         }
         let Some(queue) = ours.name.as_ref().and_then(|name| self.registry.get(name)) else { return };
         let assigned = to_i32(queue.assignment().unwrap_or_default().partitions_of(broker).count());

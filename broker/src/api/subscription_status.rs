@@ -1,6 +1,7 @@
 //! The status and lag of a subscription, over this broker's partitions.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use hqueue_protocol::generated::{TCheckpoint, TSubscriptionStatus};
 use hqueue_storage::store::StoreError;
@@ -12,7 +13,7 @@ use crate::time::Moment;
 use crate::wire::{to_i32, to_i64};
 
 /// How many messages may be inspected for one subscription's filtered lag, in a store without topic metadata.
-const MAX_INSPECTED: u64 = 100_000;
+pub(super) const MAX_INSPECTED: u64 = 100_000;
 
 /// The default stands for an unknown lag.
 #[derive(Default)]
@@ -23,6 +24,12 @@ pub(super) struct Lag {
     oldest: Option<Moment>,
     /// Messages that expired unread and that no worker has counted yet.
     expired: u64,
+}
+
+impl Lag {
+    pub(super) fn seconds(&self) -> f64 {
+        self.oldest.map_or(0.0, seconds_since)
+    }
 }
 
 /// One subscription, as `status` and `list_subscribers` show it.
@@ -37,6 +44,7 @@ pub(super) fn with_lag(subscription: &Subscription, lag: &Lag) -> TSubscriptionS
     let workers = subscription.workers();
     let checkpoints =
         workers.iter().map(|w| TCheckpoint { partition: Some(w.partition()), id: Some(w.checkpoint().id.to_string()) }).collect();
+    let latency = Duration::from_micros(counters.recent_call_micros.load(Ordering::Relaxed));
     let last_error = shared.last_error();
     TSubscriptionStatus {
         name: Some(shared.name.as_bytes().to_vec()),
@@ -45,7 +53,7 @@ pub(super) fn with_lag(subscription: &Subscription, lag: &Lag) -> TSubscriptionS
         topics: Some(shared.filter().topics().to_vec()),
         lag_messages: Some(to_i64(lag.messages)),
         lag_exact: Some(lag.exact),
-        lag_seconds: Some(lag.oldest.map_or(0.0, seconds_since).into()),
+        lag_seconds: Some(lag.seconds().into()),
         in_flight: Some(to_i64(workers.iter().map(|w| w.in_flight()).sum::<u64>())),
         attempts: Some(workers.iter().map(|w| to_i32(w.checkpoint().attempts)).max().unwrap_or(0)),
         delivered: read(&counters.delivered),
@@ -58,9 +66,9 @@ pub(super) fn with_lag(subscription: &Subscription, lag: &Lag) -> TSubscriptionS
         warnings: Some(subscription.warnings()),
         blocked_keys: Some(subscription.blocked_keys()),
         connections: subscription.connections().try_into().ok(),
-        options: None,
-        call_latency_ms: None,
-        addresses: None,
+        options: Some(shared.options.texts()),
+        call_latency_ms: (!latency.is_zero()).then(|| (latency.as_secs_f64() * 1000.0).into()),
+        addresses: Some(subscription.record().addresses),
     }
 }
 
@@ -95,5 +103,5 @@ pub(super) fn or_default_if_unowned<T: Default>(found: Result<T, StoreError>) ->
 
 fn seconds_since(moment: Moment) -> f64 {
     let milliseconds = Moment::now().0.saturating_sub(moment.0).max(0);
-    std::time::Duration::from_millis(milliseconds.unsigned_abs()).as_secs_f64()
+    Duration::from_millis(milliseconds.unsigned_abs()).as_secs_f64()
 }

@@ -82,6 +82,8 @@ pub struct SubscriptionCounters {
     pub busy: AtomicU64,
     /// The duration of all calls that got a reply.
     pub call_micros: AtomicU64,
+    /// A moving average of those durations, or 0 before the first reply.
+    pub recent_call_micros: AtomicU64,
     pub expired: AtomicU64,
     pub damaged: AtomicU64,
     pub dead_lettered: AtomicU64,
@@ -96,7 +98,11 @@ impl SubscriptionCounters {
         };
         calls.fetch_add(1, Ordering::Relaxed);
         if !matches!(outcome, Outcome::NoAnswer { .. }) {
-            self.call_micros.fetch_add(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
+            let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+            self.call_micros.fetch_add(micros, Ordering::Relaxed);
+            // Concurrent calls can overwrite each other's sample, which does not bias the average.
+            let recent = self.recent_call_micros.load(Ordering::Relaxed);
+            self.recent_call_micros.store(if recent == 0 { micros } else { recent - recent / 8 + micros / 8 }, Ordering::Relaxed);
         }
     }
 }
