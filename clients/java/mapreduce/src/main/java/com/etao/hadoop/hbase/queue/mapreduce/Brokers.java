@@ -42,6 +42,7 @@ final class Brokers implements Closeable {
   private final int callMs;
   private final long patienceMs;
   private final Progressable progress;
+  private final Credentials credentials;
   private int at;
   private TSocket socket;
   private HQueueService.Client gateway;
@@ -61,6 +62,7 @@ final class Brokers implements Closeable {
     addresses = new ArrayList<>(all);
     callMs = (int) Math.min(Integer.MAX_VALUE, duration(conf, HQueueConfiguration.CALL_TIMEOUT, 30));
     patienceMs = duration(conf, HQueueConfiguration.PATIENCE, 120);
+    credentials = new Credentials(conf, setting.equals(HQueueConfiguration.INPUT_CONNECT) ? "input" : "output");
     this.progress = progress;
   }
 
@@ -99,6 +101,7 @@ final class Brokers implements Closeable {
   <T> T call(String what, Call<T> call) throws IOException, InterruptedException {
     long deadline = System.nanoTime() + TimeUnit.MILLISECONDS.toNanos(patienceMs);
     long pause = LEAST_PAUSE_MS;
+    int untrusted = 0;
     for (int tries = 1;; tries++) {
       String address = addresses.get(at);
       Exception trouble;
@@ -121,6 +124,10 @@ final class Brokers implements Closeable {
         trouble = error;
       }
       disconnect();
+      untrusted = Credentials.isUntrusted(trouble) ? untrusted + 1 : 0;
+      if (untrusted == addresses.size()) {
+        throw new HQueueRefusedException(what + ": the certificate of " + address + " is not trusted: " + text(trouble), trouble);
+      }
       LOG.info("{}: {}: {}", what, address, text(trouble));
       if (System.nanoTime() >= deadline) {
         throw new IOException(what + ": not done within " + patienceMs + " ms (" + HQueueConfiguration.PATIENCE + ") by "
@@ -161,6 +168,9 @@ final class Brokers implements Closeable {
     gateway = new HQueueService.Client(protocol);
     beside = new HQueueService.Client(protocol);
     admin = new HQueueAdminService.Client(protocol);
+    if (credentials.token() != null) {
+      gateway.authenticate(credentials.token());
+    }
   }
 
   /** Tries the addresses of a name in random order, which spreads tasks over the brokers behind it. */
@@ -177,7 +187,7 @@ final class Brokers implements Closeable {
       try {
         TSocket opened = new TSocket(new TConfiguration(), candidate.getHostAddress(), port, callMs, CONNECT_MS);
         opened.open();
-        return opened;
+        return credentials.secure(opened, host);
       } catch (TException error) {
         last = error;
       }

@@ -18,6 +18,17 @@ public final class HQueueConfiguration {
   /** How long no broker may answer, or the partition be offline, before the task fails: 2m. */
   public static final String PATIENCE = "hqueue.patience";
 
+  /** true: use TLS. This and the next four settings also exist for one side, as in hqueue.input.tls and hqueue.output.tls. */
+  public static final String TLS = "hqueue.tls";
+  /** Path of the trusted CAs, in PEM format; turns TLS on. Default: the JVM's CAs. */
+  public static final String TLS_CA = "hqueue.tls.ca";
+  /** Path of a client certificate, in PEM format; turns TLS on. */
+  public static final String TLS_CERT = "hqueue.tls.cert";
+  /** Path of its PKCS#8 key, in PEM format. */
+  public static final String TLS_KEY = "hqueue.tls.key";
+  /** Path of a file that contains the token. */
+  public static final String TOKEN_FILE = "hqueue.token.file";
+
   /** The brokers to read from; default: {@link #CONNECT}. */
   public static final String INPUT_CONNECT = "hqueue.input.connect";
   public static final String INPUT_QUEUE = "hqueue.input.queue";
