@@ -8,19 +8,25 @@ build=${CARGO_TARGET_DIR:-$root/target}/languages/$(basename "$here")
 # choose [WORD]...: the words of `run` begin with a program of the folder, or with `setup`, which only prepares. With a producer, there are
 # at least a broker, a queue, a topic and a value; a port of a consumer is a number, and free. Otherwise says how it is called.
 choose() {
-  local run subscriber=
+  local run subscriber= tls=
   run=clients/$(basename "$here")/run
   [ ! -e "$here/subscriber.py" ] || subscriber="
        $run subscriber HOST:PORT QUEUE NAME [PORT]      prints what is pushed, and announces itself to the broker"
+  case $(basename "$here") in python | java | go) tls="
+       $run tls_consumer PORT CERT KEY                  the consumer over TLS; needs HQUEUE_TLS_CA
+       $run tls_producer HOST:PORT QUEUE TOPIC VALUE... the producer over TLS; needs HQUEUE_TLS_CA and HQUEUE_TOKEN" ;;
+  esac
   case ${1-} in
     setup) return ;;
     consumer) ! is_port "${2-9500}" || { want_free "${2-9500}"; return 0; } ;;
     producer) [ $# -lt 5 ] || return 0 ;;
     subscriber) [ -z "$subscriber" ] || [ $# -lt 4 ] || ! is_port "${5-9500}" || { want_free "${5-9500}"; return 0; } ;;
+    tls_consumer) [ -z "$tls" ] || [ $# -ne 4 ] || [ -z "${HQUEUE_TLS_CA-}" ] || ! is_port "$2" || { want_free "$2"; return 0; } ;;
+    tls_producer) [ -z "$tls" ] || [ $# -lt 5 ] || [ -z "${HQUEUE_TLS_CA-}" ] || [ -z "${HQUEUE_TOKEN-}" ] || return 0 ;;
     -h | --help) exec 2>&1 ;;
   esac
   echo "usage: $run consumer [PORT]                             prints what the broker pushes to 127.0.0.1:PORT (9500)
-       $run producer HOST:PORT QUEUE TOPIC VALUE...     puts messages, prints where they went$subscriber
+       $run producer HOST:PORT QUEUE TOPIC VALUE...     puts messages, prints where they went$subscriber$tls
        $run setup                                       installs and builds what is missing, and ends" >&2
   case ${1-} in -h | --help) exit 0 ;; *) exit 2 ;; esac
 }
