@@ -8,7 +8,10 @@ export const UNAUTHENTICATED = "hqueue:unauthenticated";
 
 export class ApiError extends Error {
   /** `status` is 0 if there was no response. */
-  constructor(message: string, readonly status: number) {
+  constructor(
+    message: string,
+    readonly status: number,
+  ) {
     super(message);
   }
 }
@@ -38,11 +41,14 @@ async function request<T>(path: string, init: RequestInit): Promise<T> {
   if (response.ok) return (text ? JSON.parse(text) : undefined) as T;
   if (response.status === 401 && bearer === token.get()) dispatchEvent(new Event(UNAUTHENTICATED));
   const isProblem = response.headers.get("Content-Type")?.startsWith("application/problem+json");
-  throw new ApiError(isProblem ? (JSON.parse(text) as { detail: string }).detail : `HTTP status ${response.status}`, response.status);
+  throw new ApiError(
+    isProblem ? (JSON.parse(text) as { detail: string }).detail : `HTTP status ${response.status}`,
+    response.status,
+  );
 }
 
 export const get = <T>(path: string, query: Query = {}) =>
   request<T>(path + queryString(query), { signal: AbortSignal.timeout(READ_TIMEOUT_MS) });
 
-export const send = <T = void>(method: "POST" | "PATCH" | "DELETE", path: string, body?: object, headers?: Record<string, string>) =>
-  request<T>(path, { method, body: JSON.stringify(body), headers: { "Content-Type": "application/json", ...headers } });
+export const send = <T = void>(method: "POST" | "PATCH" | "DELETE", path: string, body?: object) =>
+  request<T>(path, { method, body: JSON.stringify(body), headers: { "Content-Type": "application/json" } });

@@ -5,7 +5,8 @@ export type Query = Record<string, string | number | number[] | null | undefined
 
 export const queuePath = (queue: string) => `/queues/${encodeURIComponent(queue)}`;
 export const subscriberPath = (queue: string, name: string) => `${queuePath(queue)}/subscribers/${encodeURIComponent(name)}`;
-export const messagePath = (queue: string, { partition, id }: MessageRef) => `${queuePath(queue)}/partitions/${partition}/messages/${id}`;
+export const messagePath = (queue: string, { partition, id }: MessageRef) =>
+  `${queuePath(queue)}/partitions/${partition}/messages/${id}`;
 
 /** Omits empty values and repeats the name for a list. */
 export function queryString(query: Query): string {

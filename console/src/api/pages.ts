@@ -1,0 +1,39 @@
+import { useState } from "preact/hooks";
+import { queryString, type Query } from "../lib/paths";
+import { get } from "./client";
+import { useLoader, type Resource } from "./resource";
+import type { Page } from "./types";
+
+export const PAGE_SIZE = 50;
+const MAX_EMPTY_PAGES = 10;
+
+export interface Paging {
+  previous?: () => void;
+  next?: () => void;
+}
+
+/** One page of a listing that has a cursor. A search can return empty pages; a limited number of them is skipped. */
+export function usePages<P extends Page>(
+  path: string,
+  query: Query,
+  rows: (page: P) => unknown[],
+  intervalMs: number | null,
+): Resource<P> & Paging {
+  const listing = path + queryString(query);
+  const [visited, setVisited] = useState({ listing, cursors: [] as string[] });
+  const cursors = visited.listing === listing ? visited.cursors : [];
+  const load = async (signal: AbortSignal) => {
+    const read = (cursor?: string | null) => get<P>(path, { ...query, limit: PAGE_SIZE, cursor });
+    let page = await read(cursors.at(-1));
+    for (let i = 1; i < MAX_EMPTY_PAGES && page.more && !rows(page).length && !signal.aborted; i++)
+      page = await read(page.cursor);
+    return page;
+  };
+  const page = useLoader(`${listing} ${cursors.at(-1)}`, load, intervalMs);
+  const cursor = page.data?.more && page.data.cursor;
+  return {
+    ...page,
+    previous: cursors.length ? () => setVisited({ listing, cursors: cursors.slice(0, -1) }) : undefined,
+    next: cursor ? () => setVisited({ listing, cursors: [...cursors, cursor] }) : undefined,
+  };
+}

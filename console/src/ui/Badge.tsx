@@ -1,0 +1,20 @@
+export type Tone = "good" | "warn" | "bad" | "neutral";
+
+const STATES: [Tone, string[]][] = [
+  ["good", ["active", "online", "enabled", "healthy", "stored", "delivered", "redriven"]],
+  ["warn", ["retrying", "paused", "disabled", "warning", "lagging", "dead letters", "expired", "dropped"]],
+  ["bad", ["failing", "blocked", "broken", "offline", "dead_lettered", "damaged"]],
+];
+const LABELS: Record<string, string> = {
+  passed_over: "skipped",
+  letter_gone: "dead letter removed",
+  below_checkpoint: "finished",
+  dead_lettered: "dead-lettered",
+  never: "not found",
+};
+
+export const toneOf = (state: string): Tone => STATES.find(([, states]) => states.includes(state))?.[0] ?? "neutral";
+
+export const Badge = ({ state }: { state: string }) => (
+  <span class={`badge ${toneOf(state)}`}>{LABELS[state] ?? state.replaceAll("_", " ")}</span>
+);

@@ -1,0 +1,45 @@
+import { useId } from "preact/hooks";
+
+interface Props {
+  label: string;
+  name: string;
+  initial?: string | number;
+  hint?: string;
+  placeholder?: string;
+  required?: boolean;
+  type?: "number" | "password";
+  min?: number;
+  max?: number;
+  /** Makes it a text area. */
+  rows?: number;
+  /** Makes it a select. */
+  choices?: [value: string, label: string][];
+}
+
+/** An uncontrolled input: its value is read from the form on submit. */
+export function Field({ label, initial = "", hint, rows, choices, ...attributes }: Props) {
+  const id = useId();
+  const common = { ...attributes, id, "aria-describedby": hint && `${id}-hint` };
+  // Browsers ignore "off" on a password field, and would fill a saved token in as a webhook secret.
+  const autocomplete = attributes.type === "password" && !attributes.required ? "new-password" : "off";
+  const text = { ...common, defaultValue: String(initial), autocomplete, autocapitalize: "off", spellcheck: false } as const;
+  // Unlike `selected`, `defaultSelected` survives a form reset. Preact's types lack it, hence the spread.
+  const option = ([value, label]: [string, string]) => (
+    <option key={value} value={value} {...{ defaultSelected: value === initial }}>
+      {label}
+    </option>
+  );
+  return (
+    <div class="field">
+      <label for={id}>{label}</label>
+      {choices ? (
+        <select {...common}>{choices.map(option)}</select>
+      ) : rows ? (
+        <textarea {...text} rows={rows} />
+      ) : (
+        <input {...text} />
+      )}
+      {hint && <small id={`${id}-hint`}>{hint}</small>}
+    </div>
+  );
+}

@@ -1,0 +1,81 @@
+import type { ComponentChildren, RenderableProps } from "preact";
+import { useLayoutEffect, useState } from "preact/hooks";
+import { toError } from "../api/client";
+import { refresh } from "../api/resource";
+import { onSubmit, type FormValues } from "../lib/form";
+import { Field } from "./Field";
+import { closeDialog, Dialog, toast } from "./overlays";
+import { ErrorNotice, Notice } from "./states";
+
+interface Props {
+  title: string;
+  /** The label of the submit button. */
+  action: string;
+  danger?: boolean;
+  /** A name that the user has to type first. */
+  confirmName?: string;
+  /** Describes the effect. `submit` then runs only for values that were previewed. */
+  preview?: (values: FormValues) => Promise<ComponentChildren>;
+  /** Returns the success message. `closed` is aborted when the user leaves the dialog. */
+  submit: (values: FormValues, closed: AbortSignal) => Promise<ComponentChildren>;
+}
+
+export function FormDialog({ title, action, danger, confirmName, preview, submit, children }: RenderableProps<Props>) {
+  const [busy, setBusy] = useState(false);
+  const [error, setError] = useState<Error>();
+  const [previewed, setPreviewed] = useState<{ values: FormValues; effect: ComponentChildren }>();
+  const [lifetime] = useState(() => new AbortController());
+  useLayoutEffect(() => () => lifetime.abort(), []);
+
+  const run = async (values: FormValues) => {
+    if (busy) return;
+    setBusy(true);
+    setError(undefined);
+    try {
+      if (confirmName && values.text("confirm") !== confirmName) throw new Error("The name does not match.");
+      if (preview && !previewed?.values.equals(values)) return setPreviewed({ values, effect: await preview(values) });
+      toast(await submit(values, lifetime.signal).finally(refresh));
+      if (!lifetime.signal.aborted) closeDialog();
+    } catch (failure) {
+      if (lifetime.signal.aborted) toast(toError(failure).message, "bad");
+      else setError(toError(failure));
+    } finally {
+      setBusy(false);
+    }
+  };
+  // A double click or a held Enter key must not confirm a preview that nobody has read.
+  const ignoreDoubleClick = (event: MouseEvent) => event.detail > 1 && event.preventDefault();
+  const ignoreHeldEnter = (event: KeyboardEvent) => event.repeat && event.key === "Enter" && event.preventDefault();
+  const needsPreview = preview && !previewed;
+  return (
+    <Dialog title={title}>
+      <form onSubmit={onSubmit(run)} onInput={() => setPreviewed(undefined)} onKeyDown={ignoreHeldEnter}>
+        <div class="fields">
+          {children}
+          {confirmName && <Field label={`Type ${confirmName} to confirm`} name="confirm" required />}
+        </div>
+        <footer>
+          {previewed && (
+            <div role="alert">
+              <Notice tone="warn">{previewed.effect}</Notice>
+            </div>
+          )}
+          <ErrorNotice error={error} />
+          <div class="actions">
+            <button type="button" onClick={closeDialog}>
+              {busy ? "Close" : "Cancel"}
+            </button>
+            <button
+              class={danger && !needsPreview ? "primary danger" : "primary"}
+              aria-disabled={busy}
+              onClick={ignoreDoubleClick}
+            >
+              {busy && <span class="spinner" />}
+              {needsPreview ? "Preview" : action}
+            </button>
+          </div>
+        </footer>
+      </form>
+    </Dialog>
+  );
+}
