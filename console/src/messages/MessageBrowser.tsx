@@ -1,0 +1,94 @@
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { usePages } from "../api/pages";
+import type { MessagePage, Queue } from "../api/types";
+import { FormValues, onSubmit } from "../lib/form";
+import { queryString, queuePath, type Query } from "../lib/paths";
+import { navigate } from "../lib/router";
+import { withLocalZone } from "../lib/units";
+import { Field } from "../ui/Field";
+import { Icon } from "../ui/Icon";
+import { Empty, Loaded, Warnings } from "../ui/states";
+import { LiveTail } from "./LiveTail";
+import { MessageTable } from "./MessageTable";
+
+/** The filters are kept in the URL, so a search can be shared. */
+export function MessageBrowser({ queue, params }: { queue: Queue; params: URLSearchParams }) {
+  const form = useRef<HTMLFormElement>(null);
+  const [searches, setSearches] = useState(0);
+  useLayoutEffect(() => form.current?.reset(), [String(params)]);
+
+  const param = (name: string) => params.get(name) ?? "";
+  const field = (name: string) => ({ name, initial: param(name) });
+  const live = params.has("live");
+  const filter = { topic: param("topic"), key: param("key"), partition: param("partition") };
+  const range = { from: param("from"), to: param("to"), order: param("order") || "newest" };
+  const search = (values: FormValues, tail = false) => {
+    const time = (name: string) => withLocalZone(values.text(name));
+    const mode = tail ? { live: 1 } : { from: time("from"), to: time("to"), order: values.text("order") };
+    const query = queryString({
+      topic: values.raw("topic"),
+      key: values.raw("key"),
+      partition: values.text("partition"),
+      ...mode,
+    });
+    if (query.slice(1) === String(params)) setSearches(searches + 1);
+    else navigate(`${queuePath(queue.name)}/messages${query}`);
+  };
+  return (
+    <div class="card">
+      <form class="filters" role="search" ref={form} onSubmit={onSubmit(search)}>
+        <Field label="From" {...field("from")} placeholder="-10m, a time or an id" />
+        <Field label="To" {...field("to")} placeholder="Now" />
+        <Field label="Topic" {...field("topic")} placeholder="Any" />
+        <Field label="Key" {...field("key")} placeholder="Any" />
+        <Field label="Partition" {...field("partition")} type="number" min={0} max={queue.partitions - 1} placeholder="All" />
+        <Field
+          label="Order"
+          {...field("order")}
+          choices={[
+            ["", "Newest first"],
+            ["oldest", "Oldest first"],
+          ]}
+        />
+        <div class="actions">
+          <button>
+            <Icon name="search" />
+            Search
+          </button>
+          <button type="button" aria-pressed={live} onClick={() => form.current && search(new FormValues(form.current), !live)}>
+            <Icon name="play" />
+            Live tail
+          </button>
+        </div>
+      </form>
+      {live ? (
+        <LiveTail key={String(params)} queue={queue.name} filter={filter} />
+      ) : (
+        <Results key={searches} queue={queue.name} query={{ ...filter, ...range }} />
+      )}
+    </div>
+  );
+}
+
+function Results({ queue, query }: { queue: string; query: Query }) {
+  const page = usePages<MessagePage>(`${queuePath(queue)}/messages`, query, ({ messages }) => messages, null);
+  const empty = page.next ? (
+    <Empty icon="search" title="No match so far">
+      <p>Choose Next to keep searching, or narrow the time range.</p>
+    </Empty>
+  ) : (
+    <Empty title={page.previous ? "No more messages" : "No messages"}>
+      <p>Change the filters, or start the live tail to wait for new messages.</p>
+    </Empty>
+  );
+  return (
+    <Loaded from={page}>
+      {({ messages, warnings }) => (
+        <>
+          <Warnings items={warnings} />
+          <MessageTable queue={queue} rows={messages} paging={page} empty={empty} />
+        </>
+      )}
+    </Loaded>
+  );
+}
