@@ -1,0 +1,44 @@
+import { get, send } from "../api/client";
+import type { SeekPreview } from "../api/types";
+import type { FormValues } from "../lib/form";
+import { plural } from "../lib/format";
+import { subscriberPath } from "../lib/paths";
+import { parsePartitions, withLocalZone } from "../lib/units";
+import { Field } from "../ui/Field";
+import { FormDialog } from "../ui/FormDialog";
+
+export const POSITION_HINT = "earliest, latest, -10m, a message id, or a time as YYYY-MM-DD HH:MM.";
+
+const read = (values: FormValues) => ({
+  position: withLocalZone(values.text("position")),
+  partitions: parsePartitions(values.text("partitions")),
+});
+
+export function Seek({ queue, name }: { queue: string; name: string }) {
+  const path = `${subscriberPath(queue, name)}/seek`;
+  const preview = async (values: FormValues) => {
+    const { position, partitions } = read(values);
+    const { replayed, skipped, exact } = await get<SeekPreview>(path, { position, partition: partitions });
+    const amount = (messages: number) => (
+      <strong>
+        {!exact && messages > 0 && "up to "}
+        {plural(messages, "message")}
+      </strong>
+    );
+    return (
+      <>
+        This replays {amount(replayed)} and skips {amount(skipped)}.
+        {skipped > 0 && <p>Skipped messages are not delivered to {name}.</p>}
+      </>
+    );
+  };
+  const submit = (values: FormValues) =>
+    send("POST", path, read(values)).then(() => `Moved ${name} to ${values.text("position")}.`);
+  return (
+    <FormDialog title={`Seek ${name}`} action="Seek" danger preview={preview} submit={submit}>
+      <p>Delivery continues with the first message at or after the position.</p>
+      <Field label="Position" name="position" required hint={POSITION_HINT} />
+      <Field label="Partitions" name="partitions" placeholder="All" hint="Such as 0, 3." />
+    </FormDialog>
+  );
+}

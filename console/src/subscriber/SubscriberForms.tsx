@@ -1,0 +1,99 @@
+import { send } from "../api/client";
+import type { Subscriber } from "../api/types";
+import { changes, type FormValues } from "../lib/form";
+import { plural } from "../lib/format";
+import { queuePath, subscriberPath } from "../lib/paths";
+import { navigate } from "../lib/router";
+import { withLocalZone } from "../lib/units";
+import { Field } from "../ui/Field";
+import { FormDialog } from "../ui/FormDialog";
+import { OptionFields } from "./options";
+import { POSITION_HINT } from "./Seek";
+
+interface Props {
+  queue: string;
+  subscriber: Subscriber;
+}
+
+const RoutingFields = ({ current }: { current?: Subscriber }) => (
+  <>
+    <Field
+      label="Endpoints"
+      name="addresses"
+      rows={2}
+      initial={current?.addresses.join("\n")}
+      hint="One host:port or webhook URL per line. Leave empty if the consumer registers or fetches."
+    />
+    <div class="pairs">
+      <Field label="Topics" name="topics" rows={2} initial={current?.topics.join("\n")} placeholder="All" hint="One per line." />
+      <Field
+        label="Webhook secret"
+        name="secret"
+        type="password"
+        placeholder={current ? "Unchanged" : "None"}
+        hint="Starts with whsec_. To rotate, give two, separated by a space."
+      />
+    </div>
+  </>
+);
+
+const readSecrets = (values: FormValues) => values.text("secret").match(/\S+/g) ?? undefined;
+
+export function AddSubscriber({ queue }: { queue: string }) {
+  const submit = async (values: FormValues) => {
+    const name = values.text("name");
+    await send("POST", `${queuePath(queue)}/subscribers`, {
+      name,
+      addresses: values.lines("addresses"),
+      topics: values.lines("topics"),
+      from: withLocalZone(values.text("from")),
+      secrets: readSecrets(values),
+    });
+    navigate(subscriberPath(queue, name));
+    return `Added ${name}.`;
+  };
+  return (
+    <FormDialog title={`Add a subscriber to ${queue}`} action="Add" submit={submit}>
+      <Field label="Name" name="name" required />
+      <RoutingFields />
+      <Field label="Start from" name="from" initial="latest" required hint={POSITION_HINT} />
+    </FormDialog>
+  );
+}
+
+export function EditSubscriber({ queue, subscriber }: Props) {
+  const { name, options } = subscriber;
+  const submit = async (values: FormValues) => {
+    const ifEdited = (list: "addresses" | "topics") =>
+      values.raw(list) === subscriber[list].join("\n") ? undefined : values.lines(list);
+    const edited = changes(options, Object.fromEntries(Object.keys(options).map((option) => [option, values.text(option)])));
+    const body = {
+      addresses: ifEdited("addresses"),
+      topics: ifEdited("topics"),
+      secrets: readSecrets(values),
+      options: Object.keys(edited).length ? edited : undefined,
+    };
+    if (!Object.values(body).some(Boolean)) return "No setting was changed.";
+    await send("PATCH", subscriberPath(queue, name), body);
+    return `Saved ${name}.`;
+  };
+  return (
+    <FormDialog title={`Edit ${name}`} action="Save" submit={submit}>
+      <RoutingFields current={subscriber} />
+      <OptionFields options={options} />
+    </FormDialog>
+  );
+}
+
+export function DeleteSubscriber({ queue, subscriber: { name, lag_messages } }: Props) {
+  const submit = async () => {
+    await send("DELETE", subscriberPath(queue, name));
+    navigate(queuePath(queue));
+    return `Deleted ${name}.`;
+  };
+  return (
+    <FormDialog title={`Delete ${name}?`} action="Delete" danger confirmName={name} submit={submit}>
+      <p>This permanently deletes the subscriber and its checkpoints. It has {plural(lag_messages, "undelivered message")}.</p>
+    </FormDialog>
+  );
+}

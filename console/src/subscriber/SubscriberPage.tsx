@@ -1,0 +1,114 @@
+import { send } from "../api/client";
+import { useGrants } from "../api/grants";
+import { useResource } from "../api/resource";
+import type { Subscriber } from "../api/types";
+import { age, count, NONE } from "../lib/format";
+import { queuePath, subscriberPath } from "../lib/paths";
+import { toneOf } from "../ui/Badge";
+import { Icon } from "../ui/Icon";
+import { PageHeader, Stat, Tabs, type Tab } from "../ui/layout";
+import { openDialog, report } from "../ui/overlays";
+import { Loaded, Notice, Restricted, Warnings } from "../ui/states";
+import { DeadLetters } from "./DeadLetters";
+import { Checkpoints, Delivery } from "./Delivery";
+import { ADVICE, isFailing, lagText, oldestText } from "./diagnosis";
+import { useDeliveryHistory } from "./history";
+import { OptionList } from "./options";
+import { Seek } from "./Seek";
+import { DeleteSubscriber, EditSubscriber } from "./SubscriberForms";
+
+interface Props {
+  queue: string;
+  subscriber: Subscriber;
+}
+
+export const SubscriberPage = ({ queue, name, tab }: { queue: string; name: string; tab?: string }) => (
+  <Loaded from={useResource<Subscriber>(subscriberPath(queue, name))}>
+    {(subscriber) => <Content queue={queue} subscriber={subscriber} tab={tab} />}
+  </Loaded>
+);
+
+function Content({ queue, subscriber, tab }: Props & { tab?: string }) {
+  const { name, state, dead_letters, call_latency_ms } = subscriber;
+  const samples = useDeliveryHistory(subscriber);
+  const letters = (
+    <Restricted action="consume" queue={queue}>
+      <DeadLetters queue={queue} name={name} total={dead_letters} />
+    </Restricted>
+  );
+  const tabs: Tab[] = [
+    { id: "delivery", label: "Delivery", content: <Delivery subscriber={subscriber} samples={samples} /> },
+    { id: "dead-letters", label: "Dead letters", count: dead_letters, content: letters },
+    { id: "checkpoints", label: "Checkpoints", content: <Checkpoints queue={queue} rows={subscriber.checkpoints} /> },
+    { id: "options", label: "Options", content: <OptionList options={subscriber.options} /> },
+  ];
+  return (
+    <>
+      <PageHeader
+        title={name}
+        state={state}
+        parents={[
+          ["Queues", "/queues"],
+          [queue, queuePath(queue)],
+        ]}
+      >
+        <Actions queue={queue} subscriber={subscriber} />
+      </PageHeader>
+      {ADVICE[state] && (
+        <Notice tone={toneOf(state)}>
+          <strong>{ADVICE[state]}</strong>
+          {isFailing(subscriber) && (
+            <p>
+              <code>{subscriber.last_error}</code>
+            </p>
+          )}
+        </Notice>
+      )}
+      <Warnings items={subscriber.warnings} />
+      <div class="stats">
+        <Stat label="Lag" value={lagText(subscriber)} note={oldestText([subscriber])} />
+        <Stat label="Delivered" value={count(subscriber.delivered)} />
+        <Stat label="In flight" value={count(subscriber.in_flight)} />
+        <Stat label="Connections" value={count(subscriber.connections ?? 0)} />
+        <Stat label="Call latency" value={call_latency_ms === null ? NONE : age(call_latency_ms / 1000)} />
+        <Stat label="Dead letters" value={count(dead_letters)} />
+      </div>
+      <Tabs base={subscriberPath(queue, name)} current={tab} tabs={tabs} />
+    </>
+  );
+}
+
+function Actions({ queue, subscriber }: Props) {
+  const { name, state } = subscriber;
+  const may = useGrants(queue);
+  const post = (action: string, success: string) => () =>
+    report(send("POST", `${subscriberPath(queue, name)}/${action}`), success);
+  const seek = may("consume", name) && <button onClick={() => openDialog(<Seek queue={queue} name={name} />)}>Seek</button>;
+  if (!may("admin")) return <>{seek}</>;
+  return (
+    <>
+      {state === "blocked" && (
+        <button class="primary" onClick={post("resume", `Resumed ${name}.`)}>
+          <Icon name="play" />
+          Resume
+        </button>
+      )}
+      {state === "paused" ? (
+        <button class="primary" onClick={post("resume", `Resumed ${name}.`)}>
+          <Icon name="play" />
+          Resume
+        </button>
+      ) : (
+        <button onClick={post("pause", `Paused ${name}.`)}>
+          <Icon name="pause" />
+          Pause
+        </button>
+      )}
+      {seek}
+      <button onClick={() => openDialog(<EditSubscriber queue={queue} subscriber={subscriber} />)}>Edit</button>
+      <button class="danger" onClick={() => openDialog(<DeleteSubscriber queue={queue} subscriber={subscriber} />)}>
+        Delete
+      </button>
+    </>
+  );
+}

@@ -1,0 +1,61 @@
+import { Field } from "../ui/Field";
+import { Table, type Column } from "../ui/Table";
+
+/** In display order. The broker decides which options exist; one that is missing here is shown last, without a hint. */
+const KNOWN: Record<string, { hint: string; choices?: string[] }> = {
+  ordering: { hint: "Which messages stay in order.", choices: ["partition", "key", "none"] },
+  connections: { hint: "Connections per endpoint, or auto." },
+  "call-timeout": { hint: "Timeout of one call." },
+  "max-attempts": { hint: "Attempts before a message is poison." },
+  "retry-min": { hint: "Backoff before the first retry." },
+  "retry-max": { hint: "Maximum backoff." },
+  "on-poison": { hint: "What happens to a poison message.", choices: ["dead-letter", "block"] },
+  "max-dead-in-a-row": { hint: "Limit on consecutive dead letters." },
+  "batch-messages": { hint: "Maximum messages per call." },
+  "batch-bytes": { hint: "Maximum bytes per call." },
+  "rate-messages": { hint: "Messages per second; 0 is unlimited." },
+  "rate-bytes": { hint: "Bytes per second; 0 is unlimited." },
+  "window-messages": { hint: "Messages in flight; 0 is unlimited." },
+  "window-bytes": { hint: "Maximum bytes in flight." },
+  calls: { hint: "Unordered calls in flight per partition." },
+  "max-span": { hint: "Messages sent ahead of the checkpoint." },
+  linger: { hint: "How long a message waits for a batch." },
+  "webhook-format": { hint: "One value per request, or JSON batches.", choices: ["raw", "json"] },
+  transport: { hint: "Thrift transport.", choices: ["auto", "buffered", "framed"] },
+  protocol: { hint: "Thrift protocol.", choices: ["auto", "binary", "compact"] },
+};
+
+interface Props {
+  options: Record<string, string>;
+}
+
+const namesOf = (options: Props["options"]) => Object.keys({ ...KNOWN, ...options }).filter((name) => name in options);
+
+export function OptionList({ options }: Props) {
+  const columns: Column<string>[] = [
+    { title: "Option", cell: (name) => name },
+    { title: "Value", cell: (name) => <code>{options[name]}</code> },
+    { title: "Description", cell: (name) => <span class="muted">{KNOWN[name]?.hint}</span>, class: "wide" },
+  ];
+  return (
+    <div class="card">
+      <Table rows={namesOf(options)} rowKey={String} columns={columns} />
+    </div>
+  );
+}
+
+export const OptionFields = ({ options }: Props) => (
+  <div class="pairs">
+    {namesOf(options).map((name) => (
+      <Field
+        key={name}
+        label={name}
+        name={name}
+        initial={options[name]}
+        required
+        hint={KNOWN[name]?.hint}
+        choices={KNOWN[name]?.choices?.map((choice) => [choice, choice])}
+      />
+    ))}
+  </div>
+);
