@@ -1,9 +1,11 @@
 import "uplot/dist/uPlot.min.css";
+import "./styles/theme.css";
+import "./styles/layout.css";
+import "./styles/controls.css";
+import "./styles/data.css";
 import { render } from "preact";
-import { get, toError } from "./api/client";
-import type { Overview } from "./api/types";
+import { App } from "./shell/App";
+import { restoreTheme } from "./shell/theme";
 
-get<Overview>("/overview").then(
-  ({ queues }) => render(<ul>{queues.map((queue) => <li key={queue.name}>{queue.name}: lag {queue.lag_messages}</li>)}</ul>, document.body),
-  (error) => render(<p role="alert">{toError(error).message}</p>, document.body),
-);
+restoreTheme();
+render(<App />, document.getElementById("app") ?? document.body);

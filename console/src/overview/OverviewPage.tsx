@@ -1,0 +1,47 @@
+import { count, sum } from "../lib/format";
+import { oldestText } from "../subscriber/diagnosis";
+import { PageHeader, Stat } from "../ui/layout";
+import { Loaded } from "../ui/states";
+import { BrokerList } from "./Brokers";
+import { useCluster, type ClusterState } from "./cluster";
+import { Problems } from "./Problems";
+import { CreateQueueButton, QueueList } from "./Queues";
+import { TrafficCharts } from "./TrafficCharts";
+
+export const OverviewPage = () => (
+  <>
+    <PageHeader title="Overview">
+      <CreateQueueButton />
+    </PageHeader>
+    <Loaded from={useCluster()}>
+      {(cluster) => (
+        <>
+          <Problems problems={cluster.problems} />
+          <Totals {...cluster} />
+          {cluster.queues.length > 0 && <TrafficCharts samples={cluster.traffic} />}
+          <QueueList title="Queues" queues={cluster.queues} />
+          <BrokerList title="Brokers" brokers={cluster.brokers} />
+        </>
+      )}
+    </Loaded>
+  </>
+);
+
+const Totals = ({ brokers, queues }: ClusterState) => (
+  <div class="stats">
+    <Stat label="Brokers online" value={`${brokers.filter(({ state }) => state === "online").length} of ${brokers.length}`} />
+    <Stat label="Queues" value={count(queues.length)} />
+    <Stat label="Partitions" value={count(sum(queues, (queue) => queue.partitions))} />
+    <Stat label="Subscribers" value={count(sum(queues, (queue) => queue.subscriptions))} />
+    <Stat label="Lag" value={count(sum(queues, (queue) => queue.lag_messages))} note={oldestText(queues)} />
+    <Stat
+      label="Dead letters"
+      value={count(
+        sum(
+          queues.flatMap((queue) => Object.values(queue.dead_letters)),
+          Number,
+        ),
+      )}
+    />
+  </div>
+);

@@ -1,0 +1,34 @@
+import { createContext } from "preact";
+import { useContext, useState } from "preact/hooks";
+import { get } from "../api/client";
+import { POLL_MS, useLoader, type Resource } from "../api/resource";
+import type { Broker, Overview, QueueOverview } from "../api/types";
+import { findProblems, type Problem } from "./health";
+import { TrafficHistory, type Traffic } from "./history";
+
+export type QueueRow = QueueOverview & { traffic: Traffic[] };
+
+export interface ClusterState {
+  brokers: Broker[];
+  queues: QueueRow[];
+  problems: Problem[];
+  traffic: Traffic[];
+}
+
+export const Cluster = createContext<Resource<ClusterState>>({});
+export const useCluster = () => useContext(Cluster);
+
+/** Runs on every page, so that the charts keep their history while the user navigates. */
+export function useClusterPolling(): Resource<ClusterState> {
+  const [history] = useState(() => new TrafficHistory());
+  const load = async (signal: AbortSignal) => {
+    const overview = await get<Overview>("/overview");
+    if (!signal.aborted) history.record(overview);
+    const queues = overview.queues.map((queue) => ({ ...queue, traffic: history.of(queue.name) }));
+    return { brokers: overview.brokers, queues, problems: findProblems(overview), traffic: history.total };
+  };
+  return useLoader("overview", load, POLL_MS);
+}
+
+export const matching = (queues: QueueRow[], text: string) =>
+  queues.filter(({ name }) => name.toLowerCase().includes(text.trim().toLowerCase()));

@@ -1,0 +1,118 @@
+import { send } from "../api/client";
+import type { Notices, Queue, QueueSettings } from "../api/types";
+import { changes, type FormValues } from "../lib/form";
+import { queuePath } from "../lib/paths";
+import { navigate } from "../lib/router";
+import { formatDuration, formatSize, parseDuration, parseSize } from "../lib/units";
+import { Field } from "../ui/Field";
+import { FormDialog } from "../ui/FormDialog";
+
+const MAX_PARTITIONS = 32_767;
+const DEFAULT_DEDUP_WINDOW_MS = 120_000;
+
+export const FULL_POLICIES: Record<string, string> = {
+  reject: "Reject new messages",
+  drop_oldest: "Drop the oldest",
+  keep_unread: "Drop the oldest, if consumed",
+};
+
+export const policyOf = (queue: QueueSettings) => (queue.keep_unread ? "keep_unread" : (queue.when_full ?? "reject"));
+export const dedupWindowOf = (queue: QueueSettings) => queue.dedup_window_ms ?? DEFAULT_DEDUP_WINDOW_MS;
+
+const SettingsFields = ({ initial, minPartitions }: { initial: QueueSettings; minPartitions: number }) => (
+  <div class="pairs">
+    <Field
+      label="Partitions"
+      name="partitions"
+      type="number"
+      min={minPartitions}
+      max={MAX_PARTITIONS}
+      initial={initial.partitions}
+      required
+      hint="Can grow, but not shrink."
+    />
+    <Field
+      label="TTL"
+      name="ttl"
+      initial={formatDuration(initial.ttl_seconds * 1000)}
+      required
+      hint="How long messages are kept."
+    />
+    <Field
+      label="Size limit"
+      name="limit"
+      initial={initial.max_bytes && formatSize(initial.max_bytes)}
+      placeholder="None"
+      hint="Such as 10GiB."
+    />
+    <Field
+      label="When full"
+      name="policy"
+      initial={policyOf(initial)}
+      choices={Object.entries(FULL_POLICIES)}
+      hint="Applies only with a size limit."
+    />
+    <Field
+      label="Deduplication window"
+      name="dedup"
+      initial={formatDuration(dedupWindowOf(initial))}
+      required
+      hint="How long idempotency keys are kept."
+    />
+  </div>
+);
+
+function readSettings(values: FormValues): QueueSettings {
+  const ttl_seconds = parseDuration(values.text("ttl")) / 1000;
+  if (!Number.isInteger(ttl_seconds)) throw new Error("The TTL must be a whole number of seconds.");
+  const settings = {
+    partitions: Number(values.text("partitions")),
+    ttl_seconds,
+    dedup_window_ms: parseDuration(values.text("dedup")),
+  };
+  const max_bytes = parseSize(values.text("limit") || "0");
+  const keep_unread = values.text("policy") === "keep_unread";
+  return max_bytes
+    ? { ...settings, max_bytes, keep_unread, when_full: keep_unread ? "drop_oldest" : values.text("policy") }
+    : settings;
+}
+
+export function CreateQueue() {
+  const submit = async (values: FormValues) => {
+    const name = values.text("name");
+    const { notices } = await send<Notices>("POST", "/queues", { name, ...readSettings(values) });
+    navigate(queuePath(name));
+    return [`Created ${name}.`, ...notices].join(" ");
+  };
+  return (
+    <FormDialog title="Create a queue" action="Create" submit={submit}>
+      <Field label="Name" name="name" required hint="Letters, digits, underscores, dots and hyphens." />
+      <SettingsFields initial={{ partitions: 4, ttl_seconds: 7 * 86_400 }} minPartitions={1} />
+    </FormDialog>
+  );
+}
+
+export function AlterQueue({ queue }: { queue: Queue }) {
+  const alter = (values: FormValues, dryRun: boolean) => {
+    const before: QueueSettings = { max_bytes: 0, keep_unread: false, ...queue, dedup_window_ms: dedupWindowOf(queue) };
+    const changed = changes(before, { max_bytes: 0, ...readSettings(values) });
+    if (!Object.keys(changed).length) throw new Error("No setting was changed.");
+    return send<Notices>("PATCH", `${queuePath(queue.name)}?dry_run=${dryRun}`, changed);
+  };
+  const preview = async (values: FormValues) => {
+    const { notices } = await alter(values, true);
+    return notices.length
+      ? notices.map((text) => <p key={text}>{text}</p>)
+      : "This change removes no messages and remaps no keys.";
+  };
+  return (
+    <FormDialog
+      title={`Edit ${queue.name}`}
+      action="Apply"
+      preview={preview}
+      submit={(values) => alter(values, false).then(() => "Saved the settings.")}
+    >
+      <SettingsFields initial={queue} minPartitions={queue.partitions} />
+    </FormDialog>
+  );
+}

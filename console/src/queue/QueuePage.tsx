@@ -1,0 +1,100 @@
+import type { ComponentChildren } from "preact";
+import { useGrants } from "../api/grants";
+import { useResource } from "../api/resource";
+import type { Queue, QueueStatus } from "../api/types";
+import { bytes, count, sum } from "../lib/format";
+import { queuePath } from "../lib/paths";
+import { formatDuration } from "../lib/units";
+import { MessageBrowser } from "../messages/MessageBrowser";
+import { Publish } from "../messages/Publish";
+import { useCluster } from "../overview/cluster";
+import { TrafficCharts } from "../overview/TrafficCharts";
+import { oldestText } from "../subscriber/diagnosis";
+import { Icon } from "../ui/Icon";
+import { PageHeader, Stat, Tabs, type Tab } from "../ui/layout";
+import { openDialog } from "../ui/overlays";
+import { Loaded, Restricted, Warnings } from "../ui/states";
+import { DelayedMessages } from "./DelayedMessages";
+import { Partitions } from "./Partitions";
+import { Settings } from "./Settings";
+import { Subscribers } from "./Subscribers";
+
+const SETTINGS_POLL_MS = 10_000;
+
+export function QueuePage({ name, tab, params }: { name: string; tab?: string; params: URLSearchParams }) {
+  const may = useGrants(name);
+  const description = useResource<Queue>(queuePath(name), SETTINGS_POLL_MS);
+  const status = useResource<QueueStatus>(may("monitor") ? `${queuePath(name)}/status` : null);
+  const row = useCluster().data?.queues.find((queue) => queue.name === name);
+  const withStatus = (render: (status: QueueStatus) => ComponentChildren) => (
+    <Restricted action="monitor" queue={name}>
+      <Loaded from={status}>{render}</Loaded>
+    </Restricted>
+  );
+  const subscribers = ({ subscriptions }: QueueStatus) => (
+    <>
+      <Subscribers queue={name} rows={subscriptions} deadLetters={new Map(Object.entries(row?.dead_letters ?? {}))} />
+      {row && <TrafficCharts samples={row.traffic} />}
+    </>
+  );
+  const tabs = (queue: Queue): Tab[] => [
+    { id: "subscribers", label: "Subscribers", count: status.data?.subscriptions.length, content: withStatus(subscribers) },
+    {
+      id: "messages",
+      label: "Messages",
+      content: (
+        <Restricted action="consume" queue={name}>
+          <MessageBrowser queue={queue} params={params} />
+        </Restricted>
+      ),
+    },
+    {
+      id: "partitions",
+      label: "Partitions",
+      count: queue.partitions,
+      content: withStatus(({ partitions }) => <Partitions queue={name} rows={partitions} />),
+    },
+    { id: "delayed", label: "Delayed", count: status.data?.delayed_messages, content: <DelayedMessages queue={name} /> },
+    { id: "settings", label: "Settings", content: <Settings queue={queue} /> },
+  ];
+  return (
+    <Loaded from={description}>
+      {(queue) => (
+        <>
+          <PageHeader title={name} state={queue.state} parents={[["Queues", "/queues"]]}>
+            {may("produce") && (
+              <button class="primary" onClick={() => openDialog(<Publish queue={queue} />)}>
+                <Icon name="plus" />
+                Publish message
+              </button>
+            )}
+          </PageHeader>
+          <Warnings items={status.data?.warnings} />
+          {status.data && <Totals queue={queue} {...status.data} />}
+          <Tabs base={queuePath(name)} current={tab} tabs={tabs(queue)} />
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+const Totals = ({ queue, partitions, subscriptions }: QueueStatus & { queue: Queue }) => (
+  <div class="stats">
+    <Stat label="Messages" value={count(sum(partitions, (partition) => partition.messages))} />
+    <Stat
+      label="Size"
+      value={bytes(sum(partitions, (partition) => partition.bytes))}
+      note={queue.max_bytes ? `of ${bytes(queue.max_bytes)}` : undefined}
+    />
+    <Stat
+      label="Lag"
+      value={count(sum(subscriptions, (subscriber) => subscriber.lag_messages))}
+      note={oldestText(subscriptions)}
+    />
+    <Stat
+      label="Partitions online"
+      value={`${count(partitions.filter(({ state }) => state === "online").length)} of ${count(partitions.length)}`}
+    />
+    <Stat label="TTL" value={formatDuration(queue.ttl_seconds * 1000)} />
+  </div>
+);

@@ -1,0 +1,90 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { allows } from "../src/api/grants";
+import type { QueueOverview } from "../src/api/types";
+import { formatDuration, formatSize, parseDuration, parsePartitions, parseSize, withLocalZone } from "../src/lib/units";
+import { indentJson } from "../src/messages/content";
+import { findProblems } from "../src/overview/health";
+import { TrafficHistory } from "../src/overview/history";
+
+const queue = (fields: Partial<QueueOverview>): QueueOverview => ({
+  name: "q",
+  state: "enabled",
+  partitions: 2,
+  offline: 0,
+  subscriptions: 1,
+  lag_messages: 0,
+  lag_seconds: 0,
+  put_messages: 0,
+  delivered_messages: 0,
+  dead_letters: {},
+  unhealthy: [],
+  ...fields,
+});
+const overview = (time_ms: number, ...queues: QueueOverview[]) => ({ time_ms, brokers: [], warnings: [], queues });
+
+test("durations and sizes survive a form unchanged", () => {
+  for (const value of [0, 1, 1500, 90_000, 86_400_000, 1e9, 2 ** 30, 2 ** 40 + 1]) {
+    assert.equal(parseDuration(formatDuration(value)), value);
+    assert.equal(parseSize(formatSize(value)), value);
+  }
+  assert.equal(parseDuration("1h 30m"), 5_400_000);
+  assert.equal(parseSize("1.5 kib"), 1536);
+});
+
+test("ambiguous input is rejected", () => {
+  for (const text of ["", "7", "1M", "1month", "-1d", "1,5h", "1h30"])
+    assert.throws(() => parseDuration(text), /Invalid duration/, text);
+  for (const text of ["", "GiB", "-1", "1,5GB", "1e6", "99999999TiB"]) assert.throws(() => parseSize(text), /Invalid size/, text);
+  for (const text of [",", "1-3", "all"]) assert.throws(() => parsePartitions(text), /Invalid partitions/, text);
+});
+
+test("a time without a zone gets the local offset of its date", () => {
+  process.env.TZ = "America/St_Johns";
+  assert.equal(withLocalZone("2025-01-15 09:30"), "2025-01-15T09:30:00-03:30");
+  assert.equal(withLocalZone("2025-07-15"), "2025-07-15T00:00:00-02:30");
+  for (const text of ["", "-10m", "1700000000000:3", "2025-01-15T09:30:00Z"]) assert.equal(withLocalZone(text), text);
+});
+
+test("indenting JSON keeps numbers, escapes and duplicate keys", () => {
+  const tokens = indentJson('{"b":9007199254740993,"b":[1.0,{}],"1":"\\",{"}');
+  assert.equal(
+    tokens.map(({ text }) => text).join(""),
+    '{\n  "b": 9007199254740993,\n  "b": [\n    1.0,\n    {}\n  ],\n  "1": "\\",{"\n}',
+  );
+});
+
+test("grants match as on the broker", () => {
+  assert.ok(allows(["consume:a.*:mail-?"], "consume", "a.eu.dlq", "mail-1"));
+  assert.ok(allows(["consume:a"], "monitor", "a"));
+  assert.ok(!allows(["consume:a:mail-?"], "consume", "a", "billing"));
+  assert.ok(!allows(["admin:a.*"], "admin", "ab"));
+  assert.ok(!allows(["monitor:*", "produce:*"], "consume", "a"));
+});
+
+test("a restart or a returning broker leaves a gap in the rates, not a spike", () => {
+  const history = new TrafficHistory();
+  const polls = [
+    [100, 0],
+    [300, 0],
+    [10, 0],
+    [30, 0],
+    [30, 1],
+    [9000, 0],
+  ];
+  polls.forEach(([put_messages, offline], i) => history.record(overview(2000 * (i + 1), queue({ put_messages, offline }))));
+  assert.deepEqual(
+    history.total.map(({ published }) => published),
+    [null, 100, null, 10, null, null],
+  );
+  history.record(overview(3_600_000));
+  assert.deepEqual([history.total.length, history.of("q")], [1, []]);
+});
+
+test("the worst problem comes first", () => {
+  const queues = [queue({}), queue({ dead_letters: { s: 1 } }), queue({ lag_seconds: 90 }), queue({ offline: 1 })];
+  assert.deepEqual(
+    findProblems(overview(0, ...queues)).map(({ state }) => state),
+    ["offline", "lagging", "dead letters"],
+  );
+});
