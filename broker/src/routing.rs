@@ -107,7 +107,7 @@ impl Router {
 
     /// The broker to forward a request to, or `None` to serve it here. Waits briefly for a pending partition.
     pub async fn owner(&self, origin: Origin, queue: &Queue, partition: i16, access: Access) -> Result<Option<Peer>, Refusal> {
-        queue.check_partition(partition)?;
+        self.registry.find_partition(queue, partition).await?;
         let route = || self.route(queue, partition, access);
         let settled = self.registry.wait_for(CLAIM_TIMEOUT, || Some(route()).filter(|r| !matches!(r, Route::Pending(_))));
         match settled.await.unwrap_or_else(route) {
@@ -121,7 +121,12 @@ impl Router {
     /// How long a put may wait for one of the queue's partitions to get an owner.
     pub fn put_timeout(&self, queue: &Queue) -> Duration {
         let is_healthy = self.registry.error(queue.name.as_str()).is_none();
-        if self.placement.partitions_move() && is_healthy { HANDOVER_TIMEOUT } else { CLAIM_TIMEOUT }
+        if self.expects_new_owners(queue) && is_healthy { HANDOVER_TIMEOUT } else { CLAIM_TIMEOUT }
+    }
+
+    /// Whether the queue's partitions can move, or some are being added.
+    pub fn expects_new_owners(&self, queue: &Queue) -> bool {
+        self.placement.partitions_move() || queue.growing_from().is_some()
     }
 
     /// Fails unless all `partitions` are served. The error starts with `consequence`.

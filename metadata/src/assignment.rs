@@ -80,6 +80,12 @@ impl Assignment {
         self.ranges.get(index).filter(|range| range.first <= partition).map(|range| &range.broker)
     }
 
+    /// Whether every partition of a queue with this many has a broker.
+    pub fn is_complete(&self, partitions: i16) -> bool {
+        let assigned: usize = self.ranges.iter().map(|range| (range.first..=range.last).len()).sum();
+        assigned == (0..partitions).len()
+    }
+
     /// The partitions of a broker, in ascending order.
     pub fn partitions_of<'a>(&'a self, broker: &'a str) -> impl Iterator<Item = i16> + 'a {
         self.ranges.iter().filter(move |range| &*range.broker == broker).flat_map(|range| range.first..=range.last)

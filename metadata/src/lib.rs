@@ -4,6 +4,7 @@
 //! through any coordinator, and [`RegistrationWriter`] maintains the ephemeral nodes of a subscriber's endpoint.
 
 mod address;
+mod alter;
 mod assignment;
 mod checkpoint;
 mod cluster;
@@ -21,6 +22,7 @@ mod tests;
 mod topics;
 
 pub use address::{AddressRecord, MAX_CONNECTIONS, check_address, check_endpoint, is_address};
+pub use alter::{FormerTtl, alter_queue};
 pub use assignment::Assignment;
 pub use checkpoint::Checkpoint;
 pub use cluster::{BrokerRecord, MarkRecord, OwnerRecord, StoreKind, is_balancer_on};

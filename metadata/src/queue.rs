@@ -8,7 +8,7 @@ use hqueue_protocol::{limits, text};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::Record;
+use crate::{FormerTtl, Record};
 
 /// Configuration keys with a known effect. Any other key that starts with `hbase.` is stored too.
 const KNOWN_KEYS: [&str; 7] = [
@@ -55,6 +55,12 @@ pub struct QueueRecord {
     pub created: i64,
     #[serde(flatten, default)]
     pub retention: Retention,
+    /// Set once the TTL has been raised.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub former_ttl: Option<FormerTtl>,
+    /// Partitions from this number on were added, and subscribers may not have checkpoints in them yet.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub growing_from: Option<i16>,
 }
 
 /// A queue's size limit, and what happens when it is reached.
@@ -85,7 +91,7 @@ impl FullPolicy {
         }
     }
 
-    fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         [Self::Reject, Self::DropOldest].into_iter().find(|policy| text::is_keyword(text, policy.name()))
     }
 }
@@ -137,8 +143,17 @@ impl QueueRecord {
             return Err(unknown_key(key));
         }
         let retention = Retention::from_spec(spec)?;
-        let record =
-            Self { uid: Uuid::new_v4(), partitions, ttl_seconds, configuration, state: QueueState::Enabled, created, retention };
+        let record = Self {
+            uid: Uuid::new_v4(),
+            partitions,
+            ttl_seconds,
+            configuration,
+            state: QueueState::Enabled,
+            created,
+            retention,
+            former_ttl: None,
+            growing_from: None,
+        };
         Ok((name, record))
     }
 
@@ -153,6 +168,8 @@ impl QueueRecord {
             created,
             // No limit: a dead letter must not be evicted, and rejecting one would block its partition.
             retention: Retention::default(),
+            former_ttl: None,
+            growing_from: None,
         }
     }
 

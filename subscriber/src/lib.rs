@@ -183,7 +183,7 @@ pub use hqueue_protocol::tls;
 
 pub use self::admin::{
     Admin, BrokerStatus, CallDetails, ClusterReport, ClusterStatus, Explanation, MessageStanding, PartitionReport,
-    PartitionStatus, QueueDescription, QueueReport, QueueSpec, QueueStatus, QueueSummary, Redriven, SubscriberSpec,
+    PartitionStatus, QueueChanges, QueueDescription, QueueReport, QueueSpec, QueueStatus, QueueSummary, Redriven, SubscriberSpec,
     SubscriptionReport, SubscriptionStatus, WhenFull,
 };
 pub use self::consume_error::{BatchError, ConsumeError};

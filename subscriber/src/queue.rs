@@ -124,7 +124,7 @@ impl Queue {
 
     /// Reads all partitions, one after the other.
     pub async fn queue_scanner(&self, scan: Scan) -> Result<QueueScanner, Error> {
-        let partitions = i16::try_from(self.partitions().await?).unwrap_or(i16::MAX);
+        let partitions = i16::try_from(self.hqueue.admin().locations(self.name()).await?.len()).unwrap_or(i16::MAX);
         Ok(QueueScanner::new(self.combined_partition_scanner((0..partitions).map(|p| (p, scan.clone())).collect())))
     }
 

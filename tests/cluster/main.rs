@@ -1,5 +1,6 @@
 //! Clusters end to end: a module is a behaviour. `cargo test -p hqueue-tests --test cluster cut_off` runs one.
 
+mod alter;
 mod any_broker_takes_any_call;
 mod brokers_that_do_not_help;
 mod checkpoints;

@@ -1,5 +1,6 @@
 //! The end-to-end tests: a module is a behaviour. `cargo test -p hqueue-tests crash` runs one.
 
+mod alter;
 mod any_order_of_commands;
 mod blocking;
 mod check;

@@ -1,5 +1,6 @@
 //! Messages in a real HBase, through its real Thrift2 gateway. All tests share one, which the first of them starts.
 
+mod alter;
 mod brokers;
 mod brokers_clock;
 mod brokers_cut;

@@ -3,6 +3,7 @@
 //! A command validates its arguments, writes metadata and waits until the registry shows the result. Methods named `*_local` are this
 //! broker's part of a command that another broker is running.
 
+mod alter;
 mod cluster;
 mod diagnostics;
 mod leases;
@@ -31,6 +32,7 @@ use hqueue_protocol::dial::AllowList;
 use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::admin::StoreAdmin;
 
+use self::alter::QueueAlter;
 use self::cluster::ClusterAdmin;
 pub use self::leftovers::FindLeftover;
 use self::leftovers::Leftovers;
@@ -78,6 +80,7 @@ pub struct Api {
     reader: Reader,
     scanners: Scanners,
     queues: QueueAdmin,
+    alter: QueueAlter,
     leftovers: Arc<Leftovers>,
     subscriptions: SubscriptionAdmin,
     positions: Arc<Positions>,
@@ -114,6 +117,7 @@ impl Api {
             reader: Reader::new(metadata(), registry(), router(), checkpoints(), Arc::clone(replies)),
             scanners: Scanners::new(registry(), router(), Arc::clone(replies), scope),
             queues: QueueAdmin::new(metadata(), registry(), router(), store(), Arc::clone(&leftovers)),
+            alter: QueueAlter::new(metadata(), registry(), router(), store(), records()),
             leftovers,
             subscriptions: SubscriptionAdmin::new(
                 registry(),
@@ -145,6 +149,10 @@ impl Api {
 
     pub fn queues(&self) -> &QueueAdmin {
         &self.queues
+    }
+
+    pub fn alter(&self) -> &QueueAlter {
+        &self.alter
     }
 
     pub fn leftovers(&self) -> &Leftovers {

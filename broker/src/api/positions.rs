@@ -73,7 +73,7 @@ impl Positions {
             let Some(worker) = queue.worker(&name, partition) else {
                 // The node is missing or unusable. The reconciler starts a worker once it is overwritten.
                 let path = paths::checkpoint(queue.name.as_str(), partition, &name);
-                queue.unread.iter().for_each(|unread| unread.begins(partition, &name, checkpoint.id.successor()));
+                queue.unread.begins(partition, &name, checkpoint.id.successor());
                 if !self.metadata.create_node(&path, &checkpoint.to_payload()).await? {
                     self.metadata.coordinator().set(&path, &checkpoint.to_payload(), None).await?;
                 }
@@ -229,7 +229,7 @@ impl Positions {
             }
         };
         let deleted: Vec<bool> = stream::iter(partitions).map(delete).buffer_unordered(CONCURRENT_REQUESTS).try_collect().await?;
-        queue.unread.iter().for_each(|unread| unread.forget(name));
+        queue.unread.forget(name);
         let owned = (0..queue.partitions()).filter(|p| queue.owns(*p));
         let listings: Vec<_> = owned.map(|p| paths::partition(queue_name, p)).chain([paths::subscribers(queue_name)]).collect();
         let is_unlisted = |seen: &Observed<Option<Vec<String>>>| matches!(seen, Observed::Seen(names) if names.iter().flatten().all(|n| n != name));

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_coordination::{CoordinationError, Observed, Purpose};
-use hqueue_metadata::{MetadataError, MetadataStore, QueueRecord, QueueState, Record, Versioned, paths};
+use hqueue_coordination::{CoordinationError, Observed};
+use hqueue_metadata::{MetadataStore, QueueRecord, QueueState, Record, Versioned, paths};
 use hqueue_protocol::generated::{TErrorCode, TQueueDescription};
 use hqueue_protocol::names::QueueName;
 use hqueue_protocol::rpc;
@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::RequestContext;
 use super::leftovers::Leftovers;
 use crate::catalog::letter_format::{dead_letter_queue, is_dead_letter_queue};
-use crate::catalog::{QueueRegistry, Unavailable, create_queue, queue_exists, wait_until_served};
+use crate::catalog::{QueueRegistry, Unavailable, check_ownership_quota, create_queue, queue_exists, wait_until_served};
 use crate::placement::Placement;
 use crate::reconcile::truncate_shared;
 use crate::refusal::Refusal;
@@ -60,10 +60,7 @@ impl QueueAdmin {
         if self.metadata.queue(name).await?.is_some() {
             return Err(queue_exists(name));
         }
-        // The balancer keeps the brokers even, so our share stands for theirs.
-        let brokers = self.router.placement().cluster().map_or(1, |cluster| cluster.members.brokers().len().max(1));
-        let share = (0..record.partitions).step_by(brokers).map(|p| paths::owner(name, p));
-        self.metadata.coordinator().ephemeral_quota().reserve(share, Purpose::Ownership).map_err(MetadataError::from)?;
+        check_ownership_quota(&self.metadata, self.router.placement(), name, 0..record.partitions)?;
         let letters = dead_letter_queue(name);
         let (of_queue, of_letters) = tokio::join!(self.leftovers.check_absent(name), self.leftovers.check_absent(&letters));
         of_queue.and(of_letters)?;

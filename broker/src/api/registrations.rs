@@ -10,12 +10,13 @@ use hqueue_metadata::{
 use hqueue_protocol::generated::{TErrorCode, TRegistered};
 use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc;
+use parking_lot::Mutex;
 use uuid::Uuid;
 
-use super::RequestContext;
 use super::leases::Leases;
 use super::positions::{Positions, check_name, check_partitions, parse_position};
 use super::subscriber_records::SubscriberRecords;
+use super::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::{Queue, QueueRegistry};
 use crate::cluster::Lease;
 use crate::refusal::Refusal;
@@ -39,7 +40,9 @@ struct Registration {
     queue_uid: Uuid,
     subscriber: String,
     address: String,
-    partitions: Vec<i16>,
+    /// The partitions whose nodes have been written.
+    partitions: Mutex<Vec<i16>>,
+    wants_all: bool,
     writer: RegistrationWriter,
 }
 
@@ -123,11 +126,12 @@ impl Registrations {
             subscriber: name.clone(),
             writer: self.metadata.registration(queue.name.as_str(), &name, &address, &TopicsRecord(wanted.topics)),
             address: address.address,
-            partitions,
+            partitions: Mutex::new(partitions.clone()),
+            wants_all: wanted.partitions.is_empty(),
         });
         self.write_nodes(&registration).await?;
         self.leases.insert(id, Arc::clone(&registration));
-        if registration.partitions.iter().any(|p| queue.owns(*p)) {
+        if partitions.iter().any(|p| queue.owns(*p)) {
             self.registry
                 .wait_until(APPLY_TIMEOUT, || queue.subscription(&name).is_ok_and(|s| s.endpoint_of(id).is_some()))
                 .await;
@@ -146,7 +150,8 @@ impl Registrations {
         if let Some(registration) = self.leases.renew(id).filter(|registration| self.has_queue(registration)) {
             // Deleting a checkpoint deletes the nodes under it. What is not restored now is retried at the next renewal.
             let missing = registration.writer.missing();
-            let _ = tokio::time::timeout(REPAIR_TIMEOUT, registration.writer.write(&missing, |_| false)).await;
+            let repair = async { tokio::join!(registration.writer.write(&missing, |_| false), self.extend(&registration)) };
+            let _ = tokio::time::timeout(REPAIR_TIMEOUT, repair).await;
             if self.leases.renew(id).is_none() {
                 registration.remove_nodes().await;
             }
@@ -219,9 +224,30 @@ impl Registrations {
         self.records.update(queue, name, extend).await.map(drop)
     }
 
+    /// Registers in the partitions that were added to the queue. Progress is kept if this is cancelled.
+    async fn extend(&self, registration: &Registration) {
+        let Some(queue) = self.registry.get(registration.queue.as_bytes()).filter(|_| registration.wants_all) else { return };
+        let added: Vec<i16> = (0..queue.partitions()).skip(registration.partitions.lock().len()).collect();
+        for chunk in added.chunks(CONCURRENT_REQUESTS) {
+            if let Err(error) = registration.writer.write(chunk, |_| false).await {
+                tracing::warn!(
+                    queue = registration.queue,
+                    subscriber = registration.subscriber,
+                    "not registered in the added partitions yet: {error}"
+                );
+                return;
+            }
+            let mut partitions = registration.partitions.lock();
+            if partitions.last() < chunk.first() {
+                partitions.extend(chunk);
+            }
+        }
+    }
+
     async fn write_nodes(&self, registration: &Registration) -> Result<(), Refusal> {
         let was_ours = |session| self.router.placement().cluster().is_some_and(|cluster| cluster.claims.book.contains(session));
-        let written = registration.writer.write(&registration.partitions, was_ours).await;
+        let partitions = registration.partitions.lock().clone();
+        let written = registration.writer.write(&partitions, was_ours).await;
         if written.is_err() {
             registration.remove_nodes().await;
         }

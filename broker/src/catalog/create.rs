@@ -1,11 +1,12 @@
 //! Creates a queue by writing its record and waiting for the reconcilers.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_coordination::{Observed, delete_tree};
-use hqueue_metadata::{MetadataStore, QueueRecord, paths};
+use hqueue_coordination::{Observed, Purpose, delete_tree};
+use hqueue_metadata::{MetadataError, MetadataStore, QueueRecord, paths};
 use hqueue_protocol::generated::TErrorCode;
 
 use super::{Queue, QueueRegistry};
@@ -35,6 +36,19 @@ pub async fn create_queue(
     served
 }
 
+/// Checks that the brokers' sessions have room for the owner nodes of new partitions.
+pub fn check_ownership_quota(
+    metadata: &MetadataStore,
+    placement: &Placement,
+    name: &str,
+    partitions: Range<i16>,
+) -> Result<(), MetadataError> {
+    // The balancer keeps the brokers even, so our share stands for theirs.
+    let brokers = placement.cluster().map_or(1, |cluster| cluster.members.brokers().len().max(1));
+    let share = partitions.step_by(brokers).map(|p| paths::owner(name, p));
+    Ok(metadata.coordinator().ephemeral_quota().reserve(share, Purpose::Ownership).map(drop)?)
+}
+
 pub fn queue_exists(name: &str) -> Refusal {
     Refusal::new(TErrorCode::EXISTS, format!("queue {name} exists already"))
 }
@@ -60,7 +74,9 @@ pub async fn wait_until_served(
         }
     };
     if let Some(cluster) = placement.cluster() {
-        wait_for_owners(metadata, cluster, &queue).await?;
+        wait_for_owners(metadata, cluster, &queue, 0..queue.partitions())
+            .await
+            .map_err(|why| Refusal::in_progress(format!("queue {name} is created, but not open yet: {why}")))?;
         // The caller's next request must find a route.
         let is_routable = |p| queue.assigned_broker(p).is_some_and(|b| *b != *cluster.members.name() || queue.owns(p));
         registry.wait_until(TIMEOUT, || (0..queue.partitions()).all(is_routable)).await;
@@ -71,16 +87,21 @@ pub async fn wait_until_served(
 }
 
 /// Waits for as long as the claims make progress.
-async fn wait_for_owners(metadata: &MetadataStore, cluster: &Cluster, queue: &Queue) -> Result<(), Refusal> {
+pub async fn wait_for_owners(
+    metadata: &MetadataStore,
+    cluster: &Cluster,
+    queue: &Queue,
+    partitions: Range<i16>,
+) -> Result<(), String> {
     let name = queue.name.as_str();
-    let mut owners: Vec<_> = (0..queue.partitions()).map(|p| metadata.coordinator().watch_node(&paths::owner(name, p))).collect();
+    let mut owners: Vec<_> = partitions.clone().map(|p| metadata.coordinator().watch_node(&paths::owner(name, p))).collect();
     let exists = |seen: &Observed<_>| matches!(seen, Observed::Seen(Some(_)));
     for owner in &mut owners {
         if tokio::time::timeout(TIMEOUT, owner.wait_for(exists)).await.is_err() {
             break;
         }
     }
-    let missing: Vec<i16> = (0..).zip(&owners).filter(|(_, seen)| !exists(&seen.borrow())).map(|(p, _)| p).collect();
+    let missing: Vec<i16> = partitions.zip(&owners).filter(|(_, seen)| !exists(&seen.borrow())).map(|(p, _)| p).collect();
     let Some(first) = missing.first() else { return Ok(()) };
     let live = cluster.members.brokers();
     let brokers: BTreeSet<_> = missing.iter().map(|p| queue.assigned_broker(*p)).collect();
@@ -90,7 +111,5 @@ async fn wait_for_owners(metadata: &MetadataStore, cluster: &Cluster, queue: &Qu
         Some(broker) => format!("broker {broker}, which is down"),
     };
     let (count, blockers) = (missing.len(), brokers.into_iter().map(describe).collect::<Vec<_>>().join("; for "));
-    Err(Refusal::in_progress(format!(
-        "queue {name} is created, but not open yet: {count} of its partitions (first: {first}) have no owner yet: it waits for {blockers}"
-    )))
+    Err(format!("{count} of its partitions (first: {first}) have no owner yet: it waits for {blockers}"))
 }

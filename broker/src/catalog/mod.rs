@@ -7,7 +7,7 @@ mod letter_index;
 mod queue;
 mod registry;
 
-pub use create::{create_queue, queue_exists, wait_until_served};
+pub use create::{check_ownership_quota, create_queue, queue_exists, wait_for_owners, wait_until_served};
 pub use inbox::{Change, Inbox, StopRequest};
 pub use letter_index::LetterIndex;
 pub use queue::{Queue, store_spec};

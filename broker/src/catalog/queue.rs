@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI16, AtomicU64, Ordering};
 
 use hqueue_metadata::{Assignment, Checkpoint, FullPolicy, QueueRecord, QueueState};
 use hqueue_protocol::generated::TErrorCode;
@@ -38,13 +38,13 @@ pub struct Queue {
     pub puts: PutCounters,
     /// Set for a dead-letter queue.
     pub letters: Option<Arc<LetterIndex>>,
-    /// Set if the size limit must not drop unread messages.
-    pub unread: Option<Arc<Unread>>,
+    /// What a size limit with `keep_unread` must not drop.
+    pub unread: Arc<Unread>,
     pub ownership: Arc<Ownership>,
     pub inbox: Arc<Inbox>,
     /// Serializes this broker's commands on the queue.
     pub commands: tokio::sync::Mutex<()>,
-    partitions: i16,
+    partitions: AtomicI16,
     subscriptions: RwLock<BTreeMap<String, Arc<Subscription>>>,
     assignment: RwLock<Option<Arc<Assignment>>>,
     record: Mutex<(QueueRecord, i32)>,
@@ -70,11 +70,11 @@ impl Queue {
     ) -> Self {
         Self {
             letters: is_dead_letter_queue(name.as_str()).then(Arc::default),
-            unread: record.retention.keep_unread.then(|| Arc::new(Unread::new(Arc::clone(&store)))),
+            unread: Arc::new(Unread::new(Arc::clone(&store))),
             ownership: Arc::new(Ownership::new(lease, record.partitions)),
             disabled: Arc::new(AtomicBool::new(record.state != QueueState::Enabled)),
             uid: record.uid,
-            partitions: record.partitions,
+            partitions: record.partitions.into(),
             record: Mutex::new((record, version)),
             commands: tokio::sync::Mutex::default(),
             assignment: RwLock::default(),
@@ -92,13 +92,18 @@ impl Queue {
         self.name.as_str().into()
     }
 
-    pub const fn partitions(&self) -> i16 {
-        self.partitions
+    pub fn partitions(&self) -> i16 {
+        self.partitions.load(Ordering::Acquire)
+    }
+
+    /// The first of the partitions that are being added.
+    pub fn growing_from(&self) -> Option<i16> {
+        self.record.lock().0.growing_from
     }
 
     /// Expands an empty list to all partitions.
     pub fn partitions_or_all(&self, partitions: &[i16]) -> Vec<i16> {
-        if partitions.is_empty() { (0..self.partitions).collect() } else { partitions.to_vec() }
+        if partitions.is_empty() { (0..self.partitions()).collect() } else { partitions.to_vec() }
     }
 
     /// Whether this broker may start work on the partition now.
@@ -129,9 +134,13 @@ impl Queue {
         self.record.lock().clone()
     }
 
+    /// The store, `waiters` and `ownership` must already have the record's partitions.
     pub fn set_record(&self, record: QueueRecord, version: i32) {
         self.disabled.store(record.state != QueueState::Enabled, Ordering::Release);
-        *self.record.lock() = (record, version);
+        let mut current = self.record.lock();
+        self.partitions.fetch_max(record.partitions, Ordering::AcqRel);
+        *current = (record, version);
+        drop(current);
         self.subscriptions().iter().for_each(|subscription| subscription.wake_all());
     }
 
@@ -167,7 +176,7 @@ impl Queue {
     }
 
     pub fn check_partition(&self, partition: i16) -> Result<(), Refusal> {
-        let (name, count) = (&self.name, self.partitions);
+        let (name, count) = (&self.name, self.partitions());
         if (0..count).contains(&partition) {
             return Ok(());
         }
@@ -192,9 +201,7 @@ impl Queue {
 
     /// Builds a subscriber's initial checkpoint and protects the messages after it from the size limit.
     pub async fn initial_checkpoint(&self, subscriber: &str, partition: i16, id: MessageId) -> Result<Checkpoint, Refusal> {
-        if let Some(unread) = &self.unread {
-            unread.begins(partition, subscriber, id.successor());
-        }
+        self.unread.begins(partition, subscriber, id.successor());
         Ok(Checkpoint { number: self.number_after(partition, id).await?, ..Checkpoint::first(id) })
     }
 

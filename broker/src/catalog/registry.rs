@@ -76,6 +76,18 @@ impl QueueRegistry {
         self.wait_for(timeout, outcome).await.unwrap_or_else(|| Err(still_opening(&text)))
     }
 
+    /// Checks that a partition exists, waiting for one that another broker has just added.
+    pub async fn find_partition(&self, queue: &Queue, partition: i16) -> Result<(), Refusal> {
+        if partition >= queue.partitions()
+            && let Ok(Some(stored)) = self.metadata.queue(queue.name.as_str()).await
+            && partition < stored.record.partitions
+            && !self.wait_until(OPEN_TIMEOUT, || partition < queue.partitions()).await
+        {
+            return Err(Refusal::in_progress(format!("partition {partition} of queue {} is being added", queue.name)));
+        }
+        queue.check_partition(partition)
+    }
+
     /// The open queues, sorted by name.
     pub fn queues(&self) -> Vec<Arc<Queue>> {
         self.entries.read().values().filter_map(|entry| entry.queue.clone()).collect()

@@ -154,13 +154,17 @@ impl Balancer {
     async fn assign(&self, queue: String, mut assignment: Assignment, snapshot: &Snapshot) -> Result<(), MetadataError> {
         let Some((record, seen)) = snapshot.get(&queue) else { return Ok(()) };
         let path = paths::assignment(&queue);
+        let old =
+            seen.as_ref().and_then(|node| Assignment::from_payload(&node.payload, record.partitions).ok()).unwrap_or_default();
+        if !self.is_shared && !old.is_complete(record.partitions) {
+            // An unassigned partition is new unless it has had an owner, and then it must return to the broker that has its log.
+            let mut owners = self.store.last_owners(&queue).await?;
+            owners.retain(|partition, _| old.broker_of(*partition).is_none());
+            assignment = assignment.with(&owners, record.partitions);
+        }
         let written = if let Some(seen) = seen {
             self.store.replace(&path, seen, &assignment).await?.is_some()
         } else {
-            if !self.is_shared {
-                // If the node was lost, each partition must return to the broker that has its log.
-                assignment = assignment.with(&self.store.last_owners(&queue).await?, record.partitions);
-            }
             // The queue may have been recreated with another number of partitions.
             self.store.queue(&queue).await?.is_some_and(|now| now.record.uid == record.uid)
                 && self.store.create(&path, &assignment).await?

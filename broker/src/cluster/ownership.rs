@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, Ordering};
 
 use hqueue_coordination::Reservation;
+use hqueue_storage::per_partition::PerPartition;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -17,7 +18,7 @@ const NONE: i64 = 0;
 #[derive(Debug)]
 pub struct Ownership {
     lease: Lease,
-    slots: Vec<Slot>,
+    slots: PerPartition<Slot>,
     /// Told when the last one leaves a partition that is being given up.
     left: Notify,
 }
@@ -73,7 +74,16 @@ impl Ownership {
     }
 
     fn of(&self, partition: i16) -> Option<&Slot> {
-        usize::try_from(partition).ok().and_then(|p| self.slots.get(p))
+        self.slots.get(partition)
+    }
+
+    #[must_use]
+    pub fn partitions(&self) -> i16 {
+        self.slots.count()
+    }
+
+    pub fn grow(&self, partitions: i16) {
+        self.slots.grow(partitions, Slot::default);
     }
 
     /// The partition was claimed by this session.

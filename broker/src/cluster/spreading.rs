@@ -43,7 +43,9 @@ impl Spread {
         self.assignment.as_ref().is_none_or(|assignment| match policy {
             Policy::Rebalance => assignment.over() != brokers || self.has_orphans(brokers),
             Policy::Failover => self.has_orphans(brokers),
-            Policy::Pinned { decommissioned } => self.counts().keys().any(|broker| decommissioned.contains(broker)),
+            Policy::Pinned { decommissioned } => {
+                !assignment.is_complete(self.partitions) || self.counts().keys().any(|broker| decommissioned.contains(broker))
+            }
         })
     }
 

@@ -94,6 +94,7 @@ fn client_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Cal
         DisableQueue => queues.disable,
         DropQueue => queues.drop_queue,
         TruncateQueue => queues.truncate,
+        AlterQueue => alter.alter,
         AddSubscriber => subscriptions.add,
         DeleteSubscriber => subscriptions.delete,
         SetSubscriber => subscriptions.set_options,
@@ -125,6 +126,7 @@ fn owner_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call
     }
     dispatch! { api, context, method, call;
         TruncateQueue => queues.truncate_local,
+        AlterQueue => alter.alter_local,
         AddSubscriber => positions.initialize_local,
         SeekSubscriber => positions.seek_local,
         PreviewSeek => positions.preview_seek_local,

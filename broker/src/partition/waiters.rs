@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, PoisonError, RwLock};
 
+use hqueue_storage::per_partition::PerPartition;
 use hqueue_storage::store::CommitListener;
 use tokio::sync::Notify;
 
@@ -15,13 +16,13 @@ pub trait Wake: std::fmt::Debug + Send + Sync {
 /// entry here and nothing else.
 #[derive(Debug)]
 pub struct CommitWaiters {
-    partitions: Vec<RwLock<Vec<Arc<dyn Wake>>>>,
+    partitions: PerPartition<RwLock<Vec<Arc<dyn Wake>>>>,
     fetches: Arc<WaitingFetches>,
 }
 
 /// Fetches that wait for a message, by partition. Whoever waits has this in hand and nothing else of the queue, and leaves no trace.
 #[derive(Debug)]
-pub(crate) struct WaitingFetches(Box<[Notify]>);
+pub(crate) struct WaitingFetches(PerPartition<Notify>);
 
 impl WaitingFetches {
     fn new(partitions: i16) -> Self {
@@ -30,7 +31,7 @@ impl WaitingFetches {
 
     /// Tells of commits in a partition from the moment on at which `notified` was called, and of the end of the queue.
     pub(crate) fn of(&self, partition: i16) -> Option<&Notify> {
-        usize::try_from(partition).ok().and_then(|p| self.0.get(p))
+        self.0.get(partition)
     }
 }
 
@@ -44,7 +45,12 @@ impl CommitWaiters {
     }
 
     fn of(&self, partition: i16) -> Option<&RwLock<Vec<Arc<dyn Wake>>>> {
-        usize::try_from(partition).ok().and_then(|p| self.partitions.get(p))
+        self.partitions.get(partition)
+    }
+
+    pub fn grow(&self, partitions: i16) {
+        self.partitions.grow(partitions, RwLock::default);
+        self.fetches.0.grow(partitions, Notify::new);
     }
 
     pub fn add(&self, partition: i16, worker: Arc<impl Wake + 'static>) {

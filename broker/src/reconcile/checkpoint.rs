@@ -93,7 +93,8 @@ impl CheckpointSlot {
         Ok(None)
     }
 
-    /// Handles a missing or blank node: restores the last known position, or starts a new subscriber at the latest message.
+    /// Handles a missing or blank node: restores the last known position, starts an added partition at its first message,
+    /// or starts a new subscriber at the latest one.
     async fn initialize(&mut self, target: &Target<'_>, blank: Option<Node>) -> Result<Fault, Refusal> {
         let Target { metadata, queue, subscription, .. } = *target;
         let (partition, name) = (self.partition, subscription.shared().name.as_str());
@@ -112,6 +113,9 @@ impl CheckpointSlot {
             Some(known) => {
                 tracing::warn!(path = self.path, "the checkpoint was deleted or emptied, restoring position {}", known.id);
                 known
+            }
+            None if queue.growing_from().is_some_and(|first| partition >= first) => {
+                queue.initial_checkpoint(name, partition, MessageId::MIN).await?
             }
             None if last.is_none() || blank.as_ref().map_or(self.is_new, |node| node.version == 0) => {
                 queue.initial_checkpoint(name, partition, last.unwrap_or(MessageId::MIN)).await?

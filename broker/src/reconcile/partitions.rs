@@ -102,7 +102,13 @@ impl<'a> Partitions<'a> {
         let path = paths::assignment(name);
         match watched.node(&path).await?.map(|node| Assignment::from_payload(&node.payload, self.queue.partitions())) {
             Some(Ok(assignment)) => self.queue.set_assignment(assignment),
-            Some(Err(reason)) => tracing::error!(queue = name, "its node {path} cannot be read: {reason}"),
+            Some(Err(reason)) => {
+                // The assignment of added partitions can arrive first. The new record then causes another pass.
+                let stored = MetadataStore::new(Arc::clone(&claims.coordinator)).queue(name).await?;
+                if stored.is_none_or(|stored| stored.record.partitions <= self.queue.partitions()) {
+                    tracing::error!(queue = name, "its node {path} cannot be read: {reason}");
+                }
+            }
             None => {}
         }
         Ok(self.queue.assignment().unwrap_or_default().partitions_of(&claims.broker).collect())
@@ -119,9 +125,12 @@ impl<'a> Partitions<'a> {
         // Partitions are taken away only if this broker was decommissioned just as it came back.
         let unassigned: Vec<i16> = (0..queue.partitions()).filter(|p| assigned.binary_search(p).is_err()).collect();
         release(claims, name, ownership, unassigned).await;
-        queue.store.set_share(i16::try_from(assigned.len()).unwrap_or(i16::MAX));
+        // Counting partitions that are not assigned yet would shrink every broker's share for a moment, and drop messages.
+        if queue.assignment().is_some_and(|assignment| assignment.is_complete(queue.partitions())) {
+            queue.store.set_share(i16::try_from(assigned.len()).unwrap_or(i16::MAX));
+        }
         let (new, known): (Vec<i16>, Vec<i16>) = assigned.iter().partition(|p| ownership.claim_of(**p).is_none());
-        queue.unread.iter().for_each(|unread| new.iter().for_each(|p| unread.unknown(*p)));
+        new.iter().for_each(|p| queue.unread.unknown(*p));
         let mut owners = self.watch_owners(known, watched).await?;
         owners.extend(new.iter().map(|p| (*p, None)));
         let prepare = |Claimed { partition, .. }| {

@@ -8,6 +8,8 @@ use futures_util::future::join_all;
 use hqueue_coordination::{Node, Watched};
 use hqueue_metadata::{Assignment, QueueRecord, QueueState, Record, paths};
 use hqueue_protocol::names::QueueName;
+use hqueue_storage::live_spec::FormerTtl;
+use hqueue_storage::store::{QueueStore, StoreError};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -127,11 +129,17 @@ impl<'a> QueueReconciler<'a> {
         let count = record.partitions;
         match &self.open {
             _ if count < 1 => return Err(Refusal::failed(format!("node {path} is invalid: it has {count} partitions"))),
-            Some((queue, _)) if queue.partitions() != count && record.state != QueueState::Dropping => {
+            Some((queue, _)) if record.state == QueueState::Dropping => {
+                queue.set_record(QueueRecord { partitions: queue.partitions(), ..record.clone() }, node.version);
+            }
+            _ if record.ttl_seconds < 1 && record.state != QueueState::Dropping => {
+                return Err(Refusal::failed(format!("node {path} is invalid: it has a TTL of {} seconds", record.ttl_seconds)));
+            }
+            Some((queue, _)) if count < queue.partitions() => {
                 let actual = queue.partitions();
                 return Err(Refusal::failed(format!("node {path} says {count} partitions, but the queue has {actual}")));
             }
-            Some((queue, _)) if queue.record().1 != node.version => queue.set_record(record.clone(), node.version),
+            Some((queue, _)) if queue.record().1 != node.version => self.update(queue, record.clone(), node.version).await?,
             _ => {}
         }
         if record.state == QueueState::Dropping {
@@ -147,6 +155,21 @@ impl<'a> QueueReconciler<'a> {
         let (served, claimed) = self.parent.partitions(queue).reconcile(&mut self.watched).await?;
         subscribers.set_partitions(served);
         claimed
+    }
+
+    /// Applies a changed record. Requests see added partitions only once everything is ready for them.
+    async fn update(&self, queue: &Queue, record: QueueRecord, version: i32) -> Result<(), Refusal> {
+        let old = queue.record().0;
+        if (store_spec(&self.name, &old), old.former_ttl) != (store_spec(&self.name, &record), record.former_ttl) {
+            configure(&*queue.store, &self.name, &record).await?;
+        }
+        queue.waiters.grow(record.partitions);
+        queue.ownership.grow(record.partitions);
+        if let (Placement::Standalone, Some(session)) = (&self.parent.placement, self.parent.lease.last_session()) {
+            (queue.partitions()..record.partitions).for_each(|partition| queue.ownership.claimed(partition, session));
+        }
+        queue.set_record(record, version);
+        Ok(())
     }
 
     async fn open_queue(&self, record: QueueRecord, version: i32) -> Result<Arc<Queue>, Refusal> {
@@ -167,6 +190,9 @@ impl<'a> QueueReconciler<'a> {
         let waiters = Arc::new(CommitWaiters::new(record.partitions));
         let log =
             store.open_configured(store_spec(&self.name, &record), &record.configuration, Arc::clone(&waiters) as _).await?;
+        if record.former_ttl.is_some() {
+            configure(&*log, &self.name, &record).await?;
+        }
         let queue = Arc::new(Queue::new(name, record, version, log, waiters, lease.clone(), Arc::clone(&self.inbox)));
         // A partition that moves is indexed each time it is acquired.
         if let Some(letters) = queue.letters.as_ref().filter(|_| !placement.partitions_move()) {
@@ -228,4 +254,10 @@ impl<'a> QueueReconciler<'a> {
         }
         Ok(())
     }
+}
+
+async fn configure(store: &dyn QueueStore, name: &str, record: &QueueRecord) -> Result<(), StoreError> {
+    let former =
+        record.former_ttl.map(|former| FormerTtl { ttl_ms: former.seconds.saturating_mul(1000), until_ms: former.until });
+    store.reconfigure(store_spec(name, record), former).await
 }

@@ -61,7 +61,6 @@ impl SubscriptionFactory {
         SubscriptionShared::new(
             queue.name.as_str().to_owned(),
             name.to_owned(),
-            queue.partitions(),
             record.options.clone(),
             queue.filter(record.topics.clone()),
             Arc::clone(&self.checkpoints),
@@ -69,7 +68,7 @@ impl SubscriptionFactory {
             Arc::clone(&queue.disabled),
             Arc::clone(&queue.ownership),
             Arc::clone(&self.dead_letters),
-            queue.unread.clone(),
+            Arc::clone(&queue.unread),
             Calls::new(&self.calls),
             Arc::clone(&self.budget),
             self.dial.clone(),

@@ -27,6 +27,8 @@ pub(super) struct Subscribers<'a> {
     by_name: BTreeMap<Arc<str>, Subscriber<'a>>,
     /// See [`Listed::is_inherited`]. A name stays here while it is suspended.
     inherited: BTreeSet<String>,
+    /// Set once the queue has had `keep_unread`.
+    tracks_unread: bool,
 }
 
 impl<'a> Subscribers<'a> {
@@ -39,6 +41,7 @@ impl<'a> Subscribers<'a> {
             listings: BTreeMap::new(),
             by_name: BTreeMap::new(),
             inherited: BTreeSet::new(),
+            tracks_unread: false,
         }
     }
 
@@ -46,6 +49,7 @@ impl<'a> Subscribers<'a> {
     pub(super) fn set_partitions(&mut self, partitions: Vec<i16>) {
         self.listings.retain(|listing, _| listing.is_none_or(|p| partitions.binary_search(&p).is_ok()));
         self.partitions = partitions;
+        self.tracks_unread |= self.queue.record().0.retention.keep_unread;
     }
 
     /// Forgets a subscriber and returns its subscription, which still has to be drained.
@@ -56,7 +60,7 @@ impl<'a> Subscribers<'a> {
 
     /// Applies the changes. A failing subscriber does not hold up the others; one of the errors is returned.
     pub(super) async fn reconcile(&mut self, changes: BTreeSet<Change>) -> Result<(), Refusal> {
-        let stamp = self.queue.unread.as_ref().map(|unread| unread.stamp());
+        let stamp = self.tracks_unread.then(|| self.queue.unread.stamp());
         let is_full = changes.contains(&Change::Queue);
         let (mut changed, mut result) = (BTreeSet::new(), Ok(()));
         // Changes are sorted from the widest to the narrowest.
@@ -77,8 +81,8 @@ impl<'a> Subscribers<'a> {
         }
         if is_full || !changed.is_empty() {
             result = result.and(self.reconcile_subscribers(changed).await);
-            if let (Some(unread), Some(stamp), Ok(())) = (&self.queue.unread, stamp, &result) {
-                unread.seen(&self.readers(), stamp, |name| self.queue.inbox.is_suspended(name));
+            if let (Some(stamp), Ok(())) = (stamp, &result) {
+                self.queue.unread.seen(&self.readers(), stamp, |name| self.queue.inbox.is_suspended(name));
             }
         }
         result

@@ -31,7 +31,10 @@ impl Routes {
     ) -> Option<Vec<Arc<Endpoint>>> {
         specs.sort();
         specs.dedup_by(|a, b| a.0 == b.0);
-        if specs.iter().map(|(spec, takes)| (spec, takes)).eq(self.endpoints.iter().map(|(e, takes)| (&e.spec, takes))) {
+        let covers_all = self.table.is_empty() || self.table.len() == (0..partitions).len();
+        if covers_all
+            && specs.iter().map(|(spec, takes)| (spec, takes)).eq(self.endpoints.iter().map(|(e, takes)| (&e.spec, takes)))
+        {
             return None;
         }
         let mut removed: Vec<_> = self.endpoints.drain(..).map(|(endpoint, _)| endpoint).collect();

@@ -39,8 +39,6 @@ pub struct SubscriptionShared {
     pub options: SubscriptionConfig,
     pub counters: Arc<SubscriptionCounters>,
     pub calls: Calls,
-    /// The number of partitions in the queue.
-    pub(super) partitions: i16,
     pub(super) checkpoints: Arc<CheckpointUpdater>,
     pub(super) scope: TaskScope,
     pub(super) routes: Mutex<Routes>,
@@ -55,8 +53,7 @@ pub struct SubscriptionShared {
     pub(super) dial: DialOptions,
     filter: Mutex<TopicFilter>,
     queue_disabled: Arc<AtomicBool>,
-    /// Set if the queue retains unread messages.
-    unread: Option<Arc<Unread>>,
+    unread: Arc<Unread>,
     /// Dead letters since the last successful call.
     dead_in_a_row: AtomicU32,
     /// Messages and bytes.
@@ -112,7 +109,6 @@ impl SubscriptionShared {
     pub fn new(
         queue: String,
         name: String,
-        partitions: i16,
         options: SubscriptionConfig,
         filter: TopicFilter,
         checkpoints: Arc<CheckpointUpdater>,
@@ -120,7 +116,7 @@ impl SubscriptionShared {
         queue_disabled: Arc<AtomicBool>,
         ownership: Arc<Ownership>,
         letters: SharedDeadLetterBox,
-        unread: Option<Arc<Unread>>,
+        unread: Arc<Unread>,
         calls: Calls,
         budget: Arc<DeliveryBudget>,
         dial: DialOptions,
@@ -139,7 +135,6 @@ impl SubscriptionShared {
             errors: Mutex::default(),
             queue,
             name,
-            partitions,
             options,
             checkpoints,
             scope,
@@ -244,12 +239,12 @@ impl SubscriptionShared {
 
     /// Tells retention that a checkpoint at `id` is stored.
     pub(super) fn stored(&self, partition: i16, id: MessageId) {
-        self.unread.iter().for_each(|unread| unread.stored(partition, &self.name, id.successor()));
+        self.unread.stored(partition, &self.name, id.successor());
     }
 
     /// Tells retention that the messages after `id` are about to be needed again.
     pub(super) fn lowers(&self, partition: i16, id: MessageId) {
-        self.unread.iter().for_each(|unread| unread.lowers(partition, &self.name, id.successor()));
+        self.unread.lowers(partition, &self.name, id.successor());
     }
 
     /// The guard against dead-lettering an outage: allows `--max-dead-in-a-row` letters between two successful calls.

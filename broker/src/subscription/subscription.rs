@@ -204,7 +204,7 @@ impl Subscription {
             endpoint
         };
         let mut draining = self.draining.lock();
-        let Some(removed) = self.shared.routes.lock().update(specs, self.shared.partitions, create) else { return };
+        let Some(removed) = self.shared.routes.lock().update(specs, self.shared.ownership.partitions(), create) else { return };
         removed.iter().for_each(|endpoint| endpoint.close());
         draining.extend(removed);
         draining.retain(|endpoint| endpoint.is_busy());

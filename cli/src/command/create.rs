@@ -49,7 +49,7 @@ pub(crate) struct Create {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 #[value(rename_all = "snake_case")]
-enum WhenFull {
+pub(super) enum WhenFull {
     /// Reject puts until messages expire or are truncated.
     Reject,
     /// Delete the oldest messages.

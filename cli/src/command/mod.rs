@@ -1,6 +1,7 @@
 //! The commands, a file each.
 
 mod add_subscriber;
+mod alter;
 mod balancer;
 mod broker;
 mod check;
@@ -73,6 +74,7 @@ pub(crate) enum Command {
     Create(create::Create),
     List(list::List),
     Describe(describe::Describe),
+    Alter(alter::Alter),
     Disable(disable::Disable),
     Enable(enable::Enable),
     Drop(drop::Drop),
@@ -135,6 +137,7 @@ impl Command {
             Self::Create(command) => command.run().await,
             Self::List(command) => command.run().await,
             Self::Describe(command) => command.run().await,
+            Self::Alter(command) => command.run().await,
             Self::Disable(command) => command.run().await,
             Self::Enable(command) => command.run().await,
             Self::Drop(command) => command.run().await,

@@ -65,13 +65,12 @@ impl Poll {
 
     /// As the library does it, with the name made if it is new.
     async fn poll(&self, consumer: &PullConsumer) -> Result<Polled, Failure> {
-        let partitions = consumer.partitions().await?;
         let wait = self.wait.unwrap_or_default();
-        match consumer.poll(&partitions, self.max, wait).await {
+        match consumer.poll_all(self.max, wait).await {
             // The name is new.
             Err(error) if error.code() == Some(ErrorCode::NotFound) => {
                 consumer.begin(self.from).await?;
-                Ok(consumer.poll(&partitions, self.max, wait).await?)
+                Ok(consumer.poll_all(self.max, wait).await?)
             }
             polled => Ok(polled?),
         }

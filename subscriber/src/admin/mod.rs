@@ -1,5 +1,6 @@
 //! Administration: queues, subscribers, status.
 
+mod changes;
 mod description;
 mod explanation;
 mod report;
@@ -15,6 +16,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc;
 
+pub use self::changes::QueueChanges;
 pub use self::description::QueueDescription;
 pub use self::explanation::{CallDetails, Explanation, MessageStanding};
 pub use self::report::{ClusterReport, PartitionReport, QueueReport, SubscriptionReport};
@@ -155,6 +157,22 @@ impl Admin {
     /// Removes all messages; subscribers stay, ids go on rising.
     pub async fn truncate_queue(&self, queue: &str) -> Result<(), Error> {
         Ok(self.client.call::<rpc::TruncateQueue>(&rpc::TruncateQueueArgs { queue_name: queue.into() }).await?)
+    }
+
+    /// Changes a queue while it is in use. Returns the consequences, such as messages that expire, as sentences.
+    pub async fn alter_queue(&self, queue: &str, changes: &QueueChanges) -> Result<Vec<String>, Error> {
+        self.alter(queue, changes, false).await
+    }
+
+    /// Returns the consequences that [`alter_queue`](Self::alter_queue) would have. Changes nothing.
+    pub async fn plan_alter_queue(&self, queue: &str, changes: &QueueChanges) -> Result<Vec<String>, Error> {
+        self.alter(queue, changes, true).await
+    }
+
+    async fn alter(&self, queue: &str, changes: &QueueChanges, dry_run: bool) -> Result<Vec<String>, Error> {
+        let timeout = CALL_TIMEOUT * 2 + CREATE_TIMEOUT_PER_PARTITION * changes.partitions.map_or(0, i32::unsigned_abs);
+        let args = rpc::AlterQueueArgs { queue_name: queue.into(), changes: changes.to_wire(), dry_run };
+        Ok(self.client.with_call_timeout(timeout).call::<rpc::AlterQueue>(&args).await?)
     }
 
     /// Adds a subscriber.

@@ -1,6 +1,7 @@
 //! A consumer that sets the pace.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicI16, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -42,13 +43,23 @@ pub struct PullConsumer {
     connections: Arc<Connections>,
     /// Without a name: where each partition goes on.
     own: Arc<Mutex<BTreeMap<i16, MessageId>>>,
+    /// Without a name: partitions from this number on were added after the last seek of all partitions.
+    added_from: Arc<AtomicI16>,
 }
 
 impl PullConsumer {
     pub(crate) fn new(hqueue: HQueue, queue: Queue, name: Option<&str>) -> Result<Self, Error> {
         let name = name.map(SubscriberName::parse).transpose().map_err(|error| Error::Invalid(error.to_string()))?;
         let connections = Arc::new(Connections::new(hqueue.clone()));
-        Ok(Self { hqueue, queue, name, topics: Vec::new(), connections, own: Arc::default() })
+        Ok(Self {
+            hqueue,
+            queue,
+            name,
+            topics: Vec::new(),
+            connections,
+            own: Arc::default(),
+            added_from: Arc::new(i16::MAX.into()),
+        })
     }
 
     /// Only this topic, and others that are added. Without any: those of the subscriber, or all.
@@ -64,9 +75,9 @@ impl PullConsumer {
         self.name.as_ref().map(SubscriberName::as_str)
     }
 
-    /// The partitions of the queue.
+    /// The partitions that the queue has now.
     pub async fn partitions(&self) -> Result<Vec<i16>, Error> {
-        let count = i16::try_from(self.queue.partitions().await?).unwrap_or(i16::MAX);
+        let count = i16::try_from(self.hqueue.admin().locations(self.queue.name()).await?.len()).unwrap_or(i16::MAX);
         Ok((0..count).collect())
     }
 
@@ -144,7 +155,8 @@ impl PullConsumer {
             };
             return Ok(self.hqueue.client().call::<SeekSubscriber>(&args).await?);
         }
-        let partitions = if partitions.is_empty() { self.partitions().await? } else { partitions.to_vec() };
+        let is_all = partitions.is_empty();
+        let partitions = if is_all { self.partitions().await? } else { partitions.to_vec() };
         let places = partitions.into_iter().map(|partition| async move {
             let id = match position {
                 Position::Earliest => MessageId::MIN,
@@ -158,6 +170,9 @@ impl PullConsumer {
             Ok::<_, Error>((partition, id))
         });
         let places: Vec<_> = stream::iter(places).buffer_unordered(AT_ONCE).try_collect().await?;
+        if is_all {
+            self.added_from.store(i16::try_from(places.len()).unwrap_or(i16::MAX), Ordering::Relaxed);
+        }
         self.own().extend(places);
         Ok(())
     }
@@ -167,7 +182,8 @@ impl PullConsumer {
         if !(1..=request::MAX_MESSAGES).contains(&max) {
             return Err(Error::Invalid(format!("cannot fetch {max} messages: expected 1 to {}", request::MAX_MESSAGES)));
         }
-        let own = || self.own().get(&partition).map(MessageId::to_string);
+        let start = || (partition >= self.added_from.load(Ordering::Relaxed)).then(|| position_text(Position::Earliest));
+        let own = || self.own().get(&partition).map(MessageId::to_string).or_else(start);
         let position = position.or_else(|| if self.name.is_none() { own() } else { None });
         if position.is_none() && self.name.is_none() {
             return Err(Error::Invalid(format!(

@@ -16,6 +16,8 @@ use crate::message::Message;
 
 /// So many fetches wait on one connection: a broker takes 64 calls at once. The first reply ends the waits before it.
 const WAITS_PER_CONNECTION: usize = 48;
+/// How often a waiting [`PullConsumer::poll_all`] checks for added partitions.
+const PARTITION_REFRESH: Duration = Duration::from_secs(5);
 
 /// What came from some partitions.
 #[derive(Clone, Debug, Default)]
@@ -60,6 +62,26 @@ impl PullConsumer {
                 return Ok(gathered.into_polled());
             }
             self.wait_for_any(&mut gathered, max, left.min(MAX_WAIT)).await;
+        }
+    }
+
+    /// Like [`poll`](Self::poll) over all partitions, including those that are added to the queue while it waits.
+    pub async fn poll_all(&self, max: u32, wait: Duration) -> Result<Polled, Error> {
+        let started = Instant::now();
+        loop {
+            let partitions = self.partitions().await?;
+            let grown = async {
+                loop {
+                    tokio::time::sleep(PARTITION_REFRESH).await;
+                    if self.partitions().await.is_ok_and(|now| now.len() > partitions.len()) {
+                        break;
+                    }
+                }
+            };
+            tokio::select! {
+                polled = self.poll(&partitions, max, wait.saturating_sub(started.elapsed())) => return polled,
+                () = grown => {}
+            }
         }
     }
 

@@ -157,7 +157,6 @@ impl Simulation {
         SubscriptionShared::new(
             QUEUE.to_owned(),
             NAME.to_owned(),
-            self.partitions,
             config,
             TopicFilter::default(),
             Arc::new(CheckpointUpdater::new(Arc::new(incarnation.clone()), scope.clone())),
@@ -165,7 +164,7 @@ impl Simulation {
             Arc::new(AtomicBool::new(false)),
             ownership,
             Arc::new(incarnation.clone()),
-            Some(Arc::clone(unread)),
+            Arc::clone(unread),
             Calls::new(&Arc::default()),
             Arc::clone(&self.budget),
             hqueue_protocol::dial::DialOptions::default(),

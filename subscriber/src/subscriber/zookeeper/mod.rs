@@ -10,7 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_coordination::{CoordinationError, Ended, Watched};
-use hqueue_metadata::{AddressRecord, MetadataError, Record, RegistrationWriter, SubscriptionRecord, TopicsRecord, paths};
+use hqueue_metadata::{
+    AddressRecord, MetadataError, QueueRecord, Record, RegistrationWriter, SubscriptionRecord, TopicsRecord, paths,
+};
 use hqueue_protocol::client::{ClientError, RpcClient};
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::rpc::{Unsubscribe, UnsubscribeArgs};
@@ -201,8 +203,8 @@ impl SubscriberZooKeeper {
     }
 
     async fn look_in_session(&mut self, leave: &CancellationToken) -> Result<(), Error> {
-        // Wakes when a queue that was dropped is made anew.
-        self.watched.expect_node(&paths::queue(&self.queue));
+        // Wakes when a queue that was dropped is recreated, or gains partitions.
+        let queue = self.watched.node(&paths::queue(&self.queue)).await.map_err(closed)?;
         let options = self.watched.node(&paths::subscriber(&self.queue, &self.subscription.name)).await.map_err(closed)?;
         match &options {
             Some(options) => self.check_options(&options.payload)?,
@@ -213,6 +215,18 @@ impl SubscriberZooKeeper {
             let prepare = prepare::prepare(&self.client, self.cluster.store(), &self.queue, &self.subscription);
             let prepared = leave.run_until_cancelled(prepare).await;
             self.partitions = prepared.ok_or_else(|| Error::Unreachable("it is stopping".to_owned()))??;
+        }
+        if self.subscription.partitions.is_empty()
+            && let Some(record) = queue.and_then(|node| QueueRecord::from_payload(&node.payload).ok())
+        {
+            // Brokers create the checkpoints of added partitions.
+            for partition in (0..record.partitions).skip(self.partitions.len()) {
+                let checkpoint = paths::checkpoint(&self.queue, partition, &self.subscription.name);
+                if record.growing_from.is_some() && self.watched.node(&checkpoint).await.map_err(closed)?.is_none() {
+                    break;
+                }
+                self.partitions.push(partition);
+            }
         }
         match self.writer.repair(&self.partitions, &mut self.watched).await {
             Err(MetadataError::Coordination(CoordinationError::NoNode(path))) => {

@@ -45,7 +45,10 @@ pub(super) async fn prepare(
         Err(error) if error.code() == Some(ErrorCode::Exists) => {
             create_checkpoints(store, queue, wanted, &partitions).await?;
             let extend = |record: &mut SubscriptionRecord| {
-                if record.addresses.is_empty() && !record.partitions.is_empty() {
+                if record.addresses.is_empty() && wanted.partitions.is_empty() {
+                    // Includes partitions that are added later.
+                    record.partitions.clear();
+                } else if record.addresses.is_empty() && !record.partitions.is_empty() {
                     record.partitions.extend(&partitions);
                     record.partitions.sort_unstable();
                     record.partitions.dedup();

@@ -1,0 +1,71 @@
+//! What an operator should know before altering a queue, as sentences.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use hqueue_metadata::{FullPolicy, QueueRecord};
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::{duration, size};
+use hqueue_storage::store::StoreError;
+
+use crate::api::CONCURRENT_REQUESTS;
+use crate::catalog::Queue;
+use crate::time::Moment;
+
+/// The consequences that follow from the settings alone. Empty if nothing can be lost, rejected or reordered.
+pub(super) fn of_settings(old: &QueueRecord, new: &QueueRecord, is_cluster: bool) -> Vec<String> {
+    let mut sentences = Vec::new();
+    if new.ttl_seconds < old.ttl_seconds {
+        let ttl = duration::format(Duration::from_secs(new.ttl_seconds.unsigned_abs()));
+        sentences.push(format!("Messages and dead letters older than {ttl} expire, whether or not they were consumed."));
+    }
+    let grows = new.partitions > old.partitions;
+    if grows {
+        sentences.push(format!(
+            "Keys remap from {} to {} partitions: a key's new messages can overtake its unconsumed ones. \
+             Partitions cannot be removed again.",
+            old.partitions, new.partitions
+        ));
+    }
+    let (old, new) = (&old.retention, &new.retention);
+    if let Some(limit) = new.max_bytes {
+        let effect = match new.when_full {
+            Some(FullPolicy::DropOldest) if new.keep_unread => "delete the oldest consumed messages, or are rejected",
+            Some(FullPolicy::DropOldest) => "delete the oldest messages, whether or not they were consumed",
+            _ => "are rejected",
+        };
+        if old.max_bytes.is_none_or(|old| limit < old) || (old.when_full, old.keep_unread) != (new.when_full, new.keep_unread) {
+            sentences.push(format!("Above {}, puts {effect}.", size::format(limit.unsigned_abs())));
+        }
+        if grows && is_cluster {
+            sentences.push(format!("A broker's share of the size limit can shrink. Above its share, puts {effect}."));
+        }
+    }
+    sentences
+}
+
+/// The effect on the messages in this broker's partitions. `place` says which broker that is.
+pub(super) async fn of_messages(queue: &Queue, new: &QueueRecord, place: &str) -> Result<Vec<String>, StoreError> {
+    let (old, name) = (queue.record().0, &queue.name);
+    let is_shorter = new.ttl_seconds < old.ttl_seconds;
+    let limit = new.retention.max_bytes.filter(|_| new.retention != old.retention).map(i64::unsigned_abs);
+    let owned: Vec<i16> = (0..queue.partitions()).filter(|p| (is_shorter || limit.is_some()) && queue.owns(*p)).collect();
+    let share = limit.map(|limit| u128::from(limit) * owned.len() as u128 / u128::from(old.partitions.unsigned_abs()));
+    let oldest_kept = MessageId::new(Moment::now().0.saturating_sub(new.ttl_seconds.saturating_mul(1000)).max(0), 0);
+    let measure = |partition| async move {
+        let stored = queue.store.statistics(partition).await?;
+        let kept = queue.store.count_from(partition, oldest_kept, Arc::default(), 0).await?;
+        Ok::<_, StoreError>((stored.messages.saturating_sub(kept.messages), stored.bytes))
+    };
+    let measured: Vec<_> = stream::iter(owned).map(measure).buffer_unordered(CONCURRENT_REQUESTS).try_collect().await?;
+    let (expiring, bytes) = measured.iter().fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
+    let mut sentences = Vec::new();
+    if is_shorter && expiring > 0 {
+        sentences.push(format!("Messages of {name}{place} that expire immediately: about {expiring}."));
+    }
+    if share.is_some_and(|share| u128::from(bytes) > share) {
+        sentences.push(format!("Queue {name} holds {}{place}, which is already over the limit.", size::format(bytes)));
+    }
+    Ok(sentences)
+}

@@ -1,0 +1,96 @@
+//! Changes to the record of an existing queue.
+
+use hqueue_protocol::generated::TQueueChanges;
+use hqueue_protocol::limits::MAX_PARTITIONS;
+use serde::{Deserialize, Serialize};
+
+use crate::{FullPolicy, QueueRecord, Retention};
+
+/// The earlier TTL under which the most messages expired. They stay expired, even on a broker that was down while it applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerTtl {
+    pub seconds: i64,
+    /// When it was replaced, in milliseconds since 1970 UTC.
+    pub until: i64,
+}
+
+impl FormerTtl {
+    const fn cutoff(&self) -> i64 {
+        self.until.saturating_sub(self.seconds.saturating_mul(1000))
+    }
+}
+
+/// Validates the changes and returns the new record. Applying them a second time changes nothing.
+pub fn alter_queue(old: &QueueRecord, changes: &TQueueChanges, now_ms: i64) -> Result<QueueRecord, String> {
+    let mut new = QueueRecord { retention: alter_retention(&old.retention, changes)?, ..old.clone() };
+    if let Some(count) = changes.partitions {
+        new.partitions = i16::try_from(count).ok().filter(|count| *count >= old.partitions).ok_or_else(|| {
+            format!("{count} partitions: the queue has {}, and can only grow, up to {MAX_PARTITIONS}", old.partitions)
+        })?;
+    }
+    if new.partitions > old.partitions {
+        new.growing_from.get_or_insert(old.partitions);
+    }
+    new.ttl_seconds = changes.ttl_seconds.unwrap_or(old.ttl_seconds);
+    if new.ttl_seconds < 1 {
+        return Err(format!("a TTL of {} seconds: it must be 1 or more", new.ttl_seconds));
+    }
+    if new.ttl_seconds > old.ttl_seconds {
+        let replaced = FormerTtl { seconds: old.ttl_seconds, until: now_ms };
+        new.former_ttl = old.former_ttl.into_iter().chain([replaced]).max_by_key(FormerTtl::cutoff);
+    }
+    Ok(new)
+}
+
+fn alter_retention(old: &Retention, changes: &TQueueChanges) -> Result<Retention, String> {
+    let parse = |text| FullPolicy::parse(text).ok_or_else(|| format!("when_full is {text:?}: it must be reject or drop_oldest"));
+    let policy = changes.when_full.as_deref().map(parse).transpose()?;
+    let when_full = policy.or(old.when_full).unwrap_or(FullPolicy::Reject);
+    let asks_to_keep = changes.keep_unread == Some(true);
+    match changes.max_bytes.or(old.max_bytes).unwrap_or(0) {
+        bytes @ ..0 => Err(format!("max_bytes is {bytes}: it must be 1 or more, or 0 to remove the limit")),
+        0 if policy.is_some() || asks_to_keep => Err("when_full and keep_unread require a size limit (max_bytes)".to_owned()),
+        0 => Ok(Retention::default()),
+        _ if asks_to_keep && when_full == FullPolicy::Reject => {
+            Err("keep_unread requires when_full to be drop_oldest".to_owned())
+        }
+        bytes => {
+            let keep_unread = when_full == FullPolicy::DropOldest && changes.keep_unread.unwrap_or(old.keep_unread);
+            Ok(Retention { max_bytes: Some(bytes), when_full: Some(when_full), keep_unread })
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Record;
+
+    fn queue() -> QueueRecord {
+        let uid = uuid::Uuid::nil();
+        let json =
+            format!(r#"{{"uid":"{uid}","partitions":2,"ttl_seconds":10,"configuration":{{}},"state":"enabled","created":0}}"#);
+        QueueRecord::from_payload(json.as_bytes()).unwrap()
+    }
+
+    fn unchanged() -> TQueueChanges {
+        TQueueChanges::new(None, None, None, None, None, None)
+    }
+
+    #[test]
+    fn the_latest_cutoff_of_all_former_ttls_is_kept() {
+        let mut record = queue();
+        for (now, ttl, cutoff) in [(100, 50, 90), (110, 500, 90), (120, 5, 90), (130, 500, 125), (900, 600, 400)] {
+            record = alter_queue(&record, &TQueueChanges { ttl_seconds: Some(ttl), ..unchanged() }, now * 1000).unwrap();
+            assert_eq!(record.former_ttl.unwrap().cutoff(), cutoff * 1000, "at {now} s");
+        }
+    }
+
+    #[test]
+    fn an_unfinished_growth_is_part_of_the_next() {
+        let grow = |record, count| alter_queue(&record, &TQueueChanges { partitions: Some(count), ..unchanged() }, 0);
+        assert_eq!(grow(grow(queue(), 4).unwrap(), 8).unwrap().growing_from, Some(2));
+        assert_eq!(grow(queue(), 2), Ok(queue()));
+        assert!([1, 0, -1, 32_768].into_iter().all(|count| grow(queue(), count).is_err()));
+    }
+}
