@@ -72,6 +72,11 @@ pub trait Coordinator: Debug + Send + Sync + 'static {
     /// The state of our session.
     fn session(&self) -> watch::Receiver<SessionState>;
 
+    /// Whether new nodes are unreadable without this process's credentials or files.
+    fn is_private(&self) -> bool {
+        false
+    }
+
     /// The quota to reserve from before creating ephemeral nodes in large numbers. Unlimited by default.
     fn ephemeral_quota(&self) -> EphemeralQuota {
         EphemeralQuota::default()

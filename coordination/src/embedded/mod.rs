@@ -193,6 +193,10 @@ impl Coordinator for EmbeddedCoordinator {
         self.session.watches.watch_children(path, &self.inner.tree)
     }
 
+    fn is_private(&self) -> bool {
+        true
+    }
+
     fn session(&self) -> watch::Receiver<SessionState> {
         self.session.state.subscribe()
     }

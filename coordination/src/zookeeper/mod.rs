@@ -71,6 +71,7 @@ impl Default for Tuning {
 #[derive(Debug)]
 pub struct ZooKeeperCoordinator {
     hosts: String,
+    has_auth: bool,
     quota: EphemeralQuota,
     shared: Arc<Shared>,
     closing: watch::Sender<bool>,
@@ -94,6 +95,7 @@ impl ZooKeeperCoordinator {
         let (closing, is_closing) = watch::channel(false);
         let (ending, ended) = watch::channel(());
         let hosts = options.hosts.join(", ");
+        let has_auth = options.auth.is_some();
         let quota = EphemeralQuota::under(&options.root);
         let thread = match options.check() {
             Ok(()) => {
@@ -104,7 +106,7 @@ impl ZooKeeperCoordinator {
             Err(error) => Err(error.to_string()),
         };
         let thread = thread.map_err(|why| shared.failed(Failure::lasting(why))).ok();
-        Self { hosts, quota, shared, closing, ended, thread: Mutex::new(thread) }
+        Self { hosts, has_auth, quota, shared, closing, ended, thread: Mutex::new(thread) }
     }
 
     /// Waits for the first session.
@@ -231,6 +233,10 @@ impl Coordinator for ZooKeeperCoordinator {
 
     fn session(&self) -> watch::Receiver<SessionState> {
         self.shared.state()
+    }
+
+    fn is_private(&self) -> bool {
+        self.has_auth
     }
 
     fn ephemeral_quota(&self) -> EphemeralQuota {

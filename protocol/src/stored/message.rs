@@ -29,7 +29,25 @@ impl<'a> StoredMessage<'a> {
     /// The value of a header, found without copying or decoding the rest. If the name is repeated, the last value counts.
     #[must_use]
     pub fn header(&self, name: &str) -> Option<&'a [u8]> {
-        let (bytes, mut at, mut found) = (self.raw, 0, None);
+        let mut found = None;
+        self.visit_headers(|key, value| {
+            if key == name.as_bytes() {
+                found = Some(value);
+            }
+        })?;
+        found
+    }
+
+    /// The names and values of all headers, in stored order.
+    #[must_use]
+    pub fn headers(&self) -> Vec<(&'a str, &'a [u8])> {
+        let mut all = Vec::new();
+        self.visit_headers(|name, value| all.extend(std::str::from_utf8(name).ok().zip(Some(value))));
+        all
+    }
+
+    fn visit_headers(&self, mut visit: impl FnMut(&'a [u8], &'a [u8])) -> Option<()> {
+        let (bytes, mut at) = (self.raw, 0);
         while let Some(field) = Binary::field(bytes, &mut at, 0).ok()? {
             if (field.id, field.kind) != (5, Kind::Map) {
                 skip::<Binary>(bytes, &mut at, field.kind, FIELD_DEPTH).ok()?;
@@ -38,12 +56,10 @@ impl<'a> StoredMessage<'a> {
             let (Kind::String, Kind::String, count) = Binary::map(bytes, &mut at).ok()? else { return None };
             for _ in 0..count {
                 let (key, value) = (binary::read_bytes(bytes, &mut at).ok()?, binary::read_bytes(bytes, &mut at).ok()?);
-                if key == name.as_bytes() {
-                    found = Some(value);
-                }
+                visit(key, value);
             }
         }
-        found
+        Some(())
     }
 }
 
