@@ -32,6 +32,7 @@ mod tasks;
 mod tests;
 mod time;
 mod trace;
+mod webhook;
 mod wire;
 
 pub use broker::Broker;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 use std::str::FromStr;
 
-use hqueue_protocol::text::{is_keyword, trim};
+use hqueue_protocol::text::{is_keyword, keyword, trim};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -20,6 +20,19 @@ pub struct SubscriptionConfig {
     /// Connections per endpoint. A record without it gets one connection, or `calls` for unordered delivery, or `auto` for key ordering.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connections: Option<Connections>,
+    #[serde(rename = "webhook-format", skip_serializing_if = "Option::is_none")]
+    pub webhook_format: Option<WebhookFormat>,
+}
+
+/// The body of a webhook request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum WebhookFormat {
+    /// The value of one message.
+    #[default]
+    Raw,
+    /// A batch of messages.
+    Json,
 }
 
 impl SubscriptionConfig {
@@ -43,10 +56,15 @@ impl SubscriptionConfig {
 
     /// Sets one option from its text.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
-        if !is_keyword(name, "connections") {
-            return self.base.set(name, value);
+        if is_keyword(name, "connections") {
+            self.connections = Some(value.parse()?);
+        } else if is_keyword(name, "webhook-format") {
+            let bad = || OptionError::BadValue { name: name.to_owned(), value: value.to_owned(), wanted: "raw or json" };
+            self.webhook_format =
+                Some(keyword(value, &[("raw", WebhookFormat::Raw), ("json", WebhookFormat::Json)]).ok_or_else(bad)?);
+        } else {
+            self.base.set(name, value)?;
         }
-        self.connections = Some(value.parse()?);
         Ok(())
     }
 }

@@ -20,13 +20,14 @@ mod subscription;
 #[cfg(test)]
 mod tests;
 mod topics;
+mod webhook;
 
 pub use address::{AddressRecord, MAX_CONNECTIONS, check_address, check_endpoint, is_address};
 pub use alter::{FormerTtl, alter_queue};
 pub use assignment::Assignment;
 pub use checkpoint::Checkpoint;
 pub use cluster::{BrokerRecord, MarkRecord, OwnerRecord, StoreKind, is_balancer_on};
-pub use config::{Connections, SubscriptionConfig};
+pub use config::{Connections, SubscriptionConfig, WebhookFormat};
 pub use error::MetadataError;
 pub use options::{OPTION_NAMES, OnPoison, OptionError, Ordering, ProtocolChoice, SubscriptionOptions, TransportChoice};
 pub use queue::{FullPolicy, QueueRecord, QueueState, Retention};
@@ -35,3 +36,4 @@ pub use registration::RegistrationWriter;
 pub use store::{FORMAT_VERSION, MetadataStore};
 pub use subscription::SubscriptionRecord;
 pub use topics::{TopicsRecord, check_topics};
+pub use webhook::{MAX_SIGNING_SECRETS, SecretsRecord, SigningSecret, WebhookUrl, is_webhook};

@@ -163,6 +163,7 @@ pub const OPTION_NAMES: &[&str] = &[
     "calls",
     "max-span",
     "connections",
+    "webhook-format",
 ];
 
 /// An invalid option.

@@ -54,6 +54,20 @@ pub fn subscriber(queue: &str, subscriber: &str) -> String {
     format!("{QUEUES}/{queue}/subscribers/{subscriber}")
 }
 
+pub fn secrets(queue: &str) -> String {
+    format!("{QUEUES}/{queue}/secrets")
+}
+
+/// The node of a [`SecretsRecord`](crate::SecretsRecord).
+pub fn subscriber_secrets(queue: &str, subscriber: &str, id: uuid::Uuid) -> String {
+    format!("{QUEUES}/{queue}/secrets/{subscriber}@{id}")
+}
+
+/// The id of this child of [`secrets`], if it belongs to the subscriber.
+pub fn secrets_id(child: &str, subscriber: &str) -> Option<uuid::Uuid> {
+    child.strip_prefix(subscriber)?.strip_prefix('@')?.parse().ok()
+}
+
 pub fn changing(queue: &str) -> String {
     format!("{QUEUES}/{queue}/changing")
 }

@@ -5,15 +5,21 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
 use crate::record::{Record, from_json};
-use crate::{OptionError, SubscriptionConfig, TopicsRecord};
+use crate::{OptionError, SubscriptionConfig, TopicsRecord, WebhookUrl, is_webhook};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct SubscriptionRecord {
-    /// Fixed endpoints, as `host:port`.
+    /// Fixed endpoints: `[tls://]host:port`, or a webhook's redacted URL.
     pub addresses: Vec<String>,
+    /// Names the [`SecretsRecord`](crate::SecretsRecord) of its webhooks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secrets: Option<uuid::Uuid>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,
+    /// Set if a broker paused it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pause_reason: Option<String>,
     /// Empty means all. For a subscriber that registers, these are the last known topics.
     #[serde(with = "crate::topics")]
     pub topics: Vec<Vec<u8>>,
@@ -30,10 +36,22 @@ impl SubscriptionRecord {
     /// Validates the record for a queue with this many partitions. Decoding does not, so that a command can correct an option.
     pub fn check(&self, partitions: i16) -> Result<(), String> {
         self.options.check().map_err(|error| error.to_string())?;
+        for address in self.addresses.iter().filter(|address| is_webhook(address)) {
+            let url = WebhookUrl::parse(address)?;
+            if url.has_secrets() && url.to_string() != *address {
+                return Err(format!("{url} has credentials or a query, which only set_subscriber --address can store"));
+            }
+        }
         match self.partitions.iter().find(|p| !(0..partitions).contains(*p)) {
             Some(p) => Err(format!("there is no partition {p}: the queue has {partitions}")),
             None => Ok(()),
         }
+    }
+
+    /// Compares everything but the fields that brokers change on their own.
+    pub fn has_settings_of(&self, other: &Self) -> bool {
+        let settings = |record: &Self| Self { paused: false, pause_reason: None, retained_topics: None, ..record.clone() };
+        settings(self) == settings(other)
     }
 
     /// Whether the subscription includes the partition.

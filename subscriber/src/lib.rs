@@ -183,8 +183,8 @@ pub use hqueue_protocol::tls;
 
 pub use self::admin::{
     Admin, BrokerStatus, CallDetails, ClusterReport, ClusterStatus, Explanation, MessageStanding, PartitionReport,
-    PartitionStatus, QueueChanges, QueueDescription, QueueReport, QueueSpec, QueueStatus, QueueSummary, Redriven, SubscriberSpec,
-    SubscriptionReport, SubscriptionStatus, WhenFull,
+    PartitionStatus, QueueChanges, QueueDescription, QueueReport, QueueSpec, QueueStatus, QueueSummary, Redriven,
+    SubscriberChanges, SubscriberSpec, SubscriptionReport, SubscriptionStatus, WhenFull,
 };
 pub use self::consume_error::{BatchError, ConsumeError};
 pub use self::dead_letter::{DeadLetter, DeadLetters};

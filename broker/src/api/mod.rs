@@ -18,6 +18,7 @@ mod reader;
 mod registrations;
 mod scanners;
 mod status;
+mod subscriber_endpoints;
 mod subscriber_records;
 mod subscription_status;
 mod subscriptions;
@@ -45,6 +46,7 @@ use self::registrations::Registrations;
 use self::scanners::Scanners;
 pub use self::status::BrokerIdentity;
 use self::status::Status;
+use self::subscriber_endpoints::SubscriberEndpoints;
 use self::subscriber_records::SubscriberRecords;
 pub use self::subscription_status::subscription_status;
 use self::subscriptions::SubscriptionAdmin;
@@ -123,6 +125,7 @@ impl Api {
                 registry(),
                 router(),
                 records(),
+                SubscriberEndpoints::new(metadata(), records()),
                 Arc::clone(&positions),
                 Arc::clone(&registrations),
                 checkpoints(),

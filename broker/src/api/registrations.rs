@@ -209,7 +209,9 @@ impl Registrations {
         };
         if !stored.addresses.is_empty() {
             let (queue, addresses) = (&queue.name, stored.addresses.join(", "));
-            let message = format!("subscriber {name} of queue {queue} has fixed endpoints ({addresses}): delete it first");
+            let message = format!(
+                "subscriber {name} of queue {queue} has fixed endpoints ({addresses}): remove them with set_subscriber --no-address"
+            );
             return Err(Refusal::new(TErrorCode::EXISTS, message));
         }
         added.retain(|p| !stored.reads(*p));

@@ -135,7 +135,11 @@ impl SubscriberRecords {
         if !self.metadata.create(&record_path(queue, name)?, record).await? {
             return Err(already_exists(queue, name));
         }
-        if !self.registry.wait_until(START_TIMEOUT, || queue.subscription(name).is_ok_and(|s| s.record() == *record)).await {
+        if !self
+            .registry
+            .wait_until(START_TIMEOUT, || queue.subscription(name).is_ok_and(|s| s.record().has_settings_of(record)))
+            .await
+        {
             return Err(Refusal::in_progress(format!("subscriber {name} of queue {} is added, but not served yet", queue.name)));
         }
         tracing::info!(queue = %queue.name, subscriber = name, "added");
@@ -176,6 +180,6 @@ fn record_path(queue: &Queue, name: &str) -> Result<String, Refusal> {
 }
 
 pub(super) fn already_exists(queue: &Queue, name: &str) -> Refusal {
-    let advice = "use set_subscriber to change its options, or delete it first";
+    let advice = "use set_subscriber to change its address, topics or options";
     Refusal::new(TErrorCode::EXISTS, format!("subscriber {name} of queue {} exists already: {advice}", queue.name))
 }

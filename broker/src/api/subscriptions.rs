@@ -5,11 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_metadata::{OPTION_NAMES, OptionError, SubscriptionConfig, SubscriptionRecord, check_topics};
+use hqueue_protocol::generated::{TErrorCode, TSubscriberChanges};
 use hqueue_protocol::rpc;
 
 use super::RequestContext;
 use super::positions::{Positions, check_name, check_partitions, parse_position};
 use super::registrations::Registrations;
+use super::subscriber_endpoints::SubscriberEndpoints;
 use super::subscriber_records::{SubscriberRecords, already_exists};
 use crate::catalog::{Queue, QueueRegistry};
 use crate::reconcile::drain;
@@ -27,6 +29,7 @@ pub struct SubscriptionAdmin {
     registry: Arc<QueueRegistry>,
     router: Arc<Router>,
     records: Arc<SubscriberRecords>,
+    endpoints: SubscriberEndpoints,
     positions: Arc<Positions>,
     registrations: Arc<Registrations>,
     checkpoints: Arc<CheckpointUpdater>,
@@ -37,11 +40,12 @@ impl SubscriptionAdmin {
         registry: Arc<QueueRegistry>,
         router: Arc<Router>,
         records: Arc<SubscriberRecords>,
+        endpoints: SubscriberEndpoints,
         positions: Arc<Positions>,
         registrations: Arc<Registrations>,
         checkpoints: Arc<CheckpointUpdater>,
     ) -> Self {
-        Self { registry, router, records, positions, registrations, checkpoints }
+        Self { registry, router, records, endpoints, positions, registrations, checkpoints }
     }
 
     /// Adds a subscriber. Checkpoints without a record, such as those of an interrupted attempt, are kept.
@@ -49,22 +53,21 @@ impl SubscriptionAdmin {
         let (queue, spec) = (self.registry.find(&args.queue_name).await?, args.spec);
         let (name, from) = (check_name(&spec.name.unwrap_or_default())?, parse_position(spec.start_position.as_deref())?);
         let mut record = SubscriptionRecord {
-            addresses: spec.addresses.unwrap_or_default(),
             topics: check_topics(spec.topics.unwrap_or_default()).map_err(Refusal::invalid)?,
             partitions: check_partitions(&queue, spec.partitions)?,
             options: SubscriptionConfig::for_new_subscription(),
             ..Default::default()
         };
-        record.addresses.iter().try_for_each(|address| self.records.check_endpoint(address))?;
         apply_options(&mut record, &spec.options.unwrap_or_default()).map_err(Refusal::invalid)?;
         let _lock = self.records.lock(&queue, &name).await?;
-        let is_fixed = !record.addresses.is_empty();
+        let is_fixed = spec.addresses.as_ref().is_some_and(|addresses| !addresses.is_empty());
         let is_unused = is_fixed && self.records.find(&queue, &name).await?.is_none();
         if self.records.stored(&queue, &name).await?.is_some()
             || (is_fixed && !is_unused && self.records.is_registered(&queue, &name).await?)
         {
             return Err(already_exists(&queue, &name));
         }
+        self.endpoints.prepare(queue.name.as_str(), &name, &mut record, spec.addresses, spec.secrets).await?;
         let partitions = queue.partitions_or_all(&record.partitions);
         let mut added = self.positions.initialize(&queue, &name, &partitions, |_| from).await;
         if added.is_ok() {
@@ -77,6 +80,9 @@ impl SubscriptionAdmin {
             && let Err(refusal) = self.positions.delete(&queue, &name, partitions).await
         {
             tracing::warn!(queue = %queue.name, subscriber = name, "not added, but some of its checkpoints remain: {refusal}");
+        }
+        if record.secrets.is_some() {
+            self.endpoints.prune(queue.name.as_str(), &name).await;
         }
         added
     }
@@ -92,6 +98,7 @@ impl SubscriptionAdmin {
         self.stop(&queue, name).await?;
         existed |= self.router.broadcast_any::<rpc::DeleteSubscriber>(&args, DELETE_TIMEOUT).await;
         existed |= self.positions.delete(&queue, name, queue.partitions_or_all(&[])).await?;
+        self.endpoints.prune(queue.name.as_str(), name).await;
         if !existed {
             return Err(Refusal::no_subscriber(queue.name.as_str(), name));
         }
@@ -108,20 +115,61 @@ impl SubscriptionAdmin {
         if existed { Ok(()) } else { Err(Refusal::no_subscriber(queue.name.as_str(), &name)) }
     }
 
-    /// Changes the named options. Once this returns, this broker starts no call with the old ones.
-    pub async fn set_options(&self, _: RequestContext, args: rpc::SetSubscriberArgs) -> Result<(), Refusal> {
+    /// Changes the named options.
+    pub async fn set_options(&self, context: RequestContext, args: rpc::SetSubscriberArgs) -> Result<(), Refusal> {
+        let changes = TSubscriberChanges::new(None, None, args.options, None);
+        self.update(context, rpc::UpdateSubscriberArgs { queue_name: args.queue_name, subscriber: args.subscriber, changes })
+            .await
+    }
+
+    /// Changes addresses, topics, options and secrets together. Once this returns, this broker starts no call with the old ones.
+    pub async fn update(&self, context: RequestContext, mut args: rpc::UpdateSubscriberArgs) -> Result<(), Refusal> {
         let queue = self.registry.find(&args.queue_name).await?;
         let name = &*String::from_utf8_lossy(&args.subscriber);
-        if args.options.is_empty() {
-            let names = OPTION_NAMES.join(", ");
-            return Err(Refusal::invalid(format!("no option was given; the options are {names}")));
+        let TSubscriberChanges { addresses, topics, options, secrets } = std::mem::take(&mut args.changes);
+        let (options, only_options) = (options.unwrap_or_default(), addresses.is_none() && topics.is_none() && secrets.is_none());
+        if only_options && options.is_empty() {
+            return Err(Refusal::invalid(format!("no option was given; the options are {}", OPTION_NAMES.join(", "))));
         }
+        let topics = topics.map(check_topics).transpose().map_err(Refusal::invalid)?;
         let _lock = self.records.lock(&queue, name).await?;
-        let invalid = |error| Refusal::invalid(format!("nothing is changed: {error}"));
-        let record = self.records.update(&queue, name, |record| apply_options(record, &args.options).map_err(invalid)).await?;
-        let is_applied = || queue.subscription(name).map_or(true, |s| s.is_retiring() || s.record().options == record.options);
+        let mut next = self.records.require(&queue, name).await?;
+        let overrides_members =
+            addresses.as_ref().is_some_and(|new| !new.is_empty()) || topics.as_ref().is_some_and(|new| *new != next.topics);
+        if overrides_members && next.addresses.is_empty() && self.records.is_registered(&queue, name).await? {
+            let why = "which choose their own addresses and topics: change or stop them first";
+            return Err(Refusal::new(
+                TErrorCode::WRONG_STATE,
+                format!("subscriber {name} of queue {} has registered processes, {why}", queue.name),
+            ));
+        }
+        self.endpoints.prepare(queue.name.as_str(), name, &mut next, addresses, secrets).await?;
+        let change = |record: &mut SubscriptionRecord| {
+            (record.addresses, record.secrets) = (next.addresses.clone(), next.secrets);
+            if let Some(topics) = &topics {
+                (record.topics, record.retained_topics) = (topics.clone(), None);
+            }
+            apply_options(record, &options).map_err(|error| Refusal::invalid(format!("nothing is changed: {error}")))
+        };
+        let updated = self.records.update(&queue, name, change).await;
+        if let Ok(SubscriptionRecord { addresses, .. }) = &updated {
+            self.update_local(context, args.clone()).await?;
+            if !only_options {
+                // A broker with the old topics would skip a message that is put after we return.
+                self.router.broadcast_any::<rpc::UpdateSubscriber>(&args, RESUME_TIMEOUT).await;
+            }
+            tracing::info!(queue = %queue.name, subscriber = name, ?options, ?addresses, "options set by command");
+        }
+        self.endpoints.prune(queue.name.as_str(), name).await;
+        updated.map(drop)
+    }
+
+    /// Waits until this broker has applied the stored record.
+    pub async fn update_local(&self, _: RequestContext, args: rpc::UpdateSubscriberArgs) -> Result<(), Refusal> {
+        let (queue, name) = (self.registry.find(&args.queue_name).await?, check_name(&args.subscriber)?);
+        let stored = self.records.require(&queue, &name).await?;
+        let is_applied = || queue.subscription(&name).map_or(true, |s| s.is_retiring() || s.record().has_settings_of(&stored));
         self.registry.wait_until(APPLY_TIMEOUT, is_applied).await;
-        tracing::info!(queue = %queue.name, subscriber = name, options = ?args.options, "options set by command");
         Ok(())
     }
 
@@ -148,7 +196,7 @@ impl SubscriptionAdmin {
         let (queue, name) = (self.registry.find(queue).await?, &*String::from_utf8_lossy(name));
         let _lock = self.records.lock(&queue, name).await?;
         let change = |record: &mut SubscriptionRecord| {
-            record.paused = paused;
+            (record.paused, record.pause_reason) = (paused, None);
             Ok(())
         };
         self.records.update(&queue, name, change).await?;

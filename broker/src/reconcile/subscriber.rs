@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{Node, Watched};
-use hqueue_metadata::{Record, SubscriptionRecord, TopicsRecord, paths};
+use hqueue_metadata::{Record, SecretsRecord, SubscriptionRecord, TopicsRecord, is_webhook, paths};
 use hqueue_protocol::dial::DialOptions;
+use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::id::MessageId;
 use tokio::time::{Instant, sleep_until};
 
@@ -17,9 +18,10 @@ use super::members::{Members, TopicSelector};
 use crate::catalog::{Change, Queue};
 use crate::refusal::Refusal;
 use crate::subscription::{
-    CallLog, Calls, CheckpointUpdater, DeliveryBudget, EndpointSpec, SharedDeadLetterBox, Subscription, SubscriptionShared,
+    CallLog, Calls, CheckpointUpdater, DeliveryBudget, EndpointSpec, SharedDeadLetterBox, Subscription, SubscriptionShared, Takes,
 };
 use crate::tasks::TaskScope;
+use crate::webhook::WebhookTarget;
 
 /// How long a removed subscription may take to finish its calls.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -94,6 +96,8 @@ pub(super) struct Subscriber<'a> {
     /// What is wrong with each unusable znode, by path.
     faults: BTreeMap<String, String>,
     topics: TopicSelector,
+    /// The record listed topics in the last pass. If they are removed, the subscriber reads all topics.
+    had_topics: bool,
     /// False while a command has written the checkpoints but not yet the record.
     is_configured: bool,
     /// [`Listed::is_inherited`], kept until the record can be read.
@@ -110,6 +114,7 @@ impl<'a> Subscriber<'a> {
             slots: BTreeMap::new(),
             faults: BTreeMap::new(),
             topics: TopicSelector::default(),
+            had_topics: false,
             is_configured: false,
             is_inherited: false,
         }
@@ -126,6 +131,10 @@ impl<'a> Subscriber<'a> {
         self.watched.wake_on_change(self.queue.inbox.waker(Change::Subscriber(Arc::clone(&self.name)))).begin();
         let mut record = if listed.has_record { self.read_record().await? } else { None };
         self.is_inherited |= listed.is_inherited;
+        let fixed = match &record {
+            Some(record) => self.fixed_endpoints(record).await?,
+            None => Vec::new(),
+        };
         // With an unreadable record, the subscription keeps its settings and pushes nothing.
         let is_readable = self.faults.is_empty();
         if !is_readable {
@@ -156,14 +165,16 @@ impl<'a> Subscriber<'a> {
         subscription.set_paused(record.paused);
         // Topics come before endpoints, so that nothing unwanted is pushed.
         let (retain, warning) = self.apply_topics(&subscription, &members, retained.clone());
-        let fixed: Vec<_> = record.addresses.into_iter().map(|address| (EndpointSpec::fixed(address), None)).collect();
         let endpoints = if fixed.is_empty() { members.into_endpoints() } else { fixed };
         subscription.set_endpoints(if is_readable { endpoints } else { Vec::new() });
         for worker in subscription.workers().iter().filter(|worker| !self.slots.contains_key(&worker.partition())) {
             subscription.end(worker.partition());
         }
         let applied = self.apply_checkpoints(&subscription, 0..=i16::MAX).await;
-        subscription.set_warnings(warning.into_iter().chain(self.slots.values().find_map(CheckpointSlot::warning)).collect());
+        let pause = record.pause_reason.filter(|_| record.paused).map(|reason| format!("paused until resumed, because {reason}"));
+        subscription.set_warnings(
+            [pause, warning, self.slots.values().find_map(CheckpointSlot::warning)].into_iter().flatten().collect(),
+        );
         if is_stored && retain != retained {
             let store = |record: &mut SubscriptionRecord| {
                 record.retained_topics.clone_from(&retain);
@@ -183,7 +194,9 @@ impl<'a> Subscriber<'a> {
     ) -> (Option<TopicsRecord>, Option<String>) {
         let retained = retained.map(|topics| topics.0.into_iter().collect());
         let selection = self.topics.select(members.requests(), retained, Instant::now());
-        let last_known = || Some(subscription.record().topics).filter(|topics| !topics.is_empty());
+        let stored = subscription.record().topics;
+        let had_topics = std::mem::replace(&mut self.had_topics, !stored.is_empty());
+        let last_known = || Some(stored).filter(|topics| had_topics || !topics.is_empty());
         if let Some(topics) = selection.topics.map(Vec::from_iter).or_else(last_known) {
             subscription.set_topics(&topics);
         }
@@ -229,6 +242,36 @@ impl<'a> Subscriber<'a> {
         }
         subscription.set_faults(self.faults.clone());
         result
+    }
+
+    /// The endpoints that the record lists. Unreadable secrets are a fault, so that nothing is ever sent unsigned.
+    async fn fixed_endpoints(&mut self, record: &SubscriptionRecord) -> Result<Vec<(EndpointSpec, Takes)>, Refusal> {
+        let queue = self.queue.name.as_str();
+        let secrets = match record.secrets {
+            Some(id) => {
+                // Not watched: a watch on a node that this broker may not read would hold up the whole queue.
+                let read = self.parent.metadata.get(&paths::subscriber_secrets(queue, &self.name, id)).await;
+                let advice = "give set_subscriber the address and the secrets again";
+                match read {
+                    Ok(found) => {
+                        found.map(|found| found.record).ok_or_else(|| format!("its webhook secrets are missing: {advice}"))
+                    }
+                    Err(error) if error.code() == TErrorCode::BUSY => return Err(error.into()),
+                    Err(error) => Err(format!("its webhook secrets cannot be read: {error}")),
+                }
+            }
+            None => Ok(SecretsRecord::default()),
+        };
+        let endpoint = |address: &String| {
+            if !is_webhook(address) {
+                return Ok((EndpointSpec::fixed(address.clone()), None));
+            }
+            let secrets = secrets.clone()?;
+            let target = WebhookTarget { url: secrets.resolve(address)?, secrets: secrets.signing, queue_uid: self.queue.uid };
+            Ok((EndpointSpec::webhook(target), None))
+        };
+        let endpoints: Result<_, String> = record.addresses.iter().map(endpoint).collect();
+        Ok(endpoints.map_err(|fault| self.faults.insert(paths::subscriber(queue, &self.name), fault)).unwrap_or_default())
     }
 
     async fn read_record(&mut self) -> Result<Option<SubscriptionRecord>, Refusal> {

@@ -36,6 +36,12 @@ impl Batch {
         self.slices.as_ref().map(Arc::downgrade).unwrap_or_default()
     }
 
+    /// Removes the first `count` messages, and frees all bodies.
+    pub(super) fn skip(&mut self, count: u32) {
+        self.ids = self.free_bodies().get(count as usize..).unwrap_or_default().to_vec();
+        self.messages = self.messages.saturating_sub(count);
+    }
+
     /// Frees the bodies and returns the ids, which are all that is needed to apply a reply.
     pub(super) fn free_bodies(&mut self) -> &[MessageId] {
         if let Some(slices) = self.slices.take() {

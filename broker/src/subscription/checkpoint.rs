@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{CoordinationError, SharedCoordinator};
-use hqueue_metadata::{Checkpoint, paths};
+use hqueue_metadata::{Checkpoint, MetadataStore, paths};
 use hqueue_protocol::id::MessageId;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -128,6 +128,10 @@ impl CheckpointUpdater {
     pub fn new(coordinator: SharedCoordinator, scope: TaskScope) -> Self {
         let writes = Semaphore::new(CONCURRENT_WRITES);
         Self { coordinator, scope, queue: Mutex::default(), is_running: false.into(), last_flush: None.into(), writes }
+    }
+
+    pub(super) fn metadata(&self) -> MetadataStore {
+        MetadataStore::new(Arc::clone(&self.coordinator))
     }
 
     /// Writes the worker's checkpoint within a second.

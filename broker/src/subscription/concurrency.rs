@@ -57,14 +57,15 @@ impl Round {
         self.throughput() / earlier.throughput() - 1.0 >= added.max(0.0) * MIN_EFFICIENCY
     }
 
-    fn is_worth_scaling(self) -> bool {
-        self.was_saturated && self.time >= (MIN_CALL_TIME * self.calls).max(MIN_MESSAGE_TIME * self.messages)
+    fn is_worth_scaling(self, min_message_time: Duration) -> bool {
+        self.was_saturated && self.time >= (MIN_CALL_TIME * self.calls).max(min_message_time * self.messages)
     }
 }
 
 #[derive(Debug)]
 pub(super) struct ConcurrencyLimit {
     is_auto: bool,
+    min_message_time: Duration,
     limit: u32,
     round: Round,
     round_started: Instant,
@@ -81,6 +82,7 @@ impl ConcurrencyLimit {
     pub(super) fn new(limit: u32, is_auto: bool, now: Instant) -> Self {
         Self {
             is_auto,
+            min_message_time: MIN_MESSAGE_TIME,
             limit,
             round: Round::default(),
             round_started: now,
@@ -90,6 +92,11 @@ impl ConcurrencyLimit {
             ceiling: None,
             failed_probes: 0,
         }
+    }
+
+    /// Each message costs a round trip, so even a fast handler can gain from more connections.
+    pub(super) const fn for_round_trips(self) -> Self {
+        Self { min_message_time: Duration::ZERO, ..self }
     }
 
     pub(super) const fn is_auto(&self) -> bool {
@@ -149,7 +156,7 @@ impl ConcurrencyLimit {
             }
             None => {}
         }
-        if round.is_worth_scaling() && now >= self.next_trial && self.limit < self.ceiling(now) {
+        if round.is_worth_scaling(self.min_message_time) && now >= self.next_trial && self.limit < self.ceiling(now) {
             self.baseline = Some((self.limit, round));
             self.limit = (self.limit * if self.failed_trials == 0 { 4 } else { 2 }).min(MAX_CONNECTIONS.into());
         } else if round.was_saturated && round.backlog_calls * 2 > round.calls {

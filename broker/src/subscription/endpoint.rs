@@ -1,4 +1,4 @@
-//! One Thrift server of a subscription: the workers that are ready for it, and the tasks that serve them.
+//! One Thrift server or webhook of a subscription: the workers that are ready for it, and the tasks that serve them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,9 @@ use super::concurrency::ConcurrencyLimit;
 use super::pool::{Connection, Pool, Start};
 use super::sender::MessageSender;
 use super::shared::SubscriptionShared;
+use super::webhook::{Webhook, WebhookCaller};
 use super::window::Window;
+use crate::webhook::WebhookTarget;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long an empty call may take when detecting the dialect or testing an extra connection.
@@ -28,13 +30,14 @@ const REVIEW_INTERVAL: Duration = Duration::from_secs(2);
 /// How an endpoint wants to be called. `Auto` and `None` defer to the subscription's options.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EndpointSpec {
-    /// `host:port`.
+    /// `[tls://]host:port`, or a redacted URL.
     pub address: String,
     /// The registration id, or 0 for a fixed endpoint.
     pub registration: i64,
     pub transport: TransportChoice,
     pub protocol: ProtocolChoice,
     pub connections: Option<Connections>,
+    pub webhook: Option<Box<WebhookTarget>>,
 }
 
 /// The partitions that an endpoint accepts, sorted. `None` means all.
@@ -44,7 +47,20 @@ impl EndpointSpec {
     /// An endpoint listed in the subscription itself.
     #[must_use]
     pub fn fixed(address: String) -> Self {
-        Self { address, registration: 0, transport: TransportChoice::Auto, protocol: ProtocolChoice::Auto, connections: None }
+        Self {
+            address,
+            registration: 0,
+            transport: TransportChoice::Auto,
+            protocol: ProtocolChoice::Auto,
+            connections: None,
+            webhook: None,
+        }
+    }
+
+    #[must_use]
+    pub fn webhook(target: WebhookTarget) -> Self {
+        let fixed = Self::fixed(target.url.to_string());
+        Self { webhook: Some(Box::new(target)), ..fixed }
     }
 
     fn concurrency(&self, options: &SubscriptionConfig) -> ConcurrencyLimit {
@@ -69,6 +85,7 @@ pub struct Endpoint {
     /// Slow start: limits what is in flight to this endpoint.
     pub(super) window: Arc<Window>,
     pub(super) closed: CancellationToken,
+    pub(super) webhook: Option<Arc<Webhook>>,
     pool: Mutex<Pool>,
     sender_exited: Notify,
     options: EndpointOptions,
@@ -79,6 +96,11 @@ impl Endpoint {
     pub(super) fn new(spec: EndpointSpec, shared: Arc<SubscriptionShared>) -> Self {
         let options = &shared.options;
         let batch = (options.batch_messages, options.batch_bytes as usize);
+        let dialed = spec.webhook.as_ref().map_or_else(|| spec.address.clone(), |target| target.url.dial_address());
+        let (dialer, closed) = (Dialer::new(dialed, shared.dial.clone()), shared.scope.stop.child_token());
+        let webhook =
+            spec.webhook.as_ref().map(|target| Webhook::new(target, dialer.clone(), Arc::clone(&shared), closed.clone()));
+        let is_sequential = webhook.as_ref().is_some_and(Webhook::is_sequential);
         Self {
             options: EndpointOptions {
                 address: spec.address.clone(),
@@ -89,11 +111,12 @@ impl Endpoint {
                 detect_timeout: PROBE_TIMEOUT.min(options.call_timeout),
             },
             window: Window::slowly(batch, (options.window_messages, options.window_bytes as usize)),
-            pool: Mutex::new(Pool::new(spec.concurrency(options), BatchSizer::new(options.call_timeout))),
+            pool: Mutex::new(Pool::new(spec.concurrency(options), BatchSizer::new(options.call_timeout), is_sequential)),
             address: spec.address.as_str().into(),
-            closed: shared.scope.stop.child_token(),
+            webhook: webhook.map(Arc::new),
+            closed,
             sender_exited: Notify::new(),
-            memory: Arc::new(EndpointMemory::with_dialer(Dialer::new(&spec.address, shared.dial.clone()))),
+            memory: Arc::new(EndpointMemory::with_dialer(dialer)),
             spec,
             shared,
         }
@@ -168,7 +191,10 @@ impl Endpoint {
     }
 
     fn connection(&self) -> Connection {
-        Connection::new(Caller::new(self.options.clone(), Arc::clone(&self.memory)))
+        Connection::new(match &self.webhook {
+            Some(webhook) => Caller::Webhook(WebhookCaller::new(Arc::clone(webhook))),
+            None => Caller::new(self.options.clone(), Arc::clone(&self.memory)),
+        })
     }
 
     async fn close_when_unused(self: Arc<Self>) {
@@ -197,10 +223,10 @@ impl Endpoint {
     }
 
     /// Makes an empty call on a new connection: servers with a fixed number of threads accept sockets that they never serve. A failure
-    /// is not an attempt, and does not affect the endpoint's health.
+    /// is not an attempt, and does not affect the endpoint's health. Webhooks are not probed.
     async fn probe(self: &Arc<Self>, keep: bool) {
         let mut connection = self.connection();
-        let is_served = matches!(timeout(PROBE_TIMEOUT, connection.caller.ping()).await, Ok(Ok(())));
+        let is_served = self.webhook.is_some() || matches!(timeout(PROBE_TIMEOUT, connection.caller.ping()).await, Ok(Ok(())));
         self.pool().end_probe(is_served, (is_served && keep).then_some(connection));
         self.dispatch();
     }

@@ -40,6 +40,7 @@ mod standing;
 #[expect(clippy::module_inception, reason = "the file is named after its type")]
 mod subscription;
 mod unread;
+mod webhook;
 mod window;
 mod worker;
 

@@ -61,6 +61,8 @@ pub(super) struct Ticket {
     messages: u32,
     health: CallStart,
     is_overdue: bool,
+    /// It is on a new connection that was not probed.
+    pub(super) is_unprobed: bool,
 }
 
 #[derive(Debug)]
@@ -74,6 +76,10 @@ pub(super) struct Pool {
     /// Senders that are serving a worker.
     serving: u32,
     overdue: u32,
+    /// Overdue calls on unprobed connections. The server may have no thread for them until we close another connection.
+    starved: u32,
+    /// A call is one request per message, so a large batch saves nothing.
+    is_sequential: bool,
     hosts: u32,
     is_probing: bool,
     is_reviewed: bool,
@@ -86,7 +92,7 @@ pub(super) struct Pool {
 }
 
 impl Pool {
-    pub(super) fn new(concurrency: ConcurrencyLimit, sizer: BatchSizer) -> Self {
+    pub(super) fn new(concurrency: ConcurrencyLimit, sizer: BatchSizer, is_sequential: bool) -> Self {
         Self {
             health: Health::default(),
             ready: VecDeque::new(),
@@ -94,12 +100,14 @@ impl Pool {
             senders: 0,
             serving: 0,
             overdue: 0,
+            starved: 0,
+            is_sequential,
             hosts: 1,
             is_probing: false,
             is_reviewed: false,
             has_idle_timer: false,
             is_closed: false,
-            concurrency,
+            concurrency: if is_sequential { concurrency.for_round_trips() } else { concurrency },
             sizer,
             last_call_time: None,
             write_grace: INITIAL_WRITE_GRACE,
@@ -144,6 +152,9 @@ impl Pool {
 
     /// Takes back the connection and returns `None` if the sender should exit.
     pub(super) fn next_job(&mut self, mut connection: Connection) -> Option<(Job, Connection)> {
+        if let Some(webhook) = connection.caller.webhook().filter(|_| self.starved > 0) {
+            webhook.client().disconnect();
+        }
         if !self.is_closed && self.is_usable(&mut connection) {
             if let Some(job) = self.find_job() {
                 return Some((job, Connection { is_new: false, ..connection }));
@@ -169,7 +180,7 @@ impl Pool {
         let connections = allowed.div_ceil(count(self.ready.len()).max(1));
         let worker = self.ready.pop_front()?;
         self.serving += 1;
-        let messages = self.sizer.size(self.concurrency.is_ramping_up() || self.health.is_serial());
+        let messages = self.sizer.size(self.is_sequential || self.concurrency.is_ramping_up() || self.health.is_serial());
         Some(Job::Serve { worker, messages, connections })
     }
 
@@ -186,6 +197,7 @@ impl Pool {
             messages,
             health: self.health.begin(),
             is_overdue: false,
+            is_unprobed: false,
         })
     }
 
@@ -194,6 +206,10 @@ impl Pool {
         if !ticket.is_overdue && self.last_call_time.is_some_and(|usual| ticket.started.elapsed() > MIN_OVERDUE.max(usual * 4)) {
             ticket.is_overdue = true;
             self.overdue += 1;
+            if ticket.is_unprobed {
+                self.starved += 1;
+                self.idle.clear();
+            }
         }
     }
 
@@ -210,6 +226,7 @@ impl Pool {
     pub(super) fn end_call(&mut self, ticket: &Ticket, outcome: &Outcome, hosts: u32) -> bool {
         let (now, started) = (Instant::now(), ticket.started);
         self.overdue -= u32::from(ticket.is_overdue);
+        self.starved -= u32::from(ticket.is_overdue && ticket.is_unprobed);
         self.hosts = hosts;
         let mut end = End::Answered;
         match *outcome {
@@ -218,7 +235,7 @@ impl Pool {
                     Sample { started, messages, in_flight: self.health.calls(), work_is_waiting: self.is_work_waiting() };
                 self.concurrency.record(sample, now);
                 // A partial reply does not tell how many messages the handler spent its time on.
-                if messages == ticket.messages {
+                if messages == ticket.messages || self.is_sequential {
                     self.sizer.on_success(messages, now - started);
                 }
                 self.last_call_time = Some(now - started);

@@ -22,6 +22,8 @@ use crate::trace;
 const STANDBY_INTERVAL: Duration = Duration::from_secs(30);
 /// A call that takes longer than this gives up its memory.
 const SLOW_CALL: Duration = Duration::from_millis(100);
+/// A webhook needs its batch until the last request, and may keep it this long unless memory is short.
+const SLOW_WEBHOOK_CALL: Duration = Duration::from_secs(1);
 
 /// What a call needs before its batch is read.
 #[derive(Debug)]
@@ -81,7 +83,14 @@ impl MessageSender {
         BatchReader::new(next.as_ref().unwrap_or(worker), capacity).prefetch();
 
         trace::pushed(&shared.queue, &shared.name, &self.endpoint.address, batch.slices());
-        let outcome = self.call(&mut batch, &mut ticket, &mut permits.memory).await;
+        ticket.is_unprobed = self.connection.caller.webhook().is_some_and(|webhook| !webhook.client().is_warm());
+        let mut outcome = self.call(&mut batch, &mut ticket, &mut permits.memory).await;
+        match (self.connection.caller.webhook().map_or(0, |webhook| webhook.acknowledged()), &outcome) {
+            (0, _) | (_, Outcome::Consumed(_)) => {}
+            // A redrive sends the rest again, and then learns of the failure.
+            (count, _) if batch.requester.is_some() => outcome = Outcome::Consumed(count),
+            (count, _) => worker.acknowledge(&mut batch, count),
+        }
         shared.counters.record_call(&outcome, ticket.started.elapsed());
         if !matches!(outcome, Outcome::Refused | Outcome::Busy) {
             permits.endpoint.ended(matches!(outcome, Outcome::Consumed(_)));
@@ -95,6 +104,9 @@ impl MessageSender {
         let Endpoint { shared, closed, address, .. } = &*self.endpoint;
         let mut is_paid = false;
         loop {
+            if let Some(webhook) = &self.endpoint.webhook {
+                closed.run_until_cancelled(webhook.ready()).await?;
+            }
             let mut permits = closed.run_until_cancelled(self.acquire(capacity)).await?;
             (capacity.messages, capacity.bytes) = (permits.subscription.messages(), permits.subscription.bytes());
             let batch = BatchReader::new(worker, capacity).next_batch(address).await?;
@@ -133,11 +145,18 @@ impl MessageSender {
                 () = endpoint.shared.scope.abort.cancelled() => return Outcome::unsent("the broker stopped during the call".to_owned()),
                 () = sleep(interval) => {}
             }
-            if written.load(Ordering::Acquire) {
+            let can_free = match endpoint.webhook {
+                Some(_) => ticket.started.elapsed() >= SLOW_WEBHOOK_CALL || endpoint.shared.budget.is_contended(),
+                None => written.load(Ordering::Acquire),
+            };
+            if can_free {
                 batch.free_bodies();
                 memory.shrink_to(0);
                 interval *= 2;
-            } else if endpoint.shared.budget.is_contended() && endpoint.pool().should_abandon_write(ticket) {
+            } else if endpoint.webhook.is_none()
+                && endpoint.shared.budget.is_contended()
+                && endpoint.pool().should_abandon_write(ticket)
+            {
                 // The handler cannot have seen an incomplete request.
                 return Outcome::unsent(format!(
                     "{} is not reading its request, and the broker needs the memory",
@@ -186,8 +205,8 @@ impl MessageSender {
         };
         waiting.into_iter().for_each(|worker| worker.notify(Event::Evict));
         // Once an endpoint is known to speak Thrift, the error that began the outage is more useful than a failed detection.
-        if !(error.is_undetected() && has_answered && shared.last_error().is_some()) {
-            shared.note_error(&self.connection.caller.describe(&error));
+        if !(error.is_undetected && has_answered && shared.last_error().is_some()) {
+            shared.note_error(&error.reason);
         }
         if !self.is_standby() {
             sleep(backoff::delay(shared.options.retry_min, shared.options.retry_max, failures, fastrand::f64())).await;

@@ -161,6 +161,7 @@ impl Subscription {
     /// Retries blocked and failing messages from their first attempt.
     pub fn resume(&self) {
         self.shared.reset_guard();
+        self.endpoints().iter().filter_map(|endpoint| endpoint.webhook.as_ref()).for_each(|webhook| webhook.resume());
         self.workers().iter().for_each(|worker| worker.notify(Event::Resume));
     }
 

@@ -20,7 +20,7 @@ const LAYERS: &[&str] = &[
     "subscription placement",
     "cluster",
     "partition",
-    "advertised wire",
+    "advertised webhook wire",
     "options data_folder",
     "backoff descriptors refusal tasks time trace",
 ];

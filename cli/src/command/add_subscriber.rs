@@ -7,6 +7,7 @@ use clap::Args;
 use hqueue::{Position, SubscriberSpec};
 use hqueue_broker::SubscriptionConfig;
 
+use super::endpoints::Endpoints;
 use super::subscription_options::Options;
 use crate::connection::Connection;
 use crate::failure::Failure;
@@ -22,9 +23,8 @@ pub(crate) struct AddSubscriber {
     queue: String,
     #[arg(value_parser = values::subscriber)]
     subscriber: String,
-    /// Endpoints that serve HQueueSubscriberService, with a tls:// prefix for TLS. Partitions are divided among them.
-    #[arg(long = "address", value_name = "HOST:PORT[,HOST:PORT]", value_delimiter = ',', value_parser = values::endpoint)]
-    addresses: Vec<String>,
+    #[command(flatten)]
+    endpoints: Endpoints,
     /// Only messages with exactly this topic. Can be repeated.
     #[arg(long = "topic", value_name = "T", value_parser = values::topic())]
     topics: Vec<OsString>,
@@ -52,12 +52,13 @@ impl AddSubscriber {
         check(&options)?;
         let spec = SubscriberSpec {
             name: self.subscriber,
-            addresses: self.addresses,
+            addresses: self.endpoints.addresses()?,
             topics: values::topic_filter(&self.topics),
             partitions: self.partitions,
             start: Some(self.from),
             options,
         };
-        Ok(self.connection.open().await?.admin().add_subscriber(&self.queue, &spec).await?)
+        let secrets = self.endpoints.secrets().await?;
+        Ok(self.connection.open().await?.admin().add_subscriber_with_secrets(&self.queue, &spec, &secrets).await?)
     }
 }

@@ -15,6 +15,7 @@ mod disable;
 mod dlq;
 mod drop;
 mod enable;
+mod endpoints;
 mod explain;
 mod import;
 mod list;

@@ -1,22 +1,41 @@
 //! `hqueue set_subscriber`
 
-use clap::Args;
+use std::ffi::OsString;
 
+use clap::Args;
+use hqueue::SubscriberChanges;
+
+use super::endpoints::Endpoints;
 use super::subscription_options::Options;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
 
-/// Change a subscriber's options without interrupting delivery.
+/// Change a subscriber's address, topics or options, keeping its backlog.
 ///
 /// Options that are not given keep their values, and all are validated before anything changes. Calls in flight finish with the
 /// old options. Checkpoints and attempt counts are kept. The defaults shown below are those of add_subscriber.
+/// --address, --topic and --secret-file each replace the whole list.
 #[derive(Args, Debug)]
 pub(crate) struct SetSubscriber {
     #[arg(value_parser = values::queue)]
     queue: String,
     #[arg(value_parser = values::subscriber)]
     subscriber: String,
+    #[command(flatten)]
+    endpoints: Endpoints,
+    /// Remove the addresses, so that the subscriber can pull or register.
+    #[arg(long, conflicts_with = "addresses")]
+    no_address: bool,
+    /// Stop signing webhook requests.
+    #[arg(long, conflicts_with = "secret_file")]
+    no_secret: bool,
+    /// From the checkpoint on, only messages with exactly this topic. Can be repeated.
+    #[arg(long = "topic", value_name = "T", value_parser = values::topic())]
+    topics: Vec<OsString>,
+    /// Remove the topic filter.
+    #[arg(long, conflicts_with = "topics")]
+    all_topics: bool,
     #[command(flatten)]
     options: Options,
     #[command(flatten)]
@@ -25,10 +44,18 @@ pub(crate) struct SetSubscriber {
 
 impl SetSubscriber {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let options = self.options.given();
-        if options.is_empty() {
+        let mut changes = SubscriberChanges::default();
+        changes.addresses = replacement(self.endpoints.addresses()?, self.no_address);
+        changes.secrets = replacement(self.endpoints.secrets().await?, self.no_secret);
+        changes.topics = replacement(values::topic_filter(&self.topics), self.all_topics);
+        changes.options = self.options.given();
+        if changes == SubscriberChanges::default() {
             return Err(Failure::usage("nothing to change: give at least one option, such as --batch-messages 10"));
         }
-        Ok(self.connection.open().await?.admin().set_subscriber(&self.queue, &self.subscriber, &options).await?)
+        Ok(self.connection.open().await?.admin().update_subscriber(&self.queue, &self.subscriber, &changes).await?)
     }
+}
+
+fn replacement<T>(given: Vec<T>, clear: bool) -> Option<Vec<T>> {
+    (clear || !given.is_empty()).then_some(given)
 }

@@ -66,6 +66,9 @@ pub(super) struct Options {
     /// Connections, and so concurrent calls, per endpoint; auto adds them while throughput improves [default: auto]
     #[arg(long, value_name = "N", value_parser = option("connections"))]
     connections: Option<String>,
+    /// The body of a webhook request: one message's value, or a JSON batch [default: raw]
+    #[arg(long, value_name = "F", value_parser = PossibleValuesParser::new(["raw", "json"]))]
+    webhook_format: Option<String>,
 }
 
 impl Options {
@@ -91,6 +94,7 @@ impl Options {
             ("calls", self.calls),
             ("max-span", self.max_span),
             ("connections", self.connections),
+            ("webhook-format", self.webhook_format),
         ];
         all.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
     }

@@ -14,7 +14,12 @@ pub(super) fn file() -> Option<io::Result<PathBuf>> {
 
 /// Lines with a password are not.
 pub(super) fn is_kept(line: &str) -> bool {
-    !line.trim().is_empty() && !line.contains("--zookeeper-auth") && !line.contains("zookeeper_auth")
+    let has_secret_url = line.split("://").skip(1).any(|url| url.contains(['@', '?']));
+    !line.trim().is_empty()
+        && !has_secret_url
+        && !line.contains("whsec_")
+        && !line.contains("--zookeeper-auth")
+        && !line.contains("zookeeper_auth")
 }
 
 #[cfg(test)]
@@ -24,6 +29,7 @@ mod tests {
     #[test]
     fn passwords_are_not_kept() {
         assert!(is_kept("list") && !is_kept("  "));
+        assert!(!is_kept("add_subscriber q s --address https://a.test/?token=x"));
         assert!(!is_kept("list --connect zk://a --zookeeper-auth u:secret"));
     }
 }

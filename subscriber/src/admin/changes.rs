@@ -1,8 +1,11 @@
 //! Changes to queues and subscribers that are in use.
 
+use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
-use hqueue_protocol::generated::TQueueChanges;
+use bytes::Bytes;
+use hqueue_protocol::generated::{TQueueChanges, TSubscriberChanges};
 
 use super::WhenFull;
 
@@ -31,5 +34,37 @@ impl QueueChanges {
             keep_unread: self.keep_unread,
             dedup_window_ms: self.dedup_window.map(|window| i64::try_from(window.as_millis()).unwrap_or(i64::MAX)),
         }
+    }
+}
+
+/// New settings for [`Admin::update_subscriber`](super::Admin::update_subscriber). `None` keeps the current list.
+#[derive(Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SubscriberChanges {
+    /// Thrift addresses or webhook URLs. Empty: the subscriber pulls or registers.
+    pub addresses: Option<Vec<String>>,
+    /// Empty: all topics.
+    pub topics: Option<Vec<Bytes>>,
+    /// Webhook signing secrets (`whsec_...`). Empty: requests are not signed.
+    pub secrets: Option<Vec<String>>,
+    /// As in [`SubscriberSpec`](super::SubscriberSpec). Options that are not named keep their values.
+    pub options: BTreeMap<String, String>,
+}
+
+impl SubscriberChanges {
+    pub(super) fn to_wire(&self) -> TSubscriberChanges {
+        TSubscriberChanges {
+            addresses: self.addresses.clone(),
+            topics: self.topics.as_ref().map(|topics| topics.iter().map(|topic| topic.to_vec()).collect()),
+            options: Some(self.options.clone()),
+            secrets: self.secrets.clone(),
+        }
+    }
+}
+
+impl fmt::Debug for SubscriberChanges {
+    /// Leaves out the secrets, and the addresses, which can contain some.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SubscriberChanges").field("topics", &self.topics).field("options", &self.options).finish_non_exhaustive()
     }
 }

@@ -16,7 +16,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc;
 
-pub use self::changes::QueueChanges;
+pub use self::changes::{QueueChanges, SubscriberChanges};
 pub use self::description::QueueDescription;
 pub use self::explanation::{CallDetails, Explanation, MessageStanding};
 pub use self::report::{ClusterReport, PartitionReport, QueueReport, SubscriptionReport};
@@ -71,7 +71,7 @@ impl WhenFull {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SubscriberSpec {
     pub name: String,
-    /// `host:port` of fixed endpoints, called until the subscriber is deleted. Empty: it waits for one that registers.
+    /// Thrift addresses or webhook URLs, called until the subscriber is deleted. Empty: it waits for one that registers.
     pub addresses: Vec<String>,
     /// Only messages of these topics. Empty: all.
     pub topics: Vec<Bytes>,
@@ -177,6 +177,11 @@ impl Admin {
 
     /// Adds a subscriber.
     pub async fn add_subscriber(&self, queue: &str, spec: &SubscriberSpec) -> Result<(), Error> {
+        self.add_subscriber_with_secrets(queue, spec, &[]).await
+    }
+
+    /// Adds a subscriber whose webhook requests are signed with each of the `secrets` (`whsec_...`).
+    pub async fn add_subscriber_with_secrets(&self, queue: &str, spec: &SubscriberSpec, secrets: &[String]) -> Result<(), Error> {
         let spec = TSubscriberSpec {
             name: Some(spec.name.clone().into_bytes()),
             addresses: Some(spec.addresses.clone()),
@@ -184,7 +189,7 @@ impl Admin {
             partitions: Some(spec.partitions.clone()),
             start_position: spec.start.map(position_text),
             options: Some(spec.options.clone()),
-            secrets: None,
+            secrets: (!secrets.is_empty()).then(|| secrets.to_vec()),
         };
         let args = rpc::AddSubscriberArgs { queue_name: queue.into(), spec };
         Ok(self.client.call::<rpc::AddSubscriber>(&args).await?)
@@ -280,6 +285,17 @@ impl Admin {
     pub async fn set_subscriber(&self, queue: &str, subscriber: &str, options: &BTreeMap<String, String>) -> Result<(), Error> {
         let args = rpc::SetSubscriberArgs { queue_name: queue.into(), subscriber: subscriber.into(), options: options.clone() };
         Ok(self.client.call::<rpc::SetSubscriber>(&args).await?)
+    }
+
+    /// Changes a subscriber's addresses, topics, secrets and options together. Its checkpoints are kept.
+    pub async fn update_subscriber(&self, queue: &str, subscriber: &str, changes: &SubscriberChanges) -> Result<(), Error> {
+        if changes.addresses.is_none() && changes.topics.is_none() && changes.secrets.is_none() {
+            // Brokers of earlier releases support this call too.
+            return self.set_subscriber(queue, subscriber, &changes.options).await;
+        }
+        let args =
+            rpc::UpdateSubscriberArgs { queue_name: queue.into(), subscriber: subscriber.into(), changes: changes.to_wire() };
+        Ok(self.client.call::<rpc::UpdateSubscriber>(&args).await?)
     }
 
     /// No more calls until the subscriber is resumed; those under way end.

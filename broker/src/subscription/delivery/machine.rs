@@ -55,6 +55,7 @@ impl Delivery {
                 effect = Some(self.pending.reload(from, chunk)).filter(|n| *n > 0).map(Effect::Lost)
             }
             Event::Completed { call, reply, ids } => effect = self.complete(call, reply, ids, now),
+            Event::Acknowledged { call, count, ids } => self.finish_first(call, count, ids),
             Event::DeadLettered(id) => {
                 self.pending.finish(|run| run.first == id && run.state == MessageState::DeadLettering);
                 self.retry.reset();
@@ -243,9 +244,7 @@ impl Delivery {
                 return None;
             }
             Reply::First(count) => {
-                self.retry.reset();
-                self.pending.split_call(ids, count);
-                self.pending.finish(|run| in_call(run) && ids.get(count as usize).is_some_and(|next| run.last < *next));
+                self.finish_first(call, count, ids);
                 (MessageState::Ready, History::Clean)
             }
             Reply::Busy => (MessageState::Backoff { until: self.retry.on_busy(now), unanswered: false }, History::Deferred),
@@ -257,6 +256,15 @@ impl Delivery {
         };
         self.runs_where(in_call).for_each(|run| (run.state, run.history) = (state, run.history.max(history)));
         effect
+    }
+
+    fn finish_first(&mut self, call: CallId, count: u32, ids: &[MessageId]) {
+        let in_call = |run: &Run| run.state == MessageState::InFlight(call);
+        if self.pending.runs().iter().any(in_call) {
+            self.retry.reset();
+            self.pending.split_call(ids, count);
+            self.pending.finish(|run| in_call(run) && ids.get(count as usize).is_some_and(|next| run.last < *next));
+        }
     }
 
     /// Charges an attempt to the first message of a call. Unless rejected, a message is only poison once it has failed alone.

@@ -36,6 +36,12 @@ pub enum Event<'a> {
         reply: Reply,
         ids: &'a [MessageId],
     },
+    /// The first `count` of a call's `ids` were consumed. The call completes with the rest, of which there is at least one.
+    Acknowledged {
+        call: CallId,
+        count: u32,
+        ids: &'a [MessageId],
+    },
     /// The dead letter of this message is stored, or the message no longer exists.
     DeadLettered(MessageId),
     /// The subscription has produced too many dead letters in a row.

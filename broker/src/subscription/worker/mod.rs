@@ -24,7 +24,7 @@ use super::checkpoint::{CheckpointState, Commit};
 use super::delivery::{Delivery, Effect, Event, MessageState, Obstacle, Reply};
 use super::outcome::{Outcome, Redelivered, Unaccepted};
 use super::shared::SubscriptionShared;
-use super::standing::Standing;
+use super::standing::{InFlightCall, Standing};
 use crate::partition::{MissingCounts, Wake};
 
 /// How long a redelivery may wait for a connection, in addition to the call timeout.
@@ -166,6 +166,21 @@ impl SubscriptionWorker {
     }
 
     // Calls.
+
+    /// Finishes the first `count` messages of a call that then failed, so that its outcome applies only to the rest.
+    pub(super) fn acknowledge(self: &Arc<Self>, batch: &mut Batch, count: u32) {
+        let (call, ids) = (batch.call, batch.free_bodies());
+        let Some(&[last, next]) = ids.get((count as usize).saturating_sub(1)..=count as usize) else { return };
+        self.shared.succeeded(count);
+        self.update(|state| {
+            if let Some((_, rest)) = state.calls.iter_mut().find(|(id, _)| *id == call) {
+                self.note(What::Call(Call::ended(InFlightCall { last, ..rest.clone() }, &Outcome::Consumed(count), true, ids)));
+                (rest.first, rest.attempts) = (next, 0);
+            }
+            state.handle(Event::Acknowledged { call, count, ids })
+        });
+        batch.skip(count);
+    }
 
     /// Applies the outcome of a call.
     pub(super) fn complete(self: &Arc<Self>, mut batch: Batch, outcome: &Outcome, is_attempt: bool) {

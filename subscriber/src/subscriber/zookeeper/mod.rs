@@ -246,7 +246,9 @@ impl SubscriberZooKeeper {
             return Ok(());
         }
         let (name, queue, fixed) = (&self.subscription.name, &self.queue, fixed.join(", "));
-        let message = format!("subscriber {name} of queue {queue} has fixed endpoints ({fixed}): delete it first");
+        let message = format!(
+            "subscriber {name} of queue {queue} has fixed endpoints ({fixed}): remove them with set_subscriber --no-address"
+        );
         Err(Error::Refused { code: ErrorCode::Exists, message })
     }
 

@@ -1,0 +1,127 @@
+//! One HTTP/1.1 connection, reopened when needed.
+
+use std::error::Error;
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use hqueue_protocol::dial::{Dialer, Lease};
+use http::header::RETRY_AFTER;
+use http::{Request, StatusCode};
+use http_body_util::{BodyExt, Full, Limited};
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper_util::rt::TokioIo;
+use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A response body is read only so that the connection can be reused. Beyond these limits it is closed instead.
+const MAX_BODY_BYTES: usize = 64 * 1024;
+const BODY_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, Debug)]
+pub struct Response {
+    pub status: StatusCode,
+    pub retry_after: Option<Duration>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum PostError {
+    #[error("cannot connect: {0}")]
+    Connect(std::io::Error),
+    #[error("no response within {0:?} (timeout)")]
+    Timeout(Duration),
+    #[error("no valid HTTP response: {0}{cause}", cause = .0.source().map_or_else(String::new, |cause| format!(": {cause}")))]
+    Http(hyper::Error),
+}
+
+#[derive(Debug)]
+pub struct HttpClient {
+    dialer: Dialer,
+    timeout: Duration,
+    idle: Option<Connection>,
+}
+
+#[derive(Debug)]
+struct Connection {
+    sender: SendRequest<Full<Bytes>>,
+    lease: Lease,
+    has_answered: bool,
+    _driver: AbortOnDropHandle<hyper::Result<()>>,
+}
+
+impl HttpClient {
+    /// `timeout` applies to each request.
+    pub const fn new(dialer: Dialer, timeout: Duration) -> Self {
+        Self { dialer, timeout, idle: None }
+    }
+
+    /// Opens the connection for the next request.
+    pub async fn connect(&mut self) -> Result<(), PostError> {
+        self.idle = Some(self.take_connection().await?);
+        Ok(())
+    }
+
+    pub fn disconnect(&mut self) {
+        self.idle = None;
+    }
+
+    /// Whether the next request uses a connection that the server has already served.
+    pub fn is_warm(&self) -> bool {
+        self.idle.as_ref().is_some_and(|connection| connection.has_answered && !connection.sender.is_closed())
+    }
+
+    /// Sends a request. A server may close a keep-alive connection at any moment, so if a reused one breaks, the request is built
+    /// again and sent on a new one. Cancelling closes the connection.
+    pub async fn post(&mut self, request: impl Fn() -> Request<Full<Bytes>>) -> Result<Response, PostError> {
+        loop {
+            let mut connection = self.take_connection().await?;
+            let (head, body) = match timeout(self.timeout, connection.sender.send_request(request())).await {
+                Ok(Ok(response)) => response.into_parts(),
+                Ok(Err(error)) if connection.has_answered && !error.is_parse() => continue,
+                failed => {
+                    connection.lease.report_failure();
+                    return Err(failed.ok().and_then(Result::err).map_or(PostError::Timeout(self.timeout), PostError::Http));
+                }
+            };
+            let drain = async {
+                let is_complete = Limited::new(body, MAX_BODY_BYTES).collect().await.is_ok();
+                is_complete && connection.sender.ready().await.is_ok()
+            };
+            if timeout(BODY_TIMEOUT, drain).await == Ok(true) {
+                self.idle = Some(Connection { has_answered: true, ..connection });
+            }
+            let retry_after =
+                head.headers.get(RETRY_AFTER).and_then(|value| retry_after(value.to_str().ok()?, SystemTime::now()));
+            return Ok(Response { status: head.status, retry_after });
+        }
+    }
+
+    async fn take_connection(&mut self) -> Result<Connection, PostError> {
+        if let Some(connection) = self.idle.take().filter(|idle| !idle.sender.is_closed() && !idle.lease.is_expired()) {
+            return Ok(connection);
+        }
+        let (stream, lease) = Box::pin(self.dialer.connect_stream(CONNECT_TIMEOUT)).await.map_err(PostError::Connect)?;
+        let (sender, driver) = http1::handshake(TokioIo::new(stream)).await.map_err(PostError::Http)?;
+        Ok(Connection { sender, lease, has_answered: false, _driver: AbortOnDropHandle::new(tokio::spawn(driver)) })
+    }
+}
+
+/// Seconds, which some servers give with a fraction, or an HTTP date.
+fn retry_after(value: &str, now: SystemTime) -> Option<Duration> {
+    match value.parse() {
+        Ok(seconds) => Duration::try_from_secs_f64(seconds).ok(),
+        Err(_) => httpdate::parse_http_date(value).ok()?.duration_since(now).ok(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date() {
+        let millis = |value| retry_after(value, SystemTime::UNIX_EPOCH + Duration::from_secs(10)).map(|wait| wait.as_millis());
+        assert_eq!(["2", "0.5", "Thu, 01 Jan 1970 00:01:00 GMT"].map(millis), [2000, 500, 50_000].map(Some));
+        assert_eq!(["", "-1", "NaN", "soon", "Thu, 01 Jan 1970 00:00:01 GMT"].map(millis), [None; 5]);
+    }
+}

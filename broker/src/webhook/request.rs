@@ -1,0 +1,152 @@
+//! Turns messages into signed requests, as described in `docs/webhooks.md`.
+
+use base64::Engine;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use bytes::Bytes;
+use hqueue_metadata::{SigningSecret, WebhookUrl};
+use hqueue_protocol::stored::{StoredMessage, StoredSlice};
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HOST, USER_AGENT};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri};
+use http_body_util::Full;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+use ring::digest;
+use serde::Serialize;
+use uuid::Uuid;
+
+use super::signature::Signer;
+use crate::time::Moment;
+
+/// Everything but the unreserved characters of RFC 3986, so that any URL decoder restores the bytes.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+/// The message headers that also become HTTP headers. A producer cannot set any other.
+const FORWARDED: [&str; 3] = ["content-type", "traceparent", "tracestate"];
+
+/// Where a subscription's requests go, and how they are signed.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct WebhookTarget {
+    pub url: WebhookUrl,
+    pub secrets: Vec<SigningSecret>,
+    /// Part of every `webhook-id`, so that a recreated queue never repeats one.
+    pub queue_uid: Uuid,
+}
+
+pub struct Encoder {
+    uri: Uri,
+    /// The headers that all requests have, with room for the others.
+    common: HeaderMap,
+    id_prefix: String,
+    signer: Signer,
+}
+
+#[derive(Serialize)]
+struct JsonBatch<'a> {
+    messages: Vec<JsonMessage<'a>>,
+}
+
+#[derive(Serialize)]
+struct JsonMessage<'a> {
+    webhook_id: String,
+    #[serde(flatten)]
+    message: hqueue_json::Message<'a>,
+}
+
+impl Encoder {
+    pub fn new(target: &WebhookTarget, queue: &str, subscriber: &str) -> Self {
+        let mut common = HeaderMap::with_capacity(20);
+        set(&mut common, HOST, target.url.host());
+        set(&mut common, USER_AGENT, concat!("hqueue/", env!("CARGO_PKG_VERSION")));
+        set(&mut common, HeaderName::from_static("hq-queue"), queue);
+        set(&mut common, HeaderName::from_static("hq-subscriber"), subscriber);
+        if let Some(credentials) = target.url.credentials() {
+            let pair: Vec<u8> = percent_decode_str(credentials).chain((!credentials.contains(':')).then_some(b':')).collect();
+            set(&mut common, AUTHORIZATION, format!("Basic {}", STANDARD.encode(pair)));
+        }
+        Self {
+            // `WebhookUrl` has validated it.
+            uri: target.url.target().parse().unwrap_or_default(),
+            id_prefix: format!("msg_{}", target.queue_uid.simple()),
+            signer: Signer::new(&target.secrets),
+            common,
+        }
+    }
+
+    /// A request whose body is the message's value, which shares the memory of `slice`.
+    pub fn single(&self, slice: &StoredSlice, message: &StoredMessage<'_>) -> Request<Full<Bytes>> {
+        let mut headers = self.common.clone();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+        headers.insert(HeaderName::from_static("hq-partition"), message.partition.into());
+        set(&mut headers, HeaderName::from_static("hq-id"), message.id.to_string());
+        set(&mut headers, HeaderName::from_static("hq-topic"), escape(message.topic));
+        let mut pairs = Vec::new();
+        for (name, value) in message.headers() {
+            if name == "hq-key" {
+                set(&mut headers, HeaderName::from_static("hq-key"), escape(value));
+                continue;
+            }
+            if let Some(forwarded) = FORWARDED.into_iter().find(|known| known.eq_ignore_ascii_case(name) && value.is_ascii()) {
+                set(&mut headers, HeaderName::from_static(forwarded), value);
+            }
+            pairs.push(format!("{}={}", escape(name.as_bytes()), escape(value)));
+        }
+        if !pairs.is_empty() {
+            set(&mut headers, HeaderName::from_static("hq-headers"), pairs.join("&"));
+        }
+        self.finish(headers, self.id(message), slice.bytes.slice_ref(message.value))
+    }
+
+    /// A JSON request. Its id depends only on which messages it carries.
+    pub fn batch(&self, slices: &[StoredSlice]) -> Result<Request<Full<Bytes>>, String> {
+        let (mut messages, mut ids) = (Vec::new(), digest::Context::new(&digest::SHA256));
+        for stored in slices.iter().flat_map(StoredSlice::messages) {
+            let stored = stored.map_err(|error| error.to_string())?;
+            let webhook_id = self.id(&stored);
+            ids.update(webhook_id.as_bytes());
+            let message = hqueue_json::Message::new(stored.partition, stored.id, stored.topic, stored.value, stored.headers());
+            messages.push(JsonMessage { webhook_id, message });
+        }
+        let body = serde_json::to_vec(&JsonBatch { messages }).map_err(|error| error.to_string())?;
+        let mut headers = self.common.clone();
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+        Ok(self.finish(headers, format!("batch_{}", URL_SAFE_NO_PAD.encode(ids.finish())), body.into()))
+    }
+
+    fn id(&self, message: &StoredMessage<'_>) -> String {
+        format!("{}_{}_{}_{}", self.id_prefix, message.partition, message.id.timestamp, message.id.sequence)
+    }
+
+    fn finish(&self, mut headers: HeaderMap, id: String, body: Bytes) -> Request<Full<Bytes>> {
+        let timestamp = HeaderValue::from(Moment::now().0 / 1000);
+        if let Some(signature) = self.signer.sign(&id, timestamp.as_bytes(), &body) {
+            set(&mut headers, HeaderName::from_static("webhook-signature"), signature);
+        }
+        set(&mut headers, HeaderName::from_static("webhook-id"), id);
+        headers.insert(HeaderName::from_static("webhook-timestamp"), timestamp);
+        if body.is_empty() {
+            // hyper would omit it, and some servers then answer 411.
+            headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
+        }
+        let mut request = Request::new(Full::new(body));
+        *request.method_mut() = Method::POST;
+        *request.uri_mut() = self.uri.clone();
+        *request.headers_mut() = headers;
+        request
+    }
+}
+
+impl std::fmt::Debug for Encoder {
+    /// The URI and the headers can hold credentials.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Encoder").finish_non_exhaustive()
+    }
+}
+
+fn escape(bytes: &[u8]) -> String {
+    percent_encode(bytes, ESCAPED).collect()
+}
+
+/// Leaves out a value that HTTP does not allow, such as one with a line break.
+fn set(headers: &mut HeaderMap, name: HeaderName, value: impl TryInto<HeaderValue>) {
+    if let Ok(value) = value.try_into() {
+        headers.insert(name, value);
+    }
+}

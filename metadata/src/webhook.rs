@@ -1,0 +1,212 @@
+//! Webhook URLs and signing secrets. Neither their `Display` and `Debug` output nor any error here contains a secret.
+
+use std::fmt;
+
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use base64::{Engine, alphabet};
+use hqueue_protocol::text::trim;
+use http::uri::PathAndQuery;
+use serde::{Deserialize, Serialize};
+
+use crate::is_address;
+use crate::record::{Record, from_json};
+
+/// Every request is signed once per secret.
+pub const MAX_SIGNING_SECRETS: usize = 8;
+
+const MASK: &str = "***";
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &alphabet::STANDARD,
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
+);
+
+/// Whether an endpoint's address starts with `http://` or `https://`.
+#[must_use]
+pub fn is_webhook(address: &str) -> bool {
+    split_scheme(address).is_some()
+}
+
+fn split_scheme(address: &str) -> Option<(bool, &str)> {
+    let (scheme, rest) = trim(address).split_once("://")?;
+    let is_tls = scheme.eq_ignore_ascii_case("https");
+    (is_tls || scheme.eq_ignore_ascii_case("http")).then_some((is_tls, rest))
+}
+
+/// Displays with `***` in place of its credentials and its query.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct WebhookUrl {
+    is_tls: bool,
+    credentials: Option<String>,
+    host: String,
+    path: String,
+    query: Option<String>,
+}
+
+impl WebhookUrl {
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let invalid = |why: &str| format!("invalid webhook URL: {why}");
+        let (is_tls, rest) = split_scheme(text).ok_or_else(|| invalid("expected http:// or https://"))?;
+        let (rest, query) = rest.split_once('?').map_or((rest, None), |(rest, query)| (rest, Some(query.to_owned())));
+        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+        let (credentials, host) =
+            authority.rsplit_once('@').map_or((None, authority), |(user, host)| (Some(user.to_owned()), host));
+        let url = Self { is_tls, credentials, host: host.to_owned(), path: format!("/{path}"), query };
+        if !trim(text).bytes().all(|byte| byte.is_ascii_graphic() && byte != b'#')
+            || url.target().parse::<PathAndQuery>().is_err()
+        {
+            return Err(invalid("percent-encode spaces, # and other special characters"));
+        }
+        if !is_address(&url.host_and_port()) {
+            return Err(invalid("expected a host with an optional port from 1 to 65535; percent-encode / and ? in a password"));
+        }
+        Ok(url)
+    }
+
+    /// `[tls://]host:port`.
+    pub fn dial_address(&self) -> String {
+        format!("{}{}", if self.is_tls { "tls://" } else { "" }, self.host_and_port())
+    }
+
+    /// The value of the `Host` header.
+    pub fn host(&self) -> &str {
+        &self.host
+    }
+
+    /// The path and the query, which is secret.
+    pub fn target(&self) -> String {
+        self.query.as_ref().map_or_else(|| self.path.clone(), |query| format!("{}?{query}", self.path))
+    }
+
+    /// `user[:password]`, percent-encoded.
+    pub fn credentials(&self) -> Option<&str> {
+        self.credentials.as_deref()
+    }
+
+    pub const fn has_secrets(&self) -> bool {
+        self.credentials.is_some() || self.query.is_some()
+    }
+
+    /// The whole URL, including its secrets.
+    pub fn expose(&self) -> String {
+        let credentials = self.credentials.as_ref().map_or_else(String::new, |credentials| format!("{credentials}@"));
+        format!("{}://{credentials}{}{}", if self.is_tls { "https" } else { "http" }, self.host, self.target())
+    }
+
+    fn redacted(&self) -> Self {
+        let mask = |part: &Option<String>| part.as_ref().map(|_| MASK.to_owned());
+        Self { credentials: mask(&self.credentials), query: mask(&self.query), ..self.clone() }
+    }
+
+    fn host_and_port(&self) -> String {
+        let has_port = self.host.contains(':') && !self.host.ends_with(']');
+        if has_port { self.host.clone() } else { format!("{}:{}", self.host, if self.is_tls { 443 } else { 80 }) }
+    }
+}
+
+impl fmt::Display for WebhookUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.redacted().expose())
+    }
+}
+
+impl fmt::Debug for WebhookUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
+/// A Standard Webhooks secret.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(try_from = "String", into = "String")]
+pub struct SigningSecret(Vec<u8>);
+
+impl SigningSecret {
+    pub fn key(&self) -> &[u8] {
+        &self.0
+    }
+}
+
+impl TryFrom<String> for SigningSecret {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        let key = trim(&text).strip_prefix("whsec_").and_then(|encoded| BASE64.decode(encoded).ok());
+        let expected = "invalid signing secret: expected whsec_ followed by the base64 of 24 to 64 bytes";
+        key.filter(|key| (24..=64).contains(&key.len())).map(Self).ok_or(expected)
+    }
+}
+
+impl From<SigningSecret> for String {
+    fn from(secret: SigningSecret) -> Self {
+        format!("whsec_{}", BASE64.encode(secret.0))
+    }
+}
+
+impl fmt::Debug for SigningSecret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(MASK)
+    }
+}
+
+/// The secret part of a subscription. Its node never changes: a command writes a new one and points the subscription at it.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SecretsRecord {
+    pub signing: Vec<SigningSecret>,
+    /// The full URLs of the addresses that are redacted.
+    pub urls: Vec<String>,
+}
+
+impl SecretsRecord {
+    /// Parses a URL, and restores its secrets if it is redacted.
+    pub fn resolve(&self, address: &str) -> Result<WebhookUrl, String> {
+        let url = WebhookUrl::parse(address)?;
+        if url.credentials() != Some(MASK) && url.query.as_deref() != Some(MASK) {
+            return Ok(url);
+        }
+        let full = self.urls.iter().filter_map(|full| WebhookUrl::parse(full).ok()).find(|full| full.redacted() == url);
+        full.ok_or_else(|| format!("the hidden part of {url} is unknown: give the full URL"))
+    }
+}
+
+impl Record for SecretsRecord {
+    fn from_payload(payload: &[u8]) -> Result<Self, String> {
+        // The parser's errors quote their input.
+        from_json(payload).map_err(|_| "invalid webhook secrets".to_owned())
+    }
+}
+
+impl fmt::Debug for SecretsRecord {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SecretsRecord").finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn urls_are_split_redacted_and_restored() {
+        for (text, shown, dialed, target) in [
+            (" HTTP://a.test ", "http://a.test/", "a.test:80", "/"),
+            ("https://[::1]/a@b", "https://[::1]/a@b", "tls://[::1]:443", "/a@b"),
+            ("https://u:p@ss@a.test:8443?t=x/y", "https://***@a.test:8443/?***", "tls://a.test:8443", "/?t=x/y"),
+        ] {
+            let url = WebhookUrl::parse(text).unwrap();
+            assert_eq!([format!("{url:?}"), url.dial_address(), url.target()], [shown, dialed, target]);
+            let secrets = SecretsRecord { urls: vec![url.expose()], ..SecretsRecord::default() };
+            assert_eq!(secrets.resolve(shown), Ok(url));
+            assert!(secrets.resolve("https://***@other.test:8443/?***").is_err());
+        }
+    }
+
+    #[test]
+    fn errors_do_not_repeat_the_url() {
+        for rest in
+            ["", "u:hunter2/x@a.test", "a.test:0?hunter2", "a.test/?hunter2 x", "a.test/#hunter2", "a.test/\r\nhunter2: x"]
+        {
+            assert!(!WebhookUrl::parse(&format!("http://{rest}")).unwrap_err().contains("hunter2"));
+        }
+    }
+}
