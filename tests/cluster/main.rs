@@ -24,4 +24,5 @@ mod retention;
 mod rolling_restart;
 mod steering;
 mod subscribers_across_brokers;
+mod webhooks;
 mod zookeeper_away;

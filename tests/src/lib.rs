@@ -36,6 +36,7 @@ pub mod small_disk;
 mod subscription;
 pub mod text;
 mod wait;
+pub mod webhook;
 pub mod zookeeper;
 
 pub use binary::hqueue;
