@@ -2,13 +2,10 @@
 
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, IoSlice};
-use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-
-use rustix::fs::Advice;
 
 use super::{DirEntry, Disk, DiskDir, DiskFile, DiskLock, MAX_SLICES};
 
@@ -126,17 +123,11 @@ impl DiskFile for RealFile {
     }
 
     fn let_go(&self, bytes: Range<u64>) {
-        // No length would mean up to the end of the file.
-        if let Some(len) = NonZeroU64::new(bytes.end.saturating_sub(bytes.start)) {
-            // Advice: where it is not taken, memory is used as if it had not been given.
-            let _ = rustix::fs::fadvise(&self.file, bytes.start, Some(len), Advice::DontNeed);
-        }
+        page_cache::evict(&self.file, bytes);
     }
 
     fn prefetch(&self, bytes: Range<u64>) {
-        if let Some(len) = NonZeroU64::new(bytes.end.saturating_sub(bytes.start)) {
-            let _ = rustix::fs::fadvise(&self.file, bytes.start, Some(len), Advice::WillNeed);
-        }
+        page_cache::prefetch(&self.file, bytes);
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -146,4 +137,39 @@ impl DiskFile for RealFile {
     fn len(&self) -> io::Result<u64> {
         Ok(self.file.metadata()?.len())
     }
+}
+
+/// Hints for the page cache. They affect only speed and memory use, so errors are ignored.
+#[cfg(target_os = "linux")]
+mod page_cache {
+    use std::num::NonZeroU64;
+
+    use rustix::fs::{Advice, fadvise};
+
+    use super::{File, Range};
+
+    pub(super) fn evict(file: &File, bytes: Range<u64>) {
+        advise(file, bytes, Advice::DontNeed);
+    }
+
+    pub(super) fn prefetch(file: &File, bytes: Range<u64>) {
+        advise(file, bytes, Advice::WillNeed);
+    }
+
+    fn advise(file: &File, bytes: Range<u64>, advice: Advice) {
+        // A length of zero would mean the rest of the file.
+        if let Some(len) = NonZeroU64::new(bytes.end.saturating_sub(bytes.start)) {
+            let _ = fadvise(file, bytes.start, Some(len), advice);
+        }
+    }
+}
+
+/// `posix_fadvise` is not portable: macOS lacks it.
+#[cfg(not(target_os = "linux"))]
+mod page_cache {
+    use super::{File, Range};
+
+    pub(super) fn evict(_: &File, _: Range<u64>) {}
+
+    pub(super) fn prefetch(_: &File, _: Range<u64>) {}
 }
