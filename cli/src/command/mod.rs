@@ -21,6 +21,7 @@ mod import;
 mod list;
 mod list_subscribers;
 mod locations;
+mod man;
 mod move_partition;
 mod pause;
 mod poll;
@@ -102,6 +103,7 @@ pub(crate) enum Command {
     Verify(verify::Verify),
     Shell(Shell),
     Completions(completions::Completions),
+    Man(man::Man),
 }
 
 impl Command {
@@ -160,6 +162,7 @@ impl Command {
             Self::Verify(command) => command.run(),
             Self::Shell(command) => command.run().await,
             Self::Completions(command) => command.run(),
+            Self::Man(command) => command.run(),
         }
     }
 }

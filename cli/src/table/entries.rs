@@ -167,6 +167,7 @@ pub(crate) const ENTRIES: &[Entry] = &[
     plain("verify", Group::Brokers, Scope::CommandLine, "verify ./hqueue-data"),
     plain("shell", Group::Shell, Scope::CommandLine, "shell -e list"),
     plain("completions", Group::Shell, Scope::CommandLine, "completions bash"),
+    plain("man", Group::Shell, Scope::CommandLine, "man ./man1"),
     plain("help", Group::Shell, Scope::Shell("Show the commands, or one of them"), "help create"),
     plain("exit", Group::Shell, Scope::Shell("Leave the shell; so does ^D"), "exit"),
 ];
