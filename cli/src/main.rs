@@ -3,6 +3,7 @@
 mod allocator;
 mod check;
 mod command;
+mod config;
 mod confirm;
 mod connection;
 mod credentials;
@@ -25,7 +26,11 @@ use crate::command::Arguments;
 use crate::failure::Failure;
 
 fn main() -> ExitCode {
-    let matches = table::command_line().get_matches_from(table::help_words(std::env::args_os()));
+    let program = table::command_line();
+    let matches = match config::expand(&program, table::help_words(std::env::args_os())) {
+        Ok(args) => program.get_matches_from(args),
+        Err(failure) => return failure.report(),
+    };
     let Arguments { command } = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     if command.is_broker() {
         logging::start_queue();

@@ -157,7 +157,7 @@ mod tests {
         let all = [("a", "offline"), ("a", "offline"), ("b", "online"), ("", "offline"), ("a", "offline")];
         let mut all: Vec<_> = (0..).zip(all).map(|(n, (owner, state))| partition(n, owner, state)).collect();
         let lines = of_partitions(&all);
-        assert_eq!(lines, ["partition 3: offline, no broker has it yet", "partitions 0-1, 4: offline, with broker a"]);
+        assert_eq!(lines, ["partition 3: offline, no broker owns it yet", "partitions 0-1, 4: offline, with broker a"]);
         all[2].reason = Some("disk\nfull".to_owned());
         assert_eq!(of_partitions(&all)[2], "partition 2: online, with broker b: disk\\nfull");
     }

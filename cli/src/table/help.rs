@@ -10,7 +10,7 @@ use crate::command::Arguments;
 
 /// All commands, accepting keywords in any letter case and `add-subscriber` for `add_subscriber`.
 fn commands() -> Command {
-    Arguments::command().mut_subcommands(|command| {
+    Arguments::command().mut_subcommands(crate::config::add_flag).mut_subcommands(|command| {
         let alias = command.get_name().contains('_').then(|| command.get_name().replace('_', "-"));
         command.aliases(alias).mut_args(|arg| if arg.get_action().takes_values() { arg.ignore_case(true) } else { arg })
     })

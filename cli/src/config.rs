@@ -1,0 +1,245 @@
+//! `--config FILE`: broker options from a TOML file.
+//!
+//! Each key becomes the flag of the same name before the command line is parsed, so every flag works in the file, with the same checks.
+//! Errors name the line and the key but do not quote the file, which may contain a password.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use clap::builder::PossibleValue;
+use clap::parser::ValueSource;
+use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
+use encoding_rs_io::DecodeReaderBytesBuilder;
+use toml::{Spanned, Value};
+
+use crate::failure::Failure;
+
+const FLAG: &str = "config";
+const MAX_FILE_BYTES: u64 = 1 << 20;
+
+/// Adds `--config` to a subcommand if it runs a broker.
+pub(crate) fn add_flag(command: Command) -> Command {
+    if !matches!(command.get_name(), "standalone" | "broker") {
+        return command;
+    }
+    let help = "Read options from a TOML file whose keys are the flag names. Flags and environment variables override it";
+    command.arg(Arg::new(FLAG).long(FLAG).value_name("FILE").value_parser(value_parser!(PathBuf)).help(help))
+}
+
+/// Returns `args` with the options of the configuration file, if they name one.
+pub(crate) fn expand(program: &Command, mut args: Vec<OsString>) -> Result<Vec<OsString>, Failure> {
+    // Required flags may still be missing. The caller's parse reports any error that remains.
+    let matches = program.clone().ignore_errors(true).try_get_matches_from(&args).unwrap_or_default();
+    if let Some((name, given)) = matches.subcommand()
+        && let Ok(Some(path)) = given.try_get_one::<PathBuf>(FLAG)
+        && let Some(command) = program.find_subcommand(name)
+    {
+        // After the program and the subcommand.
+        let rest = args.split_off(2);
+        args.extend(load(path, program, command, given)?);
+        args.extend(rest);
+    }
+    Ok(args)
+}
+
+fn load(path: &Path, program: &Command, command: &Command, given: &ArgMatches) -> Result<Vec<OsString>, Failure> {
+    let text = read(path).map_err(|error| Failure::failed(format!("cannot read {}: {error}", path.display())))?;
+    let error_at = |offset: usize, reason: &str| {
+        let line = 1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count();
+        Failure::usage(format!("{}, line {line}: {reason}", path.display()))
+    };
+    let settings: BTreeMap<Spanned<String>, Value> = toml::from_str(&text)
+        .map_err(|error| error_at(error.span().map_or(0, |span| span.start), &format!("invalid TOML: {}", error.message())))?;
+    let directory = path.parent().unwrap_or(path);
+    let (mut flags, mut seen) = (Vec::new(), BTreeSet::new());
+    for (key, value) in &settings {
+        let invalid = |reason: String| error_at(key.span().start, &reason);
+        let name = key.get_ref().replace('_', "-");
+        if value.is_table() {
+            return Err(invalid(format!("{:?} is a table, but options must be at the top level", key.get_ref())));
+        }
+        let option = find_option(command, &name).ok_or_else(|| invalid(unknown_key(program, command, &name)))?;
+        if !seen.insert(option.get_id()) {
+            return Err(invalid(format!("{name} is set twice")));
+        }
+        let expanded =
+            to_flags(option, &name, value, directory).map_err(|reason| invalid(format!("invalid value for {name}: {reason}")))?;
+        if !matches!(given.value_source(option.get_id().as_str()), Some(ValueSource::CommandLine | ValueSource::EnvVariable)) {
+            flags.extend(expanded);
+        }
+    }
+    Ok(flags)
+}
+
+fn read(path: &Path) -> io::Result<String> {
+    let metadata = fs::metadata(path)?;
+    // The broker may re-execute itself (see `allocator`), and would then find a pipe empty.
+    if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
+        return Err(io::Error::other("expected a regular file of at most 1 MiB"));
+    }
+    let mut text = String::new();
+    DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(File::open(path)?).read_to_string(&mut text)?;
+    Ok(text)
+}
+
+fn find_option<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
+    command.get_arguments().find(|option| name != FLAG && option.get_long() == Some(name))
+}
+
+fn unknown_key(program: &Command, command: &Command, name: &str) -> String {
+    if program.find_subcommand("broker").is_some_and(|broker| find_option(broker, name).is_some()) {
+        return format!("{name} is an option of `hqueue broker`, not of `hqueue {}`", command.get_name());
+    }
+    let known: Vec<&str> = command.get_arguments().filter_map(Arg::get_long).filter(|known| *known != FLAG).collect();
+    format!("unknown key {name:?}; the keys are {}", known.join(", "))
+}
+
+fn to_flags(option: &Arg, name: &str, value: &Value, directory: &Path) -> Result<Vec<OsString>, String> {
+    let values = match (option.get_action(), value) {
+        (ArgAction::SetTrue, Value::Boolean(true)) => return Ok(vec![format!("--{name}").into()]),
+        (ArgAction::SetTrue, Value::Boolean(false)) => return Ok(Vec::new()),
+        (ArgAction::SetTrue, _) => return Err("expected true or false".to_owned()),
+        (ArgAction::Append, Value::Array(values)) => values.as_slice(),
+        _ => std::slice::from_ref(value),
+    };
+    let is_path = matches!(option.get_value_hint(), ValueHint::AnyPath | ValueHint::FilePath | ValueHint::DirPath);
+    let to_flag = |value: &Value| -> Result<OsString, String> {
+        let mut flag = OsString::from(format!("--{name}="));
+        match value {
+            Value::String(text) if text.is_empty() => return Err("it is empty".to_owned()),
+            Value::String(text) if is_path && text.starts_with('~') => {
+                return Err("~ is not expanded; use a full path".to_owned());
+            }
+            Value::String(text) if is_path => flag.push(directory.join(text)),
+            Value::String(text) => flag.push(text),
+            Value::Integer(number) if !is_path => flag.push(number.to_string()),
+            other => return Err(format!("expected one string in quotes, found {}", other.type_str())),
+        }
+        validate(option, name, &flag)?;
+        Ok(flag)
+    };
+    values.iter().map(to_flag).collect()
+}
+
+/// Runs the option's value parser alone, so that an error can be attributed to its line.
+fn validate(option: &Arg, name: &str, flag: &OsString) -> Result<(), String> {
+    let alone = Arg::new("value")
+        .long(name.to_owned())
+        .value_parser(option.get_value_parser().clone())
+        .value_delimiter(option.get_value_delimiter())
+        .ignore_case(true);
+    let Err(error) = Command::new("hqueue").no_binary_name(true).arg(alone).try_get_matches_from([flag]) else { return Ok(()) };
+    let choices = option.get_possible_values();
+    let choices: Vec<&str> = choices.iter().map(PossibleValue::get_name).collect();
+    Err(match error.source() {
+        Some(cause) => cause.to_string(),
+        None if choices.is_empty() => error.kind().to_string(),
+        None => format!("expected {}", choices.join(" or ")),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::table::command_line;
+
+    fn parse(program: Command, args: &[&str], file: impl AsRef<[u8]>) -> Result<ArgMatches, String> {
+        let config = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&config, file).unwrap();
+        let args = [&["hqueue"], args, &["--config", config.path().to_str().unwrap()]].concat();
+        match expand(&program, args.into_iter().map(OsString::from).collect()) {
+            Ok(args) => Ok(program.try_get_matches_from(args).map_err(|error| error.to_string())?.remove_subcommand().unwrap().1),
+            Err(Failure::Usage(reason)) => Err(reason),
+            Err(other) => panic!("{other:?}"),
+        }
+    }
+
+    fn raw<'a>(matches: &'a ArgMatches, id: &str) -> Vec<&'a str> {
+        matches.get_raw(id).unwrap().map(|value| value.to_str().unwrap()).collect()
+    }
+
+    #[test]
+    fn the_file_supplies_required_options_and_flags_override_it() {
+        let file = "zookeeper = 'zk:1/a'\nmax_message_bytes = 1_000\nmemory-limit = '1 GiB'\ndurability = 'ASYNC'\ndata = 'd'";
+        let matches = parse(command_line(), &["broker", "--durability", "sync"], file).unwrap();
+        assert_eq!(raw(&matches, "zookeeper"), ["zk:1/a"]);
+        assert_eq!(matches.get_one("max_message_bytes"), Some(&1000_usize));
+        assert_eq!(matches.get_one("memory_limit"), Some(&(1_usize << 30)));
+        assert_eq!(raw(&matches, "durability"), ["sync"]);
+        assert_eq!(matches.get_one("data"), Some(&std::env::temp_dir().join("d")));
+    }
+
+    #[test]
+    fn switches_lists_and_environment_variables() {
+        let broker = Command::new("broker").args([
+            Arg::new("on").long("on").action(ArgAction::SetTrue),
+            Arg::new("off").long("off").action(ArgAction::SetTrue),
+            Arg::new("list").long("list").action(ArgAction::Append),
+            Arg::new("search").long("search").env("PATH"),
+        ]);
+        let program = Command::new("hqueue").subcommand(add_flag(broker));
+        let file = "on = true\noff = false\nlist = ['a', '-b']\nsearch = 'file'";
+        let matches = parse(program.clone(), &["broker"], file).unwrap();
+        assert!(matches.get_flag("on") && !matches.get_flag("off"));
+        assert_eq!(raw(&matches, "list"), ["a", "-b"]);
+        assert_eq!(raw(&matches, "search"), [std::env::var("PATH").unwrap()]);
+        assert_eq!(raw(&parse(program.clone(), &["broker", "--list", "c"], file).unwrap(), "list"), ["c"]);
+        assert!(parse(program, &["broker"], "on = 'false'").unwrap_err().contains("expected true or false"));
+    }
+
+    #[test]
+    fn errors_name_the_line_and_the_cause() {
+        for (file, expected) in [
+            ("\nlisen = 'a'", "line 2: unknown key \"lisen\"; the keys are data, listen"),
+            ("config = 'other.toml'", "unknown key"),
+            ("zookeeper = 'zk:1'", "is an option of `hqueue broker`"),
+            ("[broker]\ndata = 'a'", "top level"),
+            ("memory-limit = '1GB'\nmemory_limit = '2GB'", "line 2: memory-limit is set twice"),
+            ("\n\nmemory-limit = 1GB", "line 3: invalid TOML"),
+            ("memory-limit = 5", "line 1: invalid value for memory-limit: expected a number of bytes"),
+            ("durability = 'fast'", "expected sync or async"),
+            ("data = ''", "it is empty"),
+            ("data = '~/data'", "not expanded"),
+            ("data = true", "found boolean"),
+            ("data = ['a', 'b']", "found array"),
+            ("store = 'hbase'", "--hbase"),
+        ] {
+            let error = parse(command_line(), &["standalone"], file).unwrap_err();
+            assert!(error.contains(expected), "{file:?}: {error}");
+        }
+    }
+
+    #[test]
+    fn errors_do_not_show_passwords() {
+        for file in ["zookeeper-auth = ':hunter2'", "zookeeper-auth = me:hunter2", "zookeper-auth = 'me:hunter2'"] {
+            let error = parse(command_line(), &["broker"], file).unwrap_err();
+            assert!(error.contains("line 1") && !error.contains("hunter2"), "{error}");
+        }
+    }
+
+    #[test]
+    fn files_saved_on_windows_are_read() {
+        let text = "\u{feff}data = '/srv/é'\r\n";
+        for file in [text.as_bytes().to_vec(), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
+            assert_eq!(raw(&parse(command_line(), &["standalone"], file).unwrap(), "data"), ["/srv/é"]);
+        }
+    }
+
+    #[test]
+    fn only_regular_files_are_read() {
+        assert!(read(Path::new("/dev/null")).unwrap_err().to_string().contains("regular file"));
+    }
+
+    #[test]
+    fn the_packaged_file_and_its_commented_examples_are_valid() {
+        let file = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging/hqueue.toml")).unwrap();
+        assert_eq!(raw(&parse(command_line(), &["standalone"], &file).unwrap(), "data"), ["/var/lib/hqueue"]);
+        let enabled: Vec<&str> =
+            file.lines().filter(|line| !line.starts_with("# ")).map(|line| line.trim_start_matches('#')).collect();
+        assert_eq!(raw(&parse(command_line(), &["broker"], enabled.join("\n")).unwrap(), "store"), ["hbase"]);
+    }
+}
