@@ -1,0 +1,50 @@
+# For `promtool test rules`. For 30 minutes the series show only brief or old faults; then each develops a lasting one.
+rule_files: [alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - series: hqueue_subscription_state{instance="b",queue="q",subscriber="healthy",state="active"}
+        values: 1x60
+      - series: up{instance="b",job="hqueue"}
+        values: 1x30 0x30
+      - series: hqueue_session_held{instance="b"}
+        values: 1x30 0x30
+      - series: hqueue_partitions_offline{instance="b"}
+        values: 0x27 4x33
+      - series: hqueue_log_failed{instance="b",queue="q"}
+        values: 0x30 1x30
+      - series: hqueue_damaged_blocks_total{instance="b"}
+        values: 0x30 1x30
+      - series: hqueue_puts_refused_total{instance="b",queue="q"}
+        values: 0x24 1x5 2+1x30
+      - series: hqueue_subscription_state{instance="b",queue="q",subscriber="s",state="blocked"}
+        values: _x30 1x30
+      - series: hqueue_lag_seconds{instance="b",queue="q",subscriber="s"}
+        values: 60x30 1000x30
+      - series: hqueue_expired_unread_messages_total{instance="b",queue="q",subscriber="s"}
+        values: 5x35 6x25
+      - series: hqueue_dead_lettered_messages_total{instance="b",queue="q",subscriber="s"}
+        values: 5x35 6x25
+      - series: hqueue_dead_letter_expiry_timestamp_seconds{instance="b",queue="q",subscriber="s"}
+        values: 5700x60
+      - series: hqueue_log_lines_dropped_total{instance="b"}
+        values: 5x35 6x25
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="HQueueBrokerDown"}', value: 1}
+          - {labels: '{alertname="HQueueSessionLost"}', value: 1}
+          - {labels: '{alertname="HQueuePartitionsOffline"}', value: 1}
+          - {labels: '{alertname="HQueueLogFailed"}', value: 1}
+          - {labels: '{alertname="HQueueDataCorrupted"}', value: 1}
+          - {labels: '{alertname="HQueuePutsRejected"}', value: 1}
+          - {labels: '{alertname="HQueueSubscriptionStuck"}', value: 1}
+          - {labels: '{alertname="HQueueSubscriberLagging"}', value: 1}
+          - {labels: '{alertname="HQueueMessagesExpiredUnread"}', value: 1}
+          - {labels: '{alertname="HQueueMessagesDeadLettered"}', value: 1}
+          - {labels: '{alertname="HQueueDeadLettersExpiring"}', value: 1}
+          - {labels: '{alertname="HQueueLogLinesDropped"}', value: 1}

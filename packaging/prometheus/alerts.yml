@@ -1,0 +1,72 @@
+# Alert rules for brokers that are scraped as the job "hqueue".
+# Keep the threshold of HQueueSubscriberLagging well below the shortest queue TTL.
+groups:
+  - name: hqueue
+    rules:
+      - alert: HQueueBrokerDown
+        expr: up{job="hqueue"} == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: Broker {{ $labels.instance }} does not answer
+      - alert: HQueueSessionLost
+        expr: hqueue_session_held == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Broker {{ $labels.instance }} has no ZooKeeper session
+      - alert: HQueuePartitionsOffline
+        expr: hqueue_partitions_offline > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Broker {{ $labels.instance }} reports offline partitions
+      - alert: HQueueLogFailed
+        expr: hqueue_log_failed == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Queue {{ $labels.queue }} cannot write its log; check the disk
+      - alert: HQueueDataCorrupted
+        expr: hqueue_damaged_blocks_total > 0
+        labels: {severity: critical}
+        annotations:
+          summary: Broker {{ $labels.instance }} skipped corrupted blocks
+      - alert: HQueuePutsRejected
+        expr: rate(hqueue_puts_refused_total[3m]) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Queue {{ $labels.queue }} keeps rejecting puts
+      - alert: HQueueSubscriptionStuck
+        expr: hqueue_subscription_state{state=~"failing|blocked|broken"} == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} is {{ $labels.state }}
+      - alert: HQueueSubscriberLagging
+        expr: hqueue_lag_seconds > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} is over 15 minutes behind
+      - alert: HQueueMessagesExpiredUnread
+        expr: increase(hqueue_expired_unread_messages_total[10m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} lost messages to expiry
+      - alert: HQueueMessagesDeadLettered
+        expr: increase(hqueue_dead_lettered_messages_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} has new dead letters
+      - alert: HQueueDeadLettersExpiring
+        expr: hqueue_dead_letter_expiry_timestamp_seconds - time() < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} has dead letters that expire within an hour
+      - alert: HQueueLogLinesDropped
+        expr: increase(hqueue_log_lines_dropped_total[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.instance }} is dropping log lines
