@@ -11,7 +11,8 @@ pub(super) fn place(url: &str, http: Option<SocketAddr>) -> String {
 /// How to attach a subscriber, for somebody at a terminal: there the demo runs until they end it.
 pub(super) fn attach(url: &str) -> String {
     format!(
-        "To attach a subscriber of your own in Python, run this in another terminal, from the project directory:
+        "To attach a subscriber of your own in Python, run this in another terminal, from the project directory
+(the checkout, or share/hqueue of an installed package):
 
 python3 -m venv ~/hqueue-consumer
 ~/hqueue-consumer/bin/pip install thrift
