@@ -11,21 +11,21 @@ use crate::scan::{PartitionScanner, Scan};
 /// What the broker has put before the names of its own headers.
 const PREFIX: &str = "hq-";
 
-/// A dead letter: the message as it was, and its story.
+/// A message that a subscriber could not consume, with details of the failure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetter {
     /// Partition, id, topic, value and headers as in the queue where it could not be consumed.
     pub message: Message,
     /// How often it was tried.
     pub attempts: u32,
-    /// The last reason.
+    /// The error of the last attempt.
     pub last_error: String,
     /// When it became a dead letter, in milliseconds since 1970 UTC.
     pub since_ms: i64,
 }
 
 impl DeadLetter {
-    /// From a message of a dead-letter queue; `None` if it is no dead letter.
+    /// Parses a message of a dead-letter queue. Returns `None` if it is not a dead letter.
     #[must_use]
     pub fn from_message(message: &Message) -> Option<Self> {
         let header = |name: &str| message.headers.iter().find(|(n, _)| n == name).map(|(_, value)| value.clone());
@@ -67,7 +67,7 @@ impl DeadLetters {
         Ok(Self { scanner })
     }
 
-    /// The next ones, at most so many; empty at the end.
+    /// Returns the next dead letters, up to the given number. Empty at the end.
     pub async fn next_batch(&mut self, most: usize) -> Result<Vec<DeadLetter>, Error> {
         let Some(scanner) = &mut self.scanner else { return Ok(Vec::new()) };
         loop {

@@ -6,13 +6,13 @@ use hqueue_coordination::CoordinationError;
 use hqueue_protocol::client::ClientError;
 use hqueue_protocol::generated::TErrorCode;
 
-/// Why something was not done, or may not have been.
+/// Why an operation failed, or may have failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The broker refused. The message says what, why and which limit.
+    /// The broker rejected the request. The message gives the reason.
     #[error("{message}")]
     Refused { code: ErrorCode, message: String },
-    /// What was asked for is wrong in itself; nothing was sent.
+    /// An argument is invalid; nothing was sent.
     #[error("{0}")]
     Invalid(String),
     /// No broker, or no ZooKeeper, could be reached; nothing was sent.
@@ -24,7 +24,7 @@ pub enum Error {
     /// The connection broke before the request was sent.
     #[error("{0}")]
     NotSent(String),
-    /// The peer is no broker of this kind: what it answered cannot be understood.
+    /// The reply is invalid, so the peer may not be an HQueue broker.
     #[error("{0}")]
     Protocol(String),
     /// A port cannot be listened on.
@@ -35,15 +35,15 @@ pub enum Error {
     Closed,
 }
 
-/// What kind of refusal it is.
+/// Why a broker rejected a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorCode {
-    /// The request itself is wrong: a name, a number, a position. Repeating it will not help.
+    /// A name, number or position in the request is invalid. Retrying will not help.
     Invalid,
     /// There is no such queue, subscriber or registration.
     NotFound,
-    /// What was to be made exists.
+    /// The queue or subscriber already exists.
     Exists,
     /// The queue is disabled, or has to be for this.
     WrongState,
@@ -53,9 +53,9 @@ pub enum ErrorCode {
     Offline,
     /// No space on the broker's disk.
     NoSpace,
-    /// The broker is stopping, or too much is waiting.
+    /// The broker is stopping or overloaded.
     Busy,
-    /// The broker could not do it; its log says more. Also any code that this version does not know.
+    /// An internal failure; see the broker's log. Also used for codes that this version does not know.
     Failed,
     /// The broker requires TLS or credentials, or does not accept these.
     Unauthenticated,
@@ -64,8 +64,8 @@ pub enum ErrorCode {
 }
 
 impl Error {
-    /// A later try of the same may succeed. If [`may_have_been_carried_out`](Self::may_have_been_carried_out), it may also do the
-    /// same a second time.
+    /// Whether a retry may succeed. If [`may_have_been_carried_out`](Self::may_have_been_carried_out) is true, a retry may apply
+    /// the request twice.
     #[must_use]
     pub const fn is_retryable(&self) -> bool {
         match self {
@@ -75,7 +75,7 @@ impl Error {
         }
     }
 
-    /// Nobody knows whether the broker did what it was asked to.
+    /// Whether the broker may have applied the request despite the error.
     #[must_use]
     pub const fn may_have_been_carried_out(&self) -> bool {
         matches!(self, Self::Unknown(_) | Self::Protocol(_))

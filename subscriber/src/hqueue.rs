@@ -15,10 +15,10 @@ use crate::error::Error;
 use crate::queue::Queue;
 use crate::url::{self, Way};
 
-/// A broker, or several of which one is used. Cloning is cheap and shares the connections.
+/// A client for a broker or a cluster. Cloning is cheap and shares the connections.
 ///
-/// Connections are made anew when they break: the call that finds out fails, the next one connects. With `zk://` there is one session
-/// with ZooKeeper besides, which all clones and what was made of them share; it ends with the last of these.
+/// When a connection breaks, the call that detects it fails and the next one reconnects. With `zk://`, all clones and the handles
+/// created from them share one ZooKeeper session, which closes when the last of them is dropped.
 #[derive(Clone, Debug)]
 pub struct HQueue {
     /// For puts and administration.
@@ -40,9 +40,10 @@ struct Brokers {
 /// How [`HQueue::connect_with`] connects. Its `Debug` form hides the password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ConnectOptions {
-    /// For a connection to be made, ZooKeeper included, now and later. Default 3 s.
+    /// The timeout for connecting and reconnecting, to ZooKeeper too. Default 3 s.
     pub connect_timeout: Duration,
-    /// With `zk://`: how long the nodes of a subscriber that died, or was cut off, stay. 3 s to 1 h; default 10 s; ZooKeeper may grant less.
+    /// With `zk://`: how long a dead or disconnected subscriber stays registered. 3 s to 1 h; default 10 s. ZooKeeper may grant
+    /// less.
     pub session_timeout: Duration,
     /// With `zk://`: user and password of ZooKeeper's digest scheme; needed if the brokers use them.
     pub zookeeper_auth: Option<(String, String)>,
@@ -65,16 +66,16 @@ impl fmt::Debug for ConnectOptions {
 }
 
 impl HQueue {
-    /// Connects within 3 s. Calls have 30 s.
+    /// Connects with a timeout of 3 s. Calls time out after 30 s.
     ///
     /// * `hqueue://host:port[,host:port]`: to the first of these brokers that answers.
-    /// * `zk://host:port[,host:port][/root]`: to one of the brokers that meet in this ZooKeeper (root `/hqueue` unless given). Their coming
-    ///   and going is followed, and subscribers register themselves there.
+    /// * `zk://host:port[,host:port][/root]`: to one of the brokers registered in this ZooKeeper (default root `/hqueue`).
+    ///   The client tracks brokers as they join and leave, and subscribers register directly in ZooKeeper.
     pub async fn connect(url: &str) -> Result<Self, Error> {
         Self::connect_with(url, ConnectOptions::default()).await
     }
 
-    /// As [`connect`](Self::connect), with another time for a connection to be made, now and later.
+    /// Like [`connect`](Self::connect), with a custom timeout for connecting and reconnecting.
     pub async fn connect_within(url: &str, connect_timeout: Duration) -> Result<Self, Error> {
         Self::connect_with(url, ConnectOptions { connect_timeout, ..ConnectOptions::default() }).await
     }
@@ -108,7 +109,7 @@ impl HQueue {
         Ok(Self { client, reader: brokers.client(), brokers })
     }
 
-    /// A queue of this name. Whether there is one is not asked before it is used.
+    /// Returns a handle to a queue, without checking that the queue exists.
     pub fn queue(&self, name: &str) -> Result<Queue, Error> {
         let name = QueueName::parse(name).map_err(|error| Error::Invalid(error.to_string()))?;
         Ok(Queue::new(self.clone(), name))

@@ -36,7 +36,7 @@
 //!
 //! # Many puts at once
 //!
-//! A [`Producer`] gathers what many tasks put into batches, which are sent while others are under way.
+//! A [`Producer`] batches the puts of many tasks, and keeps several batches in flight.
 //!
 //! ```
 //! # async fn example(url: &str) -> Result<(), hqueue::Error> {
@@ -70,8 +70,8 @@
 //!
 //! # Subscribing
 //!
-//! A subscriber is a Thrift server in this process, on a free port, announced to the broker as long as it lives. How far it came is kept by
-//! the broker under the subscription's name.
+//! A subscriber is a Thrift server in this process. It listens on a free port and stays registered while it runs. The broker stores
+//! its checkpoints under the subscription's name.
 //!
 //! ```
 //! # async fn example(url: &str) -> Result<(), hqueue::Error> {

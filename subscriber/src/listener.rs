@@ -28,10 +28,10 @@ use crate::message::Message;
 /// }
 /// ```
 ///
-/// A message is consumed when every listener has returned `Ok`. An error, or a panic, is a failure from this message on: the broker sends
-/// it and what follows again later, to all listeners. Deliveries may come twice; a listener has to bear that.
+/// A message is consumed when every listener has returned `Ok`. After an error or a panic, the broker redelivers that message and
+/// the rest of the batch to all listeners. Delivery is at least once, so listeners must be idempotent.
 ///
-/// To answer "busy" or to reject a message for good, use [`ConsumeError`] as the error type.
+/// To answer "busy" or to reject a message permanently, use [`ConsumeError`] as the error type.
 ///
 /// Calls for different partitions run in parallel. Calls for one partition never do, unless
 /// [`HQueueSubscriber::ordering`](crate::HQueueSubscriber::ordering) allows it. For code that blocks, use [`Listeners::blocking`].

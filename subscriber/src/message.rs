@@ -10,15 +10,15 @@ use crate::key::KEY_HEADER;
 
 /// A message of a queue.
 ///
-/// Topic, value and header values are views into the bytes that came over the connection: cloning copies nothing, and a message that
-/// is kept keeps the batch alive that it came in (up to some MiB). Copy the value out of those that are kept for long.
+/// Topic, value and header values share the buffer of the batch that they arrived in. Cloning does not copy them, but holding a
+/// message keeps that buffer (up to several MiB) alive. Copy the value if you keep it for long.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Message {
     pub partition: i16,
     pub id: MessageId,
     pub topic: Bytes,
     pub value: Bytes,
-    /// What the producer has added, in its order.
+    /// The headers, in the order in which the producer added them.
     pub headers: Vec<(String, Bytes)>,
 }
 

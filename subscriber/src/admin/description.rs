@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use hqueue_protocol::generated::TQueueDescription;
 
-/// A queue as it was made, and its state.
+/// A queue's settings and state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueueDescription {
     pub name: String,
@@ -16,15 +16,15 @@ pub struct QueueDescription {
     pub configuration: BTreeMap<String, String>,
     /// Milliseconds since 1970-01-01 UTC.
     pub created_ms: i64,
-    /// What of the configuration has no effect on the store in use.
+    /// Settings that have no effect on the store in use.
     pub notices: Vec<String>,
-    /// Bytes of messages that the queue may have. `None`: as many as fit on the disk.
+    /// The size limit in message bytes. `None`: no limit.
     pub max_bytes: Option<i64>,
     /// With a limit: `reject` or `drop_oldest`.
     pub when_full: Option<String>,
-    /// With a limit: is what subscriptions have not consumed kept?
+    /// With a limit: whether unconsumed messages are kept.
     pub keep_unread: Option<bool>,
-    /// What HBase has of it, where messages are there: table, regions, TTL, compression, attributes. Empty in a list of queues.
+    /// With HBase: the table, regions, TTL, compression and attributes. Empty in a list of queues.
     pub stored: BTreeMap<String, String>,
 }
 

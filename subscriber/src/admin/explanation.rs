@@ -7,24 +7,24 @@ use hqueue_protocol::id::MessageId;
 use super::text;
 use crate::error::Error;
 
-/// What became of one message.
+/// The storage and delivery status of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Explanation {
     pub queue: String,
     pub partition: i16,
     pub id: MessageId,
-    /// `stored`; `never`: there is none and was none; `expired`, `truncated`, `dropped`, `damaged`; `gone`: one of these, or never. Later
-    /// versions may have more.
+    /// `stored`; `never`: no message had this id; `expired`, `truncated`, `dropped`, `damaged`; `gone`: one of these, or never.
+    /// Later versions may have more.
     pub state: String,
-    /// The same in a sentence.
+    /// A human-readable summary.
     pub text: String,
-    /// `None`: the message is not there.
+    /// `None` if the message is not stored.
     pub topic: Option<Bytes>,
-    /// In the order of their names.
+    /// Sorted by name.
     pub subscriptions: Vec<MessageStanding>,
 }
 
-/// Where a message stands with one subscription.
+/// The delivery status of a message for one subscription.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MessageStanding {
     pub subscriber: String,
@@ -34,20 +34,20 @@ pub struct MessageStanding {
     pub state: String,
     /// Why it waits; `None`: it does not.
     pub reason: Option<String>,
-    /// All of it in a sentence.
+    /// A human-readable summary.
     pub text: String,
-    /// When it came to be so, RFC 3339.
+    /// When it entered this state, in RFC 3339.
     pub time: Option<String>,
     /// `host:port`.
     pub endpoint: Option<String>,
-    /// How often it was tried, with the call that is under way.
+    /// The number of attempts, including a call in flight.
     pub attempts: Option<i32>,
     pub last_error: Option<String>,
     /// The oldest message that it waits behind.
     pub behind: Option<MessageId>,
-    /// So many that the subscription wants lie before it, or fewer.
+    /// An upper bound on the matching messages ahead of it.
     pub ahead: Option<i64>,
-    /// It is tried again at the latest after so many milliseconds.
+    /// The longest expected wait until the next attempt, in milliseconds.
     pub wait_ms: Option<i64>,
     /// Its dead letter in the dead-letter queue.
     pub letter: Option<MessageId>,
@@ -62,9 +62,9 @@ pub struct CallDetails {
     pub time: String,
     /// `host:port`.
     pub endpoint: String,
-    /// Which attempt it was; if it did not count, those before it.
+    /// The attempt number. A call that did not count as an attempt repeats the previous number.
     pub attempt: i32,
-    /// What came of it for the message.
+    /// The call's result for this message.
     pub result: String,
 }
 

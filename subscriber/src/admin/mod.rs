@@ -28,7 +28,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Extra time for creating a queue. It is generous, because the broker itself reports a creation that has stalled.
 const CREATE_TIMEOUT_PER_PARTITION: Duration = Duration::from_millis(100);
 
-/// A queue to be made.
+/// The settings of a new queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueueSpec {
     pub name: String,
@@ -36,23 +36,23 @@ pub struct QueueSpec {
     pub partitions: i32,
     /// How long a message is kept, in whole seconds, 1 or more.
     pub ttl_seconds: i64,
-    /// The original's keys.
+    /// Configuration keys of the original HQueue, such as `hbase.hqueue.compression`.
     pub configuration: BTreeMap<String, String>,
-    /// Bytes of messages that the queue may have over all partitions, 1 or more. `None`: as many as fit on the disk.
+    /// The size limit in message bytes over all partitions, 1 or more. `None`: no limit.
     pub max_bytes: Option<i64>,
-    /// What happens then.
+    /// The policy at the size limit.
     pub when_full: WhenFull,
-    /// With `DropOldest`: what a subscription has not consumed is not dropped before its time; puts are refused instead.
+    /// With `DropOldest`: keep unconsumed messages until they expire, and reject puts instead.
     pub keep_unread: bool,
 }
 
-/// What a put does for which a queue has no room.
+/// What happens to a put when a queue is at its size limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum WhenFull {
-    /// It is refused, until messages expire or are truncated.
+    /// Puts are rejected until messages expire or are truncated.
     #[default]
     Reject,
-    /// The oldest messages go to make room.
+    /// The oldest messages are deleted to make room.
     DropOldest,
 }
 
@@ -77,7 +77,7 @@ pub struct SubscriberSpec {
     pub topics: Vec<Bytes>,
     /// Only these partitions. Empty: all.
     pub partitions: Vec<i16>,
-    /// Where it begins. `None`: at the newest message.
+    /// The start position. `None`: after the newest message.
     pub start: Option<Position>,
     /// Options as on the command line, without the dashes: `call-timeout` is `5s`.
     pub options: BTreeMap<String, String>,
@@ -99,7 +99,7 @@ impl Admin {
         Ok(self.client.call::<M>(args).await?)
     }
 
-    /// Makes a queue; returns when every partition has an owner. Says which parts of the configuration have no effect here.
+    /// Creates a queue and waits until every partition has an owner. Returns notices about settings that have no effect.
     pub async fn create_queue(&self, spec: &QueueSpec) -> Result<Vec<String>, Error> {
         self.create(spec, false).await
     }
@@ -139,12 +139,12 @@ impl Admin {
         Ok(self.client.call::<rpc::DescribeQueue>(&rpc::DescribeQueueArgs { queue_name: queue.into() }).await?.into())
     }
 
-    /// Refuses puts and holds pushes; scans go on.
+    /// Rejects puts and suspends delivery. Scans still work.
     pub async fn disable_queue(&self, queue: &str) -> Result<(), Error> {
         Ok(self.client.call::<rpc::DisableQueue>(&rpc::DisableQueueArgs { queue_name: queue.into() }).await?)
     }
 
-    /// Ends what [`disable_queue`](Self::disable_queue) began.
+    /// Reverses [`disable_queue`](Self::disable_queue).
     pub async fn enable_queue(&self, queue: &str) -> Result<(), Error> {
         Ok(self.client.call::<rpc::EnableQueue>(&rpc::EnableQueueArgs { queue_name: queue.into() }).await?)
     }
@@ -154,7 +154,7 @@ impl Admin {
         Ok(self.client.call::<rpc::DropQueue>(&rpc::DropQueueArgs { queue_name: queue.into() }).await?)
     }
 
-    /// Removes all messages; subscribers stay, ids go on rising.
+    /// Removes all messages. Subscribers are kept, and ids keep increasing.
     pub async fn truncate_queue(&self, queue: &str) -> Result<(), Error> {
         Ok(self.client.call::<rpc::TruncateQueue>(&rpc::TruncateQueueArgs { queue_name: queue.into() }).await?)
     }
@@ -240,20 +240,20 @@ impl Admin {
         Ok(owners.into_iter().map(|owner| String::from_utf8_lossy(&owner).into_owned()).collect())
     }
 
-    /// `host:port` of who has the messages of each partition: the region server, where they are in HBase, else the owner.
+    /// `host:port` of the server that stores each partition: the region server with HBase, otherwise the owner.
     pub async fn data_locations(&self, queue: &str) -> Result<Vec<String>, Error> {
         let args = rpc::GetDataLocationsArgs { queue_name: queue.into() };
         let hosts = self.client.call::<rpc::GetDataLocations>(&args).await?;
         Ok(hosts.into_iter().map(|host| String::from_utf8_lossy(&host).into_owned()).collect())
     }
 
-    /// Gives a partition to a broker (its name, or `host:port`), where messages are in HBase. Returns when that one owns it.
+    /// Moves a partition to a broker (a name or `host:port`) and waits until that broker owns it. Requires the HBase store.
     pub async fn move_partition(&self, queue: &str, partition: i16, broker: &str) -> Result<(), Error> {
         let args = rpc::MovePartitionArgs { queue_name: queue.into(), partition, broker: broker.to_owned() };
         Ok(self.client.call::<rpc::MovePartition>(&args).await?)
     }
 
-    /// Off, the balancer gives away new queues and what gone brokers had, and moves nothing else.
+    /// Turns the balancer on or off. While off, it assigns only new partitions and those of brokers that have left.
     pub async fn switch_balancer(&self, on: bool) -> Result<(), Error> {
         Ok(self.client.call::<rpc::SwitchBalancer>(&rpc::SwitchBalancerArgs { on }).await?)
     }
@@ -280,8 +280,8 @@ impl Admin {
         Ok(self.client.call::<rpc::IsBalancerOn>(&rpc::IsBalancerOnArgs {}).await?)
     }
 
-    /// Changes options of a subscriber while it is served: names and values as on the command line, without the dashes. Those that are not
-    /// named keep their values; all are checked before anything is changed.
+    /// Changes the options of a running subscriber. Names and values are as on the command line, without the dashes. Omitted
+    /// options keep their values, and all are validated before anything is changed.
     pub async fn set_subscriber(&self, queue: &str, subscriber: &str, options: &BTreeMap<String, String>) -> Result<(), Error> {
         let args = rpc::SetSubscriberArgs { queue_name: queue.into(), subscriber: subscriber.into(), options: options.clone() };
         Ok(self.client.call::<rpc::SetSubscriber>(&args).await?)
@@ -298,19 +298,19 @@ impl Admin {
         Ok(self.client.call::<rpc::UpdateSubscriber>(&args).await?)
     }
 
-    /// No more calls until the subscriber is resumed; those under way end.
+    /// Suspends delivery until the subscriber is resumed. Calls in flight finish.
     pub async fn pause_subscriber(&self, queue: &str, subscriber: &str) -> Result<(), Error> {
         let args = rpc::PauseSubscriberArgs { queue_name: queue.into(), subscriber: subscriber.into() };
         Ok(self.client.call::<rpc::PauseSubscriber>(&args).await?)
     }
 
-    /// Ends a pause, and has a message that blocks tried again from 0 attempts.
+    /// Resumes delivery, and retries a blocking message with its attempt count reset.
     pub async fn resume_subscriber(&self, queue: &str, subscriber: &str) -> Result<(), Error> {
         let args = rpc::ResumeSubscriberArgs { queue_name: queue.into(), subscriber: subscriber.into() };
         Ok(self.client.call::<rpc::ResumeSubscriber>(&args).await?)
     }
 
-    /// Moves a subscriber, forward or back: its next message is the first at or behind the position. No partitions: all.
+    /// Moves a subscriber, forward or back: its next message is the first at or after the position. No partitions: all.
     pub async fn seek_subscriber(
         &self,
         queue: &str,
@@ -327,7 +327,7 @@ impl Admin {
         Ok(self.client.call::<rpc::SeekSubscriber>(&args).await?)
     }
 
-    /// What became of one message: for each subscriber, or for the one that is named.
+    /// Reports what happened to a message, for one subscriber or for all.
     pub async fn explain_message(
         &self,
         queue: &str,
@@ -341,8 +341,8 @@ impl Admin {
         Explanation::read(self.client.call::<rpc::ExplainMessage>(&args).await?)
     }
 
-    /// Pushes dead letters to their subscriber again and removes those that it accepts. No ids: all. Returns after some seconds at the
-    /// latest: to be repeated while there are more.
+    /// Pushes dead letters to their subscriber again and removes those that it accepts. No ids: all. Returns within a few seconds;
+    /// call it again while [`Redriven::more`] is true.
     pub async fn redrive_dead_letters(&self, queue: &str, subscriber: &str, ids: &[(i16, MessageId)]) -> Result<Redriven, Error> {
         let args = rpc::RedriveDeadLettersArgs { queue_name: queue.into(), subscriber: subscriber.into(), ids: letter_ids(ids) };
         let done = self.client.call::<rpc::RedriveDeadLetters>(&args).await?;
@@ -366,14 +366,14 @@ fn text(name: Option<Vec<u8>>) -> String {
     name.map(|n| String::from_utf8_lossy(&n).into_owned()).unwrap_or_default()
 }
 
-/// What came of a redrive.
+/// The result of a redrive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Redriven {
-    /// Accepted by the subscriber, and no dead letters any more.
+    /// How many dead letters the subscriber accepted. They are removed.
     pub accepted: u32,
     /// There are more: call again.
     pub more: bool,
-    /// Why it stopped before the end; what was not accepted is still there.
+    /// Why the redrive stopped early. Dead letters that were not accepted are kept.
     pub error: Option<String>,
 }
 

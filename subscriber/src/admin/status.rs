@@ -12,7 +12,7 @@ use crate::error::Error;
 pub struct ClusterStatus {
     pub brokers: Vec<BrokerStatus>,
     pub queues: Vec<QueueSummary>,
-    /// What is wrong with coordination, as the broker that was asked sees it.
+    /// A problem with the metadata store, as seen by the broker that answered.
     pub trouble: Option<String>,
 }
 
@@ -21,17 +21,17 @@ pub struct BrokerStatus {
     pub name: String,
     /// `host:port`.
     pub address: String,
-    /// `online`, or `offline`: it has partitions and is away.
+    /// `online`, or `offline` if it has partitions and is down.
     pub state: String,
-    /// Of its session with ZooKeeper, as ZooKeeper's own tools show it.
+    /// Its ZooKeeper session id, as ZooKeeper's tools show it.
     pub session: Option<String>,
-    /// Partitions that it was given, of all queues; `None` without ZooKeeper.
+    /// The number of partitions assigned to it, over all queues; `None` without ZooKeeper.
     pub partitions: Option<i32>,
-    /// It gives partitions to brokers.
+    /// Whether it is the broker that assigns partitions.
     pub balancer: bool,
 }
 
-/// A queue in a line.
+/// Totals for one queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueueSummary {
     pub name: String,
@@ -39,7 +39,7 @@ pub struct QueueSummary {
     /// Partitions without an owner that serves them.
     pub offline: i32,
     pub subscriptions: i32,
-    /// Of all subscriptions together.
+    /// The sum over all subscriptions.
     pub lag_messages: i64,
 }
 
@@ -70,17 +70,17 @@ pub struct PartitionStatus {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SubscriptionStatus {
     pub name: String,
-    /// `active`, `waiting` (no endpoint), `retrying` or `broken`; later versions may have more.
+    /// `active`, `waiting` (no endpoint), `retrying`, `failing`, `blocked`, `paused` or `broken`; later versions may have more.
     pub state: String,
     /// `host:port` of each.
     pub endpoints: Vec<String>,
     /// Empty: all.
     pub topics: Vec<Bytes>,
-    /// Messages that it wants and has not finished.
+    /// Matching messages that are not consumed yet.
     pub lag_messages: i64,
-    /// If not, `lag_messages` is an upper bound.
+    /// If false, `lag_messages` is an upper bound.
     pub lag_exact: bool,
-    /// Age of the oldest message that it wants and has not finished.
+    /// Age of the oldest matching message that is not consumed yet.
     pub lag_seconds: f64,
     /// Messages in calls that are not answered.
     pub in_flight: i64,
@@ -88,13 +88,13 @@ pub struct SubscriptionStatus {
     pub attempts: i32,
     pub delivered: i64,
     pub failed: i64,
-    /// Messages that it wanted and that expired before.
+    /// Messages that expired before they were consumed.
     pub expired_messages: i64,
     pub dead_lettered: i64,
     pub last_error: Option<String>,
     /// RFC 3339.
     pub last_error_time: Option<String>,
-    /// Per partition, in order: everything wanted up to there is finished.
+    /// In partition order. Every matching message up to a checkpoint is finished.
     pub checkpoints: Vec<(i16, MessageId)>,
 }
 

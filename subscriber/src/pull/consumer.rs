@@ -26,14 +26,12 @@ use crate::subscriber::position_text;
 /// So many partitions are asked at once.
 pub(super) const AT_ONCE: usize = 16;
 
-/// Fetches messages of a queue when it wants some. Cloning is cheap; clones share the position.
+/// A consumer that fetches messages on demand. Cloning is cheap; clones share the position.
 ///
-/// With a name, how far it came is kept by the broker, under this name, as for a subscriber that is called: several processes of one name go
-/// on where the last one has committed. Without a name the position is kept here, and gone with the last clone: `seek` says where it
-/// begins, and `commit` moves it.
+/// With a name, the broker stores the checkpoints, and any process with that name resumes from the last commit. Without a name, the
+/// position is kept in memory until the last clone is dropped: `seek` sets it, and `commit` advances it.
 ///
-/// Every fetch under way has a connection to itself, so that a long wait holds up nothing else. A fetch that is dropped leaves nothing behind,
-/// here or at the broker, and moves nothing.
+/// Each fetch in flight has its own connection, so a long poll delays nothing else. Fetches are cancel-safe.
 #[derive(Clone, Debug)]
 pub struct PullConsumer {
     hqueue: HQueue,
@@ -62,7 +60,7 @@ impl PullConsumer {
         })
     }
 
-    /// Only this topic, and others that are added. Without any: those of the subscriber, or all.
+    /// Adds a topic to the filter. Without any, the subscriber's filter applies, if it has one.
     #[must_use]
     pub fn topic(mut self, topic: impl Into<Bytes>) -> Self {
         self.topics.push(topic.into());
@@ -81,8 +79,8 @@ impl PullConsumer {
         Ok((0..count).collect())
     }
 
-    /// Makes the place where the position is kept, if the name is new: it begins at `from`, with the topics of this consumer. True: it was
-    /// new. Without a name: [`seek`](Self::seek), unless there is a position.
+    /// Creates the subscriber if its name is new, starting at `from` with this consumer's topics, and returns whether it was new.
+    /// Without a name, calls [`seek`](Self::seek) unless there already is a position.
     pub async fn begin(&self, from: Position) -> Result<bool, Error> {
         let Some(name) = self.name() else {
             let known = !self.own().is_empty();
@@ -99,11 +97,11 @@ impl PullConsumer {
         }
     }
 
-    /// The next messages of a partition: `max` at most (1 to 100,000) and 8 MiB. If there are none, waits up to `wait` for the first one;
-    /// the broker wakes it. `position`: where to begin; `None`: behind what was committed.
+    /// Fetches up to `max` messages (1 to 100,000) and 8 MiB from a partition. If there are none, waits up to `wait` for the first
+    /// one. Starts at `position`, or at the committed position if that is `None`.
     ///
-    /// An empty result whose `next` is further on says that what lies before it is not wanted; the broker looks on for some seconds at
-    /// least.
+    /// An empty result can still advance `next`, past messages that the topic filter excludes. The broker searches for at least a
+    /// few seconds before it returns one.
     pub async fn fetch(
         &self,
         partition: i16,
@@ -125,8 +123,8 @@ impl PullConsumer {
         }
     }
 
-    /// Everything below `next` (of a [`Fetched`]) is done: after a restart it is not fetched again. Never moves back. With a name, it is
-    /// stored when this returns.
+    /// Marks all messages before `next` (from a [`Fetched`]) as consumed. Never moves the position back. With a name, the commit is
+    /// durable when this returns.
     pub async fn commit(&self, partition: i16, next: MessageId) -> Result<(), Error> {
         let Some(name) = self.name() else {
             let mut own = self.own();
@@ -143,8 +141,8 @@ impl PullConsumer {
         Ok(self.hqueue.client().call::<Commit>(&args).await?)
     }
 
-    /// Goes on at `position` in these partitions (none named: all), forward or back: the next message is the first at or behind it.
-    /// `Latest` is what is there now.
+    /// Moves the given partitions (all, if empty) forward or back. The next message is the first at or after `position`. `Latest`
+    /// is resolved at the time of the call.
     pub async fn seek(&self, position: Position, partitions: &[i16]) -> Result<(), Error> {
         if let Some(name) = self.name() {
             let args = SeekSubscriberArgs {

@@ -19,13 +19,13 @@ use hqueue_protocol::id::MessageId;
 
 use crate::message::Message;
 
-/// What a fetch returned of a partition.
+/// The result of a fetch from one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fetched {
     pub partition: i16,
     /// In order.
     pub messages: Vec<Message>,
-    /// Where the next fetch begins, and what to commit when all of these are done. Also without messages it may have moved on, past some
-    /// that were not wanted.
+    /// Where the next fetch starts. Commit it after processing these messages. It can advance past filtered messages even if none
+    /// were returned.
     pub next: MessageId,
 }

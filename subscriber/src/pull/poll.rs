@@ -19,12 +19,12 @@ const WAITS_PER_CONNECTION: usize = 48;
 /// How often a waiting [`PullConsumer::poll_all`] checks for added partitions.
 const PARTITION_REFRESH: Duration = Duration::from_secs(5);
 
-/// What came from some partitions.
+/// The result of polling several partitions.
 #[derive(Clone, Debug, Default)]
 pub struct Polled {
     /// One for each partition that answered, with messages or without.
     pub fetched: Vec<Fetched>,
-    /// Partitions that could not be asked, and why.
+    /// Partitions that could not be read, with their errors.
     pub failed: Vec<(i16, Error)>,
 }
 
@@ -34,7 +34,7 @@ impl Polled {
         self.fetched.iter().flat_map(|fetched| &fetched.messages)
     }
 
-    /// No messages came.
+    /// Whether no messages were returned.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.fetched.iter().all(|fetched| fetched.messages.is_empty())
@@ -42,8 +42,8 @@ impl Polled {
 }
 
 impl PullConsumer {
-    /// The next messages of some partitions, `max` at most over all (1 to 100,000), beginning behind what was committed. Each partition
-    /// gets its share; what one does not use falls to the others. If there are none, waits up to `wait` for the first message of any.
+    /// Fetches up to `max` messages in total (1 to 100,000) from several partitions, starting at their committed positions. Each
+    /// partition gets a share, and unused shares go to the others. If there are no messages, waits up to `wait` for the first one.
     ///
     /// Partitions that fail are named in the result; if all fail, that is an error.
     pub async fn poll(&self, partitions: &[i16], max: u32, wait: Duration) -> Result<Polled, Error> {

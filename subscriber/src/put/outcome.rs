@@ -27,7 +27,7 @@ impl Outcome {
     }
 }
 
-/// A message that a producer has taken, on its way into the queue. Dropping it does not take the message back.
+/// A message that a producer has accepted. Dropping this does not cancel the put.
 #[derive(Debug)]
 #[must_use = "the outcome of the put is only available by awaiting it"]
 pub struct PendingPut {
@@ -47,7 +47,7 @@ impl PendingPut {
         self.outcome.is_settled()
     }
 
-    /// Waits until the message is durable, or not.
+    /// Waits until the message is durable or the put has failed.
     pub async fn placed(self) -> Result<Placed, Error> {
         let settled = self.outcome.settled.notified();
         tokio::pin!(settled);

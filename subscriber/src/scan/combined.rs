@@ -46,7 +46,7 @@ impl CombinedPartitionScanner {
         Ok(Vec::new())
     }
 
-    /// Releases what is open at the broker.
+    /// Closes the scanner on the broker.
     pub async fn close(mut self) {
         self.end_partition().await;
     }
@@ -86,7 +86,7 @@ impl QueueScanner {
         self.0.next_batch(max).await
     }
 
-    /// Releases what is open at the broker.
+    /// Closes the scanner on the broker.
     pub async fn close(self) {
         self.0.close().await;
     }

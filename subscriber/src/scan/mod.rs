@@ -13,9 +13,9 @@ use hqueue_protocol::id::MessageId;
 /// Which messages a scanner returns. [`Default`]: all.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Scan {
-    /// The first id wanted, inclusive. `None`: from the oldest message.
+    /// The start of the range, inclusive. `None`: from the oldest message.
     pub start: Option<MessageId>,
-    /// The first id no longer wanted. `None`: to the newest message.
+    /// The end of the range, exclusive. `None`: to the newest message.
     pub stop: Option<MessageId>,
     /// Only messages of these topics. Empty: all.
     pub topics: Vec<Bytes>,
@@ -42,7 +42,7 @@ impl Scan {
         self
     }
 
-    /// Only this topic, and others that are added.
+    /// Adds a topic to the filter.
     #[must_use]
     pub fn topic(mut self, topic: impl Into<Bytes>) -> Self {
         self.topics.push(topic.into());

@@ -19,10 +19,10 @@ use crate::message::Message;
 /// Messages asked for at once, unless the caller wants fewer. The broker gives 8 MiB at most.
 const BATCH: usize = 1000;
 
-/// Returns the messages of a partition in order, up to the newest. Later messages may follow: after the end it can be asked again.
+/// Reads a partition in order, up to the newest message. After reaching the end, it can be called again for newer messages.
 ///
-/// The broker closes a scanner that was not used for 60 s, and forgets it when it is restarted; then it is opened anew behind the
-/// last message, once for each request.
+/// The broker discards a scanner after 60 s without use, or when it restarts. The scanner then reopens itself after the last
+/// message, at most once per request.
 #[derive(Debug)]
 pub struct PartitionScanner {
     client: RpcClient,
@@ -47,7 +47,7 @@ impl PartitionScanner {
 
     /// The next message; `None` at the end.
     ///
-    /// Cancel-safe, as is everything here: what a dropped future had asked for is asked for again.
+    /// All scanner methods are cancel-safe: messages requested by a dropped future are requested again.
     pub async fn next(&mut self) -> Result<Option<Message>, Error> {
         if self.buffer.is_empty() {
             self.fill(BATCH).await?;
@@ -63,7 +63,7 @@ impl PartitionScanner {
         Ok(self.buffer.drain(..max.min(self.buffer.len())).collect())
     }
 
-    /// Releases it at the broker, which would else do so 60 s later.
+    /// Closes the scanner on the broker, where it would otherwise expire after 60 s.
     pub async fn close(mut self) {
         let Some(id) = self.open.take() else { return };
         if let Err(error) = self.client.call::<MessageScannerClose>(&MessageScannerCloseArgs { id }).await {

@@ -32,12 +32,12 @@ const STOP_GRACE: Duration = Duration::from_secs(10);
 /// How long brokers may take to notice a subscriber that has registered in ZooKeeper.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A subscriber of a queue: a Thrift server on a port of this machine, announced to the broker, which calls it with messages.
+/// A push subscriber: a local Thrift server that registers with the broker, which then calls it with messages.
 ///
-/// Connected to `zk://`, it registers itself in ZooKeeper, with nodes that go with our session. Otherwise a broker does that for it.
+/// With `zk://`, it registers directly through ephemeral znodes. Otherwise it registers through a broker.
 ///
-/// How far it came is kept by the broker, under the subscription's name. Dropped without [`stop`](Self::stop) it ends at once: calls in
-/// hand are answered by nobody. The registration is taken back in the background, or ends by itself if the process does.
+/// The broker stores its checkpoints under the subscription's name. Dropping it without [`stop`](Self::stop) abandons the calls in
+/// flight. The registration is then removed in the background, or expires if the process exits.
 #[derive(Debug)]
 pub struct HQueueSubscriber {
     client: RpcClient,
@@ -93,14 +93,14 @@ impl HQueueSubscriber {
         }
     }
 
-    /// Listens there; port 0 takes a free one. Default: a free port of the address by which the broker is reached.
+    /// Sets the listen address; port 0 picks a free port. Default: a free port on the interface that reaches the broker.
     #[must_use]
     pub fn listen(mut self, address: SocketAddr) -> Self {
         self.listen = Some(address);
         self
     }
 
-    /// Announces this `host:port` rather than the address that is listened on: for containers and mapped ports.
+    /// Registers this `host:port` instead of the listen address, for containers and mapped ports.
     #[must_use]
     pub fn advertise(mut self, address: impl Into<String>) -> Self {
         self.advertised = Some(address.into());
@@ -131,11 +131,11 @@ impl HQueueSubscriber {
         self
     }
 
-    /// Begins to listen and registers. When this returns the broker knows the subscriber and will call it; with `zk://` the nodes are
-    /// written, and brokers see them within moments. Does nothing if it runs.
+    /// Starts listening and registers. When this returns, the broker knows the subscriber; with `zk://`, the znodes are written and
+    /// brokers see them shortly. Does nothing if it is already running.
     ///
-    /// From then on the registration is renewed every 3 s, and made anew when the broker was away. With `zk://` it is made anew in a new
-    /// session, and put right when others change it.
+    /// The registration is renewed every 3 s, and recreated after a broker outage. With `zk://`, it is recreated in each new
+    /// session and restored if something else changes it.
     pub async fn start(&mut self) -> Result<(), Error> {
         if self.running.is_some() {
             return Ok(());
@@ -248,8 +248,8 @@ impl HQueueSubscriber {
         self.running.as_ref().map(|running| running.bound)
     }
 
-    /// Unregisters, waits for the calls in hand and ends the server; takes about 30 s at most. The reason is for the log. It can be
-    /// started again.
+    /// Unregisters, waits for the calls in flight and stops the server, within about 30 s. The reason is logged. The subscriber can
+    /// be started again.
     pub async fn stop(&mut self, reason: &str) {
         let Some(mut running) = self.running.take() else { return };
         tracing::info!(queue = self.queue, subscriber = self.subscription.name, reason, "stopping");

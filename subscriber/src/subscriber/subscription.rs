@@ -7,10 +7,10 @@ use hqueue_protocol::duration;
 use hqueue_protocol::generated::TRegistration;
 use hqueue_protocol::position::{Position, text_of_id};
 
-/// What a subscriber wants of a queue. Made of a name; wants everything, from now on, until told otherwise.
+/// A subscriber's name, filters and start position. By default it receives every new message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscription {
-    /// The subscriber's name. Processes with the same name share the messages; how far it came is kept under it.
+    /// The subscriber's name. Processes with the same name share the messages and checkpoints.
     pub name: String,
     /// Only messages of these topics. Empty: all.
     pub topics: Vec<Bytes>,
@@ -26,28 +26,28 @@ impl Subscription {
         Self { name: name.into(), topics: Vec::new(), partitions: BTreeMap::new(), start: Position::Latest }
     }
 
-    /// Wants this topic, and others that are added.
+    /// Adds a topic to the filter.
     #[must_use]
     pub fn topic(mut self, topic: impl Into<Bytes>) -> Self {
         self.topics.push(topic.into());
         self
     }
 
-    /// Wants this partition, and others that are added.
+    /// Adds a partition to the filter.
     #[must_use]
     pub fn partition(mut self, partition: i16) -> Self {
         self.partitions.insert(partition, None);
         self
     }
 
-    /// Wants this partition, and begins there if the subscriber's name is new.
+    /// Adds a partition to the filter, with the position at which a new subscriber starts.
     #[must_use]
     pub fn partition_from(mut self, partition: i16, start: Position) -> Self {
         self.partitions.insert(partition, Some(start));
         self
     }
 
-    /// Begins there if the subscriber's name is new.
+    /// Sets the position at which a new subscriber starts.
     #[must_use]
     pub fn from(mut self, start: Position) -> Self {
         self.start = start;
