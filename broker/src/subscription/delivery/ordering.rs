@@ -136,7 +136,7 @@ impl OrderingPolicy {
         let (mut included, mut excluded, mut max_keys) = (KeySet::default(), KeySet::default(), 0);
         if self.ordering == Ordering::Key {
             // A call locks its keys, so leave enough keys and enough of the span for the other connections.
-            let shares = 2 * connections.max(1);
+            let shares = connections + connections / 4 + 1;
             excluded.reserve(head);
             max_keys = self.heads(pending.runs()).count().div_ceil(shares as usize);
             messages = messages.min(self.max_span.div_ceil(shares));
