@@ -6,7 +6,7 @@ use super::ScenarioReport;
 use super::summary::sides;
 use super::table::short;
 
-/// One row a figure for which a goal over one of these peers is set; medians.
+/// One row of medians for each figure that is compared with one of these peers.
 pub(super) fn write(text: &mut String, scenarios: &[&ScenarioReport], peers: &[&str]) {
     let compared: Vec<_> = scenarios
         .iter()
@@ -17,8 +17,8 @@ pub(super) fn write(text: &mut String, scenarios: &[&ScenarioReport], peers: &[&
     if sides.is_empty() {
         return;
     }
-    let _ = writeln!(text, "\n## All sides\n\nMedians over the rounds. Lower is better, except for `msgs/s` and `MB/s`.\n");
-    let _ = writeln!(text, "| scenario | figure | {} |\n|---|---|{}", sides.join(" | "), "---|".repeat(sides.len()));
+    let _ = writeln!(text, "\n## Results\n\nMedians over the rounds. Lower is better, except for `msgs/s` and `MB/s`.\n");
+    let _ = writeln!(text, "| Scenario | Figure | {} |\n|---|---|{}", sides.join(" | "), "---|".repeat(sides.len()));
     for (scenario, figures) in compared {
         for figure in figures {
             let cell = |side: &&str| scenario.summary(side, figure).map(|all| short(all.median)).unwrap_or_default();
@@ -28,10 +28,10 @@ pub(super) fn write(text: &mut String, scenarios: &[&ScenarioReport], peers: &[&
     }
 }
 
-/// Those that are to be better than a peer's, each once.
+/// The figures that are compared with a peer's, each once.
 fn figures<'a>(scenario: &'a ScenarioReport, peers: &[&str]) -> Vec<&'a str> {
     let mut figures = Vec::new();
-    for ratio in scenario.ratios.iter().filter(|ratio| !ratio.goal.is_empty()) {
+    for ratio in &scenario.ratios {
         let is_over_peer = ratio.over.as_deref().is_some_and(|over| peers.contains(&over));
         if is_over_peer && !figures.contains(&ratio.figure.as_str()) {
             figures.push(ratio.figure.as_str());

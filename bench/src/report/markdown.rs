@@ -3,27 +3,12 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use super::table::{columns, short};
-use super::{Ratio, Report, ScenarioReport, all_sides, pictures};
+use super::table::short;
+use super::{Ratio, Report, ScenarioReport, Summary, all_sides, pictures};
 use crate::failure::{Doing, Outcome};
 
 /// What is said whatever the figures are.
 const PREFACE: &str = include_str!("preface.md");
-/// Columns of scenarios with a flow; the others show all they have.
-const FLOW: [&str; 12] = [
-    "msgs/s",
-    "MB/s",
-    "put p50 us",
-    "put p99 us",
-    "age p50 us",
-    "age p99 us",
-    "age p99.9 us",
-    "CPU us/msg",
-    "driver us/msg",
-    "written/byte",
-    "RSS MiB",
-    "left out %",
-];
 
 /// Writing into a string cannot fail.
 macro_rules! put {
@@ -46,18 +31,18 @@ pub fn write(reports: &[Report], page: &Path) -> Outcome<()> {
     let peers: Vec<_> = reports.iter().flat_map(|report| &report.peers).map(|peer| peer.name.as_str()).collect();
     all_sides::write(&mut text, &scenarios, &peers);
     goals(&mut text, &scenarios);
-    put!(text, "\n## Pictures\n");
+    failures(&mut text, &scenarios);
+    if let Some(scenario) = scenarios.iter().find(|scenario| scenario.name == "soak") {
+        soak(&mut text, scenario);
+    }
+    put!(text, "\n## Plots\n");
     let beside = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
     for (name, title, picture) in pictures::all(&scenarios) {
         let path = folder.join(format!("{name}.svg"));
         std::fs::write(&path, picture).doing(|| format!("writing {}", path.display()))?;
         put!(text, "![{title}]({beside}/{name}.svg)\n");
     }
-    let all = "Medians over the rounds; in brackets the least and the most. Every round, as JSON";
-    put!(text, "## All figures\n\n{all}: [rounds.json]({beside}/rounds.json).\n");
-    for scenario in scenarios {
-        figures(&mut text, scenario);
-    }
+    put!(text, "Every figure of every round, with the settings that were chosen, is in [rounds.json]({beside}/rounds.json).");
     knobs(&mut text, reports);
     std::fs::write(page, text).doing(|| format!("writing {}", page.display()))
 }
@@ -66,7 +51,7 @@ fn machine(text: &mut String, report: &Report) {
     let machine = &report.machine;
     put!(
         text,
-        "\nMeasured on {} cores of {}, {}, Linux {}, {}, with {}.\n",
+        "\nMeasured on {} cores of {}, {}, Linux {}, {}, with {}.",
         machine.cores,
         machine.processor,
         machine.memory,
@@ -77,7 +62,7 @@ fn machine(text: &mut String, report: &Report) {
     let peers: Vec<_> =
         report.peers.iter().map(|peer| format!("{} {} (client: {})", peer.name, peer.version, peer.client)).collect();
     if !peers.is_empty() {
-        put!(text, "Beside it: {}.\n", peers.join("; "));
+        put!(text, "Peers: {}.", peers.join("; "));
     }
 }
 
@@ -89,12 +74,12 @@ fn took(text: &mut String, reports: &[Report]) {
     }
     let minutes: f64 = all.iter().map(|took| took.minutes).sum();
     let each: Vec<_> = all.iter().map(|took| format!("{} {:.1}", took.scenario, took.minutes)).collect();
-    put!(text, "\nMinutes that it took, starts and warming up included: {}; together {minutes:.0}.\n", each.join(", "));
+    put!(text, "\nRun time in minutes, including startup and warm-up: {}; total {minutes:.0}.", each.join(", "));
 }
 
 /// Every goal once: against the best peer where it is about peers.
 fn goals(text: &mut String, scenarios: &[&ScenarioReport]) {
-    put!(text, "\n## Goals\n\n| scenario | figure | goal | reached | spread | |\n|---|---|---|---|---|---|");
+    put!(text, "\n## Goals\n\nA ratio to a peer is given for the best peer.\n\n| Scenario | Figure | Goal | Median | Range | Rounds | |\n|---|---|---|---|---|---|---|");
     for scenario in scenarios {
         for ratio in hardest(&scenario.ratios) {
             let met = match ratio.met {
@@ -105,7 +90,7 @@ fn goals(text: &mut String, scenarios: &[&ScenarioReport]) {
             let median = ratio.median.map_or_else(|| "no figure".to_owned(), short);
             let spread = ratio.least.zip(ratio.most).map(|(least, most)| format!("{} to {}", short(least), short(most)));
             let spread = spread.unwrap_or_default();
-            put!(text, "| {} | {} | {} | {median} | {spread} | {met} |", scenario.name, ratio.of, ratio.goal);
+            put!(text, "| {} | {} | {} | {median} | {spread} | {} | {met} |", scenario.name, ratio.of, ratio.goal, ratio.values.len());
         }
     }
 }
@@ -127,47 +112,37 @@ fn hardest(ratios: &[Ratio]) -> Vec<&Ratio> {
     hardest
 }
 
-fn figures(text: &mut String, scenario: &ScenarioReport) {
-    put!(text, "\n### {}\n\n`{}`, rounds: {}\n", scenario.name, scenario.settings, scenario.rounds.len());
-    let all = columns(scenario);
-    let names: Vec<_> = if all.contains(&"msgs/s") { FLOW.into_iter().filter(|name| all.contains(name)).collect() } else { all };
-    put!(text, "| side | {} |\n|---|{}", names.join(" | "), "---|".repeat(names.len()));
-    for side in scenario.sides() {
-        let cells = names.iter().map(|name| match scenario.summary(side, name) {
-            Some(all) if scenario.rounds.len() > 1 => {
-                format!("{} ({} to {})", short(all.median), short(all.least), short(all.most))
-            }
-            Some(all) => short(all.median),
-            None => String::new(),
-        });
-        put!(text, "| {side} | {} |", cells.collect::<Vec<_>>().join(" | "));
-    }
-    if scenario.ratios.iter().any(|ratio| ratio.median.is_some()) {
-        put!(text, "\nRatios inside rounds:\n");
-    }
-    for ratio in &scenario.ratios {
-        if let (Some(median), Some(least), Some(most)) = (ratio.median, ratio.least, ratio.most) {
-            put!(text, "- {}: {} ({} to {})", ratio.of, short(median), short(least), short(most));
+fn failures(text: &mut String, scenarios: &[&ScenarioReport]) {
+    for scenario in scenarios {
+        for failure in &scenario.failures {
+            // The last line of a process that has exited gives the reason.
+            let mut lines = failure.lines();
+            let ends: Vec<_> = lines.next().into_iter().chain(lines.next_back()).collect();
+            put!(text, "\nNo result for {}, {}", scenario.name, ends.join(" "));
         }
     }
-    for failure in &scenario.failures {
-        // Of a process that has ended, the last line is the reason.
-        let mut lines = failure.lines();
-        let ends: Vec<_> = lines.next().into_iter().chain(lines.next_back()).collect();
-        put!(text, "- {}", ends.join(" "));
+}
+
+fn soak(text: &mut String, scenario: &ScenarioReport) {
+    put!(text, "\n## Sustained load\n\n`soak` runs the `tput-1k` load on one broker with a 15 s TTL. Medians of each quarter of the run:\n");
+    put!(text, "| Figure | 1 | 2 | 3 | 4 |\n|---|---|---|---|---|");
+    for figure in pictures::SOAK_FIGURES {
+        let quarters = scenario.rounds.chunks(scenario.rounds.len().div_ceil(4).max(1));
+        let medians = quarters.filter_map(|rounds| Summary::of(rounds.iter().filter_map(|round| round.get("hqueue-sdk", figure)).collect()));
+        put!(text, "| {figure} | {} |", medians.map(|summary| short(summary.median)).collect::<Vec<_>>().join(" | "));
     }
 }
 
 fn knobs(text: &mut String, reports: &[Report]) {
+    put!(text, "\n## Peer settings\n\n| Peer | Setting | Value | Reason |\n|---|---|---|---|");
     let mut told: Vec<&str> = Vec::new();
     for peer in reports.iter().flat_map(|report| &report.peers) {
         if told.contains(&peer.name.as_str()) {
             continue;
         }
         told.push(&peer.name);
-        put!(text, "\n## What is set for {}\n\n| knob | value | why |\n|---|---|---|", peer.name);
         for [name, value, why] in &peer.knobs {
-            put!(text, "| {name} | {value} | {why} |");
+            put!(text, "| {} | {name} | {value} | {why} |", peer.name);
         }
     }
 }

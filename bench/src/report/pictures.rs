@@ -4,6 +4,8 @@ use super::ScenarioReport;
 use super::plot::{Plot, Series};
 use super::summary::sides;
 
+pub(super) const SOAK_FIGURES: [&str; 3] = ["msgs/s", "RSS MiB", "disk MiB"];
+
 /// Name of the file, title, and the picture; those for which there are figures.
 pub(super) fn all(scenarios: &[&ScenarioReport]) -> Vec<(String, String, String)> {
     let mut pictures = Vec::new();
@@ -18,7 +20,22 @@ pub(super) fn all(scenarios: &[&ScenarioReport]) -> Vec<(String, String, String)
             pictures.extend(growth(scenarios, axis, figure, unit));
         }
     }
+    pictures.extend(soak(scenarios));
     pictures
+}
+
+fn soak(scenarios: &[&ScenarioReport]) -> Option<(String, String, String)> {
+    let scenario = scenarios.iter().find(|scenario| scenario.name == "soak")?;
+    let interval = scenario.settings.get("seconds")?.as_f64()?;
+    let samples = || (1..).map(|number| f64::from(number) * interval).zip(&scenario.rounds);
+    let series = SOAK_FIGURES.map(|figure| Series {
+        name: figure.to_owned(),
+        points: samples().filter_map(|(at, round)| Some((at, round.get("hqueue-sdk", figure)?))).collect(),
+    });
+    let title = "Rate, memory and disk use under sustained load".to_owned();
+    let marks = samples().map(|(at, _)| (at, format!("{at:.0}"))).collect();
+    let plot = Plot { title: title.clone(), x: "seconds".to_owned(), y: String::new(), marks, log_x: false, series: series.into() };
+    Some(("soak".to_owned(), title, plot.lines()))
 }
 
 /// A series a side, with a value for each scenario at which it has one.
@@ -41,7 +58,7 @@ fn throughput(scenarios: &[&ScenarioReport], class: &str) -> Option<(String, Str
     let plot = Plot {
         title: title.clone(),
         x: "size of a message".to_owned(),
-        y: "messages a second".to_owned(),
+        y: "messages per second".to_owned(),
         marks: at.iter().copied().zip(found.iter().map(|(size, _)| size.trim_start_matches("tput-").to_owned())).collect(),
         log_x: false,
         series: series(&own, &at, "msgs/s"),
@@ -57,7 +74,7 @@ fn latency(scenarios: &[&ScenarioReport], class: &str, rate: &str) -> Option<(St
             (0..).zip(figures).filter_map(|(x, (figure, _))| Some((f64::from(x), scenario.summary(side, figure)?.median)));
         values.collect::<Vec<_>>()
     };
-    let title = format!("From the intended send to the arrival at {rate} messages a second, {}", of_class(class));
+    let title = format!("End-to-end latency at {rate} messages per second, {}", of_class(class));
     let plot = Plot {
         title: title.clone(),
         x: "percentile".to_owned(),
