@@ -47,12 +47,16 @@ enum Command {
 }
 
 const SHORT_PUTS: u64 = 200;
-/// Not a [`Scenario`], because that exported enum is exhaustive.
-const HANDLERS: &str = "handlers";
+/// Not in [`Scenario`], because that exported enum is exhaustive. Only `handlers` runs by default.
+const MORE_SCENARIOS: &[(&str, &str)] = &[
+    ("handlers", "Handlers of 1, 5 and 50 ms, in the SDK and in a stock Java server"),
+    ("headline", "The published comparison: the SDK against warm, tuned peers"),
+    ("soak", "One broker at full speed with retention active"),
+];
 
 fn scenario_names() -> impl Iterator<Item = PossibleValue> {
-    let handlers = PossibleValue::new(HANDLERS).help("Handlers of 1, 5 and 50 ms, in the SDK and in a stock Java server");
-    Scenario::value_variants().iter().filter_map(ValueEnum::to_possible_value).chain([handlers])
+    let more = MORE_SCENARIOS.iter().map(|(name, help)| PossibleValue::new(name).help(help));
+    Scenario::value_variants().iter().filter_map(ValueEnum::to_possible_value).chain(more)
 }
 
 #[derive(Args, Debug)]
@@ -72,6 +76,12 @@ struct RunOptions {
     /// How long `idle-1000` watches, in seconds: all rounds together
     #[arg(long, default_value_t = 60)]
     idle_seconds: u64,
+    /// How long `soak` runs, in seconds
+    #[arg(long, default_value_t = 600)]
+    soak_seconds: u64,
+    /// Run only the `headline` cases whose name starts with this
+    #[arg(long, default_value = "")]
+    case: String,
     /// GiB that `restart`, `catchup`, `backlog` and the last step of `growth` store
     #[arg(long, default_value_t = 1.0)]
     store_gib: f64,
@@ -196,7 +206,12 @@ async fn run(options: RunOptions) -> Outcome<()> {
         }
         [] => {
             let is_measured = |scenario: &&Scenario| **scenario != Scenario::HBase || bench.places.hbase.is_some();
-            Scenario::value_variants().iter().filter(is_measured).map(Scenario::to_string).chain([HANDLERS.to_owned()]).collect()
+            Scenario::value_variants()
+                .iter()
+                .filter(is_measured)
+                .map(Scenario::to_string)
+                .chain(["handlers".to_owned()])
+                .collect()
         }
         named => named.to_vec(),
     };
@@ -207,7 +222,9 @@ async fn run(options: RunOptions) -> Outcome<()> {
     for scenario in wanted {
         let began = Instant::now();
         report.scenarios.extend(match scenario.as_str() {
-            HANDLERS => scenarios::run_handlers(&bench).await?,
+            "headline" => scenarios::run_headline(&bench, &options.case).await?,
+            "soak" => scenarios::run_soak(&bench, Duration::from_secs(options.soak_seconds)).await?,
+            "handlers" => scenarios::run_handlers(&bench).await?,
             name => scenarios::run(Scenario::from_str(name, false).map_err(Failure::Usage)?, &bench).await?,
         });
         report.took.push(Took { scenario, minutes: began.elapsed().as_secs_f64() / 60.0 });

@@ -3,8 +3,11 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use hqueue_protocol::generated::{TQueueSpec, TSubscriberSpec};
-use hqueue_protocol::rpc::{AddSubscriber, AddSubscriberArgs, CreateQueue, CreateQueueArgs, Method};
+use hqueue_protocol::generated::{TQueueChanges, TQueueSpec, TSubscriberSpec};
+use hqueue_protocol::rpc::{
+    AddSubscriber, AddSubscriberArgs, AlterQueue, AlterQueueArgs, ClusterStatus, ClusterStatusArgs, CreateQueue, CreateQueueArgs,
+    Method,
+};
 use hqueue_protocol::wire::header::{self, MessageHeader};
 use hqueue_protocol::wire::{MessageType, Protocol};
 use tokio::io::AsyncWriteExt;
@@ -39,6 +42,17 @@ impl Admin {
             ..TQueueSpec::default()
         };
         self.call::<CreateQueue>(&CreateQueueArgs { spec }).await.map(drop)
+    }
+
+    /// Unacknowledged messages of all subscriptions.
+    pub(crate) async fn lag(&mut self) -> Outcome<i64> {
+        let status = self.call::<ClusterStatus>(&ClusterStatusArgs {}).await?;
+        Ok(status.queues.iter().flatten().filter_map(|queue| queue.lag_messages).sum())
+    }
+
+    pub(crate) async fn set_ttl(&mut self, queue: &str, seconds: i64) -> Outcome<()> {
+        let changes = TQueueChanges { ttl_seconds: Some(seconds), ..TQueueChanges::default() };
+        self.call::<AlterQueue>(&AlterQueueArgs { queue_name: queue.into(), changes, dry_run: false }).await.map(drop)
     }
 
     /// Adds a subscriber of these partitions (none: of all) with fixed endpoints that speak framed binary. It begins at the oldest

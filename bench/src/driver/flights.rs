@@ -48,6 +48,18 @@ impl Flights {
         self.landed.drain(..).collect::<Outcome<()>>().map(|()| count)
     }
 
+    /// Keeps polling the puts in flight while `work` runs.
+    pub async fn during<T>(&mut self, mut work: BoxFuture<'_, T>) -> T {
+        poll_fn(|context| {
+            let result = work.as_mut().poll(context);
+            if result.is_pending() {
+                self.collect(context);
+            }
+            result
+        })
+        .await
+    }
+
     fn collect(&mut self, context: &mut Context<'_>) {
         while let Poll::Ready(Some(answer)) = self.pending.poll_next_unpin(context) {
             self.landed.push_back(answer);

@@ -44,6 +44,8 @@ pub struct Intake {
     answered_ns: AtomicU64,
     /// From the stamp to the arrival.
     ages: Mutex<Latencies>,
+    handler: Option<Duration>,
+    handled: AtomicU64,
 }
 
 impl Intake {
@@ -58,7 +60,36 @@ impl Intake {
             arrived: Counter::default(),
             answered_ns: AtomicU64::new(0),
             ages: Mutex::default(),
+            handler: None,
+            handled: AtomicU64::new(0),
         }
+    }
+
+    /// Sets how long [`handle`](Self::handle) takes per message.
+    #[must_use]
+    pub fn with_handler(self, handler: Option<Duration>) -> Self {
+        Self { handler, ..self }
+    }
+
+    #[must_use]
+    pub const fn has_handler(&self) -> bool {
+        self.handler.is_some()
+    }
+
+    /// Spends the handler's time on each message in turn.
+    pub async fn handle(&self, messages: u64) {
+        let Some(handler) = self.handler else { return };
+        let mut deadline = tokio::time::Instant::now();
+        for _ in 0..messages {
+            deadline += handler;
+            tokio::time::sleep_until(deadline).await;
+            self.handled.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+
+    #[must_use]
+    pub fn handled(&self) -> u64 {
+        self.handled.load(Ordering::Relaxed)
     }
 
     pub fn behave(&self, behaviour: Behaviour) {

@@ -94,6 +94,11 @@ impl Producers {
         Self((first..).zip(links).map(|(number, link)| Producer::new(link, load, number, clock)).collect())
     }
 
+    /// Replaces the connections. Message numbers continue.
+    pub(crate) fn relink(&mut self, links: Vec<Box<dyn Link>>) {
+        self.0.iter_mut().zip(links).for_each(|(producer, link)| producer.link = link);
+    }
+
     /// Lets all of them put as fast as answers come, and waits for the last answer.
     pub async fn run(&mut self, until: Until) -> Outcome<Puts> {
         self.run_at(Pace::Closed, until).await

@@ -111,10 +111,22 @@ impl Adapter for Kafka {
         })
     }
 
-    fn connect<'a>(&'a self, address: SocketAddr, load: &'a Load) -> BoxFuture<'a, Outcome<Box<dyn Link>>> {
+    fn settings(&self, _load: &Load) -> &'static [&'static str] {
+        &["linger.ms=0", "linger.ms=1", "linger.ms=5"]
+    }
+
+    fn connect<'a>(
+        &'a self,
+        address: SocketAddr,
+        load: &'a Load,
+        setting: Option<&'a str>,
+    ) -> BoxFuture<'a, Outcome<Box<dyn Link>>> {
         Box::pin(async move {
             let mut config = client(address);
             config.set("acks", "all").set("enable.idempotence", "true").set("linger.ms", linger(load));
+            if let Some((name, value)) = setting.and_then(|setting| setting.split_once('=')) {
+                config.set(name, value);
+            }
             let producer = config.create_with_context(Reports).map_err(failed("connecting"))?;
             let link = KafkaLink { producer, values: BareValues::new(load.shape), flights: Flights::default() };
             Ok(Box::new(link) as Box<dyn Link>)
@@ -131,7 +143,11 @@ impl Adapter for Kafka {
         Box::pin(async move {
             let mut hearing = Vec::new();
             for (number, intake) in intakes.iter().enumerate() {
-                hearing.push(consume(at.address, plan, number, intake).await?);
+                let places: Vec<_> = plan.load.places().collect();
+                // A client handles one message at a time, so slow handlers need a client per partition.
+                for places in places.chunks(if intake.has_handler() { 1 } else { places.len().max(1) }) {
+                    hearing.push(consume(at.address, places, number, intake)?);
+                }
             }
             Ok(hearing)
         })
@@ -140,25 +156,21 @@ impl Adapter for Kafka {
     fn knobs(&self, durability: Durability) -> Vec<[String; 3]> {
         let knob = |name: &str, value: &str, why: &str| [name.to_owned(), value.to_owned(), why.to_owned()];
         let flush = match durability {
-            Durability::Sync => knob(
-                "flush.messages",
-                "1, of the topics",
-                "one sync an appended batch; Kafka's own documentation advises replication instead",
-            ),
-            Durability::Async => knob("flush.messages", "default (never)", "as it comes"),
+            Durability::Sync => knob("flush.messages", "1", "syncs every batch"),
+            Durability::Async => knob("flush.messages", "default (never)", "default"),
         };
         vec![
             flush,
             knob("acks, enable.idempotence", "all, true", "defaults of its own Java client; keeps the order"),
-            knob("linger.ms", "0 where a put has one message, else 5", "0 for latency, 5 is the default for throughput"),
-            knob("consumer", "one client for all partitions", "a fetch brings many partitions"),
+            knob("linger.ms", "best of 0, 1 and 5", "outside `headline`: 0 for single messages, otherwise 5"),
+            knob("consumer", "one client for all partitions", "one per partition with slow handlers"),
             knob(
                 "enable.auto.offset.store",
                 "false: stored once a message was handled, committed every 100 ms",
-                "librdkafka's documented way to deliver at least once; a request a batch would cost more",
+                "librdkafka's documented way to deliver at least once",
             ),
             knob("fetch.queue.backoff.ms", "5", "default 1,000 makes a full client queue wait for a second"),
-            knob("heap, collector", "-Xms1G -Xmx1G, G1 with 20 ms", "its start script's"),
+            knob("heap, collector", "-Xms1G -Xmx1G, G1 with 20 ms", "as in its start script"),
         ]
     }
 }
@@ -300,7 +312,7 @@ fn poll_all(consumer: &BaseConsumer, intake: &Intake, runtime: &Handle, stop: &A
         }
         let arrival = intake.now_ns();
         let until = Instant::now() + PATIENCE;
-        tokio_wait(runtime, intake, stop);
+        tokio_wait(runtime, intake.welcome(), stop);
         let (mut new, mut count) = (0, 0);
         while let Some(message) = next {
             let message = match message {
@@ -315,6 +327,9 @@ fn poll_all(consumer: &BaseConsumer, intake: &Intake, runtime: &Handle, stop: &A
             count += 1;
             next = if count < TOGETHER && Instant::now() < until { consumer.poll(Duration::ZERO) } else { None };
         }
+        if intake.has_handler() {
+            tokio_wait(runtime, intake.handle(new), stop);
+        }
         for ((topic, partition), offset) in behind.drain() {
             consumer.store_offset(&topic, partition, offset).map_err(failed("storing a position"))?;
         }
@@ -324,9 +339,9 @@ fn poll_all(consumer: &BaseConsumer, intake: &Intake, runtime: &Handle, stop: &A
 }
 
 /// A subscriber that is slow, or does not answer at all before it is stopped.
-fn tokio_wait(runtime: &Handle, intake: &Intake, stop: &AtomicBool) {
+fn tokio_wait(runtime: &Handle, ready: impl Future<Output = ()>, stop: &AtomicBool) {
     runtime.block_on(async {
-        let mut ready = std::pin::pin!(intake.welcome());
+        let mut ready = std::pin::pin!(ready);
         while !stop.load(Ordering::Acquire) {
             if tokio::time::timeout(Duration::from_millis(50), &mut ready).await.is_ok() {
                 return;
@@ -342,15 +357,15 @@ fn note(behind: &mut HashMap<(String, i32), i64>, topic: &str, partition: i32, o
     }
 }
 
-/// Subscribes to everything, as the subscriber with this number.
-async fn consume(address: SocketAddr, plan: &Plan, number: usize, intake: &Arc<Intake>) -> Outcome<Hearing> {
+/// Subscribes to these queues and partitions, as the subscriber with this number.
+fn consume(address: SocketAddr, places: &[(u16, u16)], number: usize, intake: &Arc<Intake>) -> Outcome<Hearing> {
     let mut config = client(address);
     config.set("group.id", format!("receiver{number}")).set("auto.offset.reset", "earliest");
     config.set("enable.auto.offset.store", "false").set("enable.auto.commit", "true");
     config.set("auto.commit.interval.ms", "100").set("fetch.queue.backoff.ms", "5");
     let consumer: BaseConsumer = config.create().map_err(failed("connecting"))?;
     let mut all = TopicPartitionList::new();
-    for (queue, partition) in plan.load.places() {
+    for &(queue, partition) in places {
         all.add_partition_offset(&queue_name(queue), i32::from(partition), Offset::Stored).map_err(failed("assigning"))?;
     }
     Ok(Box::new(Polling::start(consumer, all, Arc::clone(intake))) as Hearing)

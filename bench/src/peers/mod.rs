@@ -51,8 +51,18 @@ trait Adapter: Debug + Send + Sync {
     /// Waits until it serves, and makes what the plan needs, unless it is there.
     fn set_up<'a>(&'a self, at: &'a Site, plan: &'a Plan) -> BoxFuture<'a, Outcome<()>>;
 
-    /// Connects a producer.
-    fn connect<'a>(&'a self, address: SocketAddr, load: &'a Load) -> BoxFuture<'a, Outcome<Box<dyn Link>>>;
+    /// Producer settings to choose from.
+    fn settings(&self, _load: &Load) -> &'static [&'static str] {
+        &[]
+    }
+
+    /// Connects a producer, with one of its settings or the default.
+    fn connect<'a>(
+        &'a self,
+        address: SocketAddr,
+        load: &'a Load,
+        setting: Option<&'a str>,
+    ) -> BoxFuture<'a, Outcome<Box<dyn Link>>>;
 
     /// Lets every subscriber listen to everything.
     fn listen<'a>(
@@ -138,7 +148,7 @@ impl Peer {
         for knob in adapter.knobs(Durability::Async) {
             if !knobs.contains(&knob) {
                 let [name, value, why] = knob;
-                knobs.insert(1, [format!("{name}, page-cache class"), value, why]);
+                knobs.insert(1, [format!("{name}, async"), value, why]);
             }
         }
         let client = match self {
@@ -160,7 +170,10 @@ impl Peer {
                 return version.trim().trim_start_matches('v').to_owned();
             }
             Self::RabbitMq => ("debian/usr/lib/rabbitmq/lib", "rabbitmq_server-", ""),
-            Self::Redis => ("versions", "redis-server-", ""),
+            Self::Redis => match std::fs::read_to_string(places.installed.join("redis.done")) {
+                Ok(version) => return version.trim().to_owned(),
+                Err(_) => ("versions", "redis-server-", ""),
+            },
             Self::RocketMq => ("rocketmq", "rocketmq-broker-", ".jar"),
         };
         let names = std::fs::read_dir(places.installed.join(folder)).into_iter().flatten();
@@ -222,8 +235,12 @@ fn run(adapter: &dyn Adapter, site: &Site) -> Outcome<Running> {
     })
 }
 
-pub(crate) async fn connect(peer: Peer, running: &Running, load: &Load) -> Outcome<Box<dyn Link>> {
-    peer.adapter()?.connect(running.address, load).await
+pub(crate) fn settings(peer: Peer, load: &Load) -> Outcome<&'static [&'static str]> {
+    Ok(peer.adapter()?.settings(load))
+}
+
+pub(crate) async fn connect(peer: Peer, running: &Running, load: &Load, setting: Option<&str>) -> Outcome<Box<dyn Link>> {
+    peer.adapter()?.connect(running.address, load, setting).await
 }
 
 /// Ends all processes of a peer as a crash would, or in order, calls `between`, starts them again on the same data and returns at once.

@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use async_nats::jetstream::consumer::{AckPolicy, DeliverPolicy, push};
 use async_nats::jetstream::{self, Context, stream};
-use async_nats::{Client, ConnectOptions};
+use async_nats::{Client, ConnectOptions, HeaderMap, header};
 use bytes::Bytes;
-use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, try_join_all};
+use futures_util::{FutureExt, StreamExt};
 use tokio::task::JoinSet;
 
 use super::{Adapter, Hearing, Site};
@@ -29,6 +29,7 @@ const PENDING_BYTES: usize = 32 << 20;
 const MAX_PENDING: usize = 8192;
 /// Messages that are acknowledged together, if they are here already.
 const TOGETHER: usize = 512;
+const ONE_BY_ONE: &str = "asynchronous publish";
 
 fn failed<E: std::fmt::Display>(doing: &'static str) -> impl Fn(E) -> Failure {
     move |error| Failure::Side(format!("NATS, {doing}: {error}"))
@@ -78,7 +79,12 @@ impl Adapter for Nats {
             let context = jetstream::new(first_client(at.address).await?);
             for (queue, partition) in plan.load.places() {
                 let name = name(queue, partition);
-                let config = stream::Config { subjects: vec![name.clone()], name, ..stream::Config::default() };
+                let config = stream::Config {
+                    subjects: vec![name.clone()],
+                    name,
+                    allow_atomic_publish: true,
+                    ..stream::Config::default()
+                };
                 // It may say that it is not ready yet for a moment.
                 let deadline = Instant::now() + PATIENCE;
                 while let Err(error) = context.get_or_create_stream(config.clone()).await {
@@ -92,13 +98,31 @@ impl Adapter for Nats {
         })
     }
 
-    fn connect<'a>(&'a self, address: SocketAddr, load: &'a Load) -> BoxFuture<'a, Outcome<Box<dyn Link>>> {
+    fn settings(&self, load: &Load) -> &'static [&'static str] {
+        if load.shape.messages > 1 { &["atomic batch", ONE_BY_ONE] } else { &[] }
+    }
+
+    fn connect<'a>(
+        &'a self,
+        address: SocketAddr,
+        load: &'a Load,
+        setting: Option<&'a str>,
+    ) -> BoxFuture<'a, Outcome<Box<dyn Link>>> {
         Box::pin(async move {
             let client = client(address).await?;
-            let context =
-                jetstream::context::ContextBuilder::new().ack_timeout(PATIENCE).backpressure_on_inflight(false).build(client);
-            let link: Box<dyn Link> =
-                Box::new(NatsLink { context, values: BareValues::new(load.shape), flights: Flights::default() });
+            let context = jetstream::context::ContextBuilder::new()
+                .timeout(PATIENCE)
+                .ack_timeout(PATIENCE)
+                .backpressure_on_inflight(true)
+                .build(client.clone());
+            let is_batched = load.shape.messages > 1 && setting != Some(ONE_BY_ONE);
+            let link: Box<dyn Link> = Box::new(NatsLink {
+                client,
+                context,
+                is_batched,
+                values: BareValues::new(load.shape),
+                flights: Flights::default(),
+            });
             Ok(link)
         })
     }
@@ -122,29 +146,19 @@ impl Adapter for Nats {
     fn knobs(&self, durability: Durability) -> Vec<[String; 3]> {
         let knob = |name: &str, value: &str, why: &str| [name.to_owned(), value.to_owned(), why.to_owned()];
         let sync = match durability {
-            Durability::Sync => {
-                knob("sync_interval", "always", "the documented way to have each message synced before its acknowledgement")
-            }
-            Durability::Async => knob("sync_interval", "2m (default)", "as it comes"),
+            Durability::Sync => knob("sync_interval", "always", "syncs before it acknowledges"),
+            Durability::Async => knob("sync_interval", "2m (default)", "default"),
         };
         vec![
             sync,
+            knob("streams", "one per partition, file storage, one replica", "partitions do not wait for each other"),
             knob(
-                "streams",
-                "one a partition, file storage, one replica",
-                "each has a file and a lock of its own, so partitions do not wait for each other",
+                "publish",
+                "best of atomic batches and asynchronous publish, with backpressure",
+                "outside `headline`: atomic batches, which share a sync",
             ),
-            knob("publish", "asynchronous, one acknowledgement a message", "the documented way to publish much"),
-            knob(
-                "consumer",
-                "push, acknowledgement of all up to a message",
-                "documented for batches: an acknowledgement for up to 512 messages that came together",
-            ),
-            knob(
-                "max_pending",
-                "1 GB",
-                "by default it cuts off a consumer that has 64 MB on their way, and delivers what is lost with that minutes later",
-            ),
+            knob("consumer", "push, AckAll", "one acknowledgement covers up to 512 messages"),
+            knob("max_pending", "1 GB", "the default disconnects a consumer with 64 MB in flight"),
             knob("max_ack_pending", "up to 8,192 messages or 32 MiB", "default 1,000 holds up a fast consumer"),
         ]
     }
@@ -152,7 +166,9 @@ impl Adapter for Nats {
 
 #[derive(Debug)]
 struct NatsLink {
+    client: Client,
     context: Context,
+    is_batched: bool,
     values: BareValues,
     flights: Flights,
 }
@@ -162,9 +178,24 @@ impl Link for NatsLink {
         Box::pin(async move {
             let subject = async_nats::Subject::from(name(place.queue, place.partition));
             let mut answers = Vec::new();
-            for value in self.values.stamped(first) {
-                let sent = self.context.publish(subject.clone(), Bytes::copy_from_slice(value)).await;
-                answers.push(sent.map_err(failed("publishing"))?.into_future());
+            let values = self.values.stamped(first);
+            let (last, batch) = (values.len(), format!("{}-{}", first.producer, first.number));
+            for (sequence, value) in (1..).zip(values.map(Bytes::copy_from_slice)) {
+                let publish = if self.is_batched {
+                    let mut headers = HeaderMap::new();
+                    headers.insert(header::NATS_BATCH_ID, batch.as_str());
+                    headers.insert(header::NATS_BATCH_SEQUENCE, sequence.to_string());
+                    if sequence < last {
+                        self.client.publish_with_headers(subject.clone(), headers, value).await.map_err(failed("publishing"))?;
+                        continue;
+                    }
+                    headers.insert(header::NATS_BATCH_COMMIT, header::NATS_BATCH_COMMIT_FINAL);
+                    self.context.publish_with_headers(subject.clone(), headers, value).boxed()
+                } else {
+                    self.context.publish(subject.clone(), value).boxed()
+                };
+                // Under backpressure a publish waits until earlier acknowledgements have been polled.
+                answers.push(self.flights.during(publish).await.map_err(failed("publishing"))?.into_future());
             }
             let put = async move { try_join_all(answers).await.map(drop).map_err(failed("an acknowledgement of a put")) };
             self.flights.launch(Box::pin(put)).await;
@@ -184,6 +215,7 @@ async fn take_all(messages: push::Messages, intake: &Intake) -> Outcome<()> {
         let messages = messages.into_iter().collect::<Result<Vec<_>, _>>().map_err(failed("receiving"))?;
         intake.welcome().await;
         let new = intake.take(messages.iter().map(|message| &*message.payload), arrival);
+        intake.handle(new).await;
         if let Some(last) = messages.last() {
             last.ack().await.map_err(|error| Failure::Side(format!("NATS, acknowledging: {error}")))?;
         }

@@ -134,7 +134,12 @@ impl Adapter for RabbitMq {
         })
     }
 
-    fn connect<'a>(&'a self, address: SocketAddr, load: &'a Load) -> BoxFuture<'a, Outcome<Box<dyn Link>>> {
+    fn connect<'a>(
+        &'a self,
+        address: SocketAddr,
+        load: &'a Load,
+        _setting: Option<&'a str>,
+    ) -> BoxFuture<'a, Outcome<Box<dyn Link>>> {
         Box::pin(async move {
             let connection = connection(address).await?;
             let channel = connection.create_channel().await.map_err(failed("opening a channel"))?;

@@ -26,6 +26,7 @@ const READ_BYTES: usize = 1 << 20;
 const MAX_READ: usize = 1000;
 /// Pipelines that a client may have queued.
 const QUEUED: usize = 1 << 16;
+const TRANSACTION: &str = "MULTI/EXEC";
 
 fn failed(doing: &'static str) -> impl Fn(RedisError) -> Failure {
     move |error| Failure::Side(format!("Redis, {doing}: {error}"))
@@ -70,7 +71,8 @@ impl Adapter for Redis {
             Durability::Sync => "always",
             Durability::Async => "everysec",
         };
-        let mut command = Command::new(at.installed.join("debian/usr/bin/redis-server"));
+        let recent = Some(at.installed.join("redis/bin/redis-server")).filter(|program| program.exists());
+        let mut command = Command::new(recent.unwrap_or_else(|| at.installed.join("debian/usr/bin/redis-server")));
         command.env("LD_LIBRARY_PATH", at.installed.join("debian/usr/lib/x86_64-linux-gnu"));
         command.current_dir(&at.data).args(["--bind", "127.0.0.1", "--port"]).arg(at.address.port().to_string());
         command.arg("--dir").arg(&at.data).args(["--appendonly", "yes", "--appendfsync", fsync]);
@@ -95,11 +97,24 @@ impl Adapter for Redis {
         })
     }
 
-    fn connect<'a>(&'a self, address: SocketAddr, load: &'a Load) -> BoxFuture<'a, Outcome<Box<dyn Link>>> {
+    fn settings(&self, load: &Load) -> &'static [&'static str] {
+        if load.shape.messages > 1 { &["pipeline", TRANSACTION] } else { &[] }
+    }
+
+    fn connect<'a>(
+        &'a self,
+        address: SocketAddr,
+        load: &'a Load,
+        setting: Option<&'a str>,
+    ) -> BoxFuture<'a, Outcome<Box<dyn Link>>> {
         Box::pin(async move {
             let connection = connection(address).await?;
-            let link: Box<dyn Link> =
-                Box::new(RedisLink { connection, values: BareValues::new(load.shape), flights: Flights::default() });
+            let link: Box<dyn Link> = Box::new(RedisLink {
+                connection,
+                is_atomic: setting == Some(TRANSACTION),
+                values: BareValues::new(load.shape),
+                flights: Flights::default(),
+            });
             Ok(link)
         })
     }
@@ -123,22 +138,20 @@ impl Adapter for Redis {
     fn knobs(&self, durability: Durability) -> Vec<[String; 3]> {
         let knob = |name: &str, value: &str, why: &str| [name.to_owned(), value.to_owned(), why.to_owned()];
         let fsync = match durability {
-            Durability::Sync => {
-                knob("appendfsync", "always", "the documented way to have each turn of its loop synced before its answers")
-            }
+            Durability::Sync => knob("appendfsync", "always", "syncs before it replies"),
             Durability::Async => knob("appendfsync", "everysec", "default"),
         };
         vec![
             fsync,
             knob("save", "none", "the append-only file is enough, snapshots would only cost"),
-            knob("auto-aof-rewrite-percentage", "0", "no rewrite of the whole file beside a measurement; in its favour"),
-            knob("XADD", "pipelined, a pipeline a put", "documented"),
+            knob("auto-aof-rewrite-percentage", "0", "no log rewrite during a measurement"),
+            knob("XADD", "best of a pipeline and MULTI/EXEC per put", "outside `headline`: a pipeline"),
             knob(
                 "XREADGROUP",
-                "COUNT up to 1,000 or 1 MiB, BLOCK 0, a connection a partition",
+                "COUNT up to 1,000 or 1 MiB, BLOCK 0, one connection per partition",
                 "a blocking read holds its connection",
             ),
-            knob("XACK", "one for all that a read gave", "takes many ids"),
+            knob("XACK", "one per read", "takes many ids"),
         ]
     }
 }
@@ -146,6 +159,7 @@ impl Adapter for Redis {
 #[derive(Debug)]
 struct RedisLink {
     connection: MultiplexedConnection,
+    is_atomic: bool,
     values: BareValues,
     flights: Flights,
 }
@@ -155,6 +169,9 @@ impl Link for RedisLink {
         Box::pin(async move {
             let key = key(place.queue, place.partition);
             let mut puts = Pipeline::new();
+            if self.is_atomic {
+                puts.atomic();
+            }
             for value in self.values.stamped(first) {
                 puts.cmd("XADD").arg(&key).arg("*").arg("v").arg(value).ignore();
             }
@@ -200,6 +217,7 @@ impl Reader {
             let arrival = intake.now_ns();
             intake.welcome().await;
             came = Came::read(answer, intake, arrival)?;
+            intake.handle(came.new).await;
         }
     }
 }

@@ -104,7 +104,12 @@ impl Adapter for RocketMq {
         })
     }
 
-    fn connect<'a>(&'a self, address: SocketAddr, load: &'a Load) -> BoxFuture<'a, Outcome<Box<dyn Link>>> {
+    fn connect<'a>(
+        &'a self,
+        address: SocketAddr,
+        load: &'a Load,
+        _setting: Option<&'a str>,
+    ) -> BoxFuture<'a, Outcome<Box<dyn Link>>> {
         Box::pin(async move {
             let link = FrameLink::connect(address, Arc::new(BridgeDialect), load).await?;
             Ok(Box::new(link) as Box<dyn Link>)

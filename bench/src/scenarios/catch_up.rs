@@ -7,7 +7,7 @@ use serde_json::json;
 use super::flow::{Flow, PATIENCE};
 use super::rounds::Rounds;
 use super::{Bench, goals};
-use crate::driver::{Behaviour, Load, Pace, Standstills, Until};
+use crate::driver::{Behaviour, Load, Pace, Until};
 use crate::failure::{Failure, Outcome};
 use crate::messages::PutShape;
 use crate::report::{Bound, Figures, Goal, ScenarioReport};
@@ -67,7 +67,6 @@ async fn measure(bench: &Bench, side: Side) -> Outcome<Figures> {
 
     let mut singles = live.producers_from(PRODUCERS, &load(PRODUCERS, SINGLE)).await?;
     drop(fresh.ages());
-    let standstills = Standstills::watch(live.clock())?;
     let baseline = singles.run_at(Pace::Open(RATE), Until::Time(Instant::now() + bench.time)).await?;
     fresh.wait_taken(backlog.messages + baseline.messages, PATIENCE).await?;
     let mut calm = fresh.ages();
@@ -85,9 +84,6 @@ async fn measure(bench: &Bench, side: Side) -> Outcome<Figures> {
         intake.wait_taken(held + during, PATIENCE).await?;
     }
     let mut busy = fresh.ages();
-    let still = standstills.end()?;
-    calm.leave_out(&still);
-    busy.leave_out(&still);
     let bytes = (held * SINGLE.value_bytes as u64) as f64;
     let ratio = busy.percentile_us(99.0).zip(calm.percentile_us(99.0)).map(|(busy, calm)| busy / calm);
     let used = live.running.usage()?;

@@ -1,9 +1,8 @@
 //! A flow of messages through one side: put, stored, pushed or fetched, acknowledged by the consumers.
 
-use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use crate::driver::{Ages, Latencies, Load, Pace, Producers, Puts, Standstills, Until};
+use crate::driver::{Ages, Latencies, Load, Pace, Producers, Puts, Until};
 use crate::failure::{Failure, Outcome};
 use crate::report::Figures;
 use crate::scenarios::Bench;
@@ -90,7 +89,7 @@ pub(super) async fn measure(side: Side, bench: &Bench, flow: &Flow) -> Outcome<F
 
 /// Warms up a side that runs, then measures the flow through it.
 pub(super) async fn measure_running(live: &mut Live, producers: &mut Producers, bench: &Bench, flow: &Flow) -> Outcome<Figures> {
-    let before = live.intakes.first().map_or(0, |intake| intake.taken());
+    let before = live.taken();
     let warm = producers.run_at(flow.pace, flow.until(bench, bench.warm_up)).await;
     let before = before + live.explained(warm)?.messages;
     wait_all_taken(live, before).await?;
@@ -110,7 +109,6 @@ pub(super) async fn steady(
     }
     let clock = live.clock();
     let written = disk_written(&bench.places.data);
-    let standstills = Standstills::watch(clock)?;
     let (began, busy) = (clock.now_ns(), Busy::now(&mut live.running)?);
     let puts = producers.run_at(flow.pace, flow.until(bench, bench.time)).await;
     let puts = live.explained(puts)?;
@@ -118,15 +116,10 @@ pub(super) async fn steady(
     let drained = wait_all_taken(live, before + puts.messages).await;
     live.running.check()?;
     drained?;
+    let ended = live.acknowledged_ns().await?;
     let used = Busy::now(&mut live.running)?.since(busy);
-    let ended = live.intakes.iter().map(|intake| intake.answered_ns()).max().unwrap_or(0);
-    let still = match flow.pace {
-        Pace::Open(_) => standstills.end()?,
-        // Puts that wait for answers wait for the machine, too.
-        Pace::Closed => Vec::new(),
-    };
     let written = disk_written(&bench.places.data).zip(written).map(|(now, before)| now.saturating_sub(before));
-    figures(live, puts, used, written, &Times { began, acknowledged, ended, still })
+    figures(live, puts, used, written, &Times { began, acknowledged, ended })
 }
 
 /// Waits until every subscriber has acknowledged so many messages.
@@ -143,8 +136,6 @@ struct Times {
     began: u64,
     acknowledged: u64,
     ended: u64,
-    /// What was under way while the machine stood still is left out where puts come by a schedule.
-    still: Vec<Range<u64>>,
 }
 
 fn figures(live: &Live, mut puts: Puts, used: Busy, written: Option<u64>, times: &Times) -> Outcome<Figures> {
@@ -158,9 +149,6 @@ fn figures(live: &Live, mut puts: Puts, used: Busy, written: Option<u64>, times:
         ages.extend(intake.ages());
     }
     let puts_made = puts.latencies.len() as f64;
-    puts.latencies.leave_out(&times.still);
-    ages.leave_out(&times.still);
-    let stood_still: f64 = times.still.iter().map(|time| seconds(time.start, time.end)).sum();
     let repeated: u64 = live.intakes.iter().map(|intake| intake.repeated()).sum();
     Ok(Figures::default()
         .with("msgs/s", messages / whole)
@@ -178,7 +166,8 @@ fn figures(live: &Live, mut puts: Puts, used: Busy, written: Option<u64>, times:
         .maybe("written/byte", written.map(|written| written as f64 / puts.bytes as f64))
         .with("read/byte", used.side.disk_read_bytes as f64 / puts.bytes as f64)
         .with("RSS MiB", used.side.resident_bytes as f64 / f64::from(1 << 20))
-        .with("left out %", stood_still / whole * 100.0)
+        // Nothing is filtered; the field remains for readers of the JSON.
+        .with("left out %", 0.0)
         .with("drain s", seconds(times.acknowledged, times.ended))
         .with("messages", messages)
         .with("repeated", repeated as f64))

@@ -11,6 +11,7 @@ mod goals;
 mod growth;
 mod handlers;
 mod hbase;
+mod headline;
 mod idle;
 mod push_latency;
 mod put_latency;
@@ -18,6 +19,7 @@ mod restart;
 mod restart_peers;
 mod rounds;
 mod slow_subscriber;
+mod soak;
 mod syncs;
 mod throughput;
 
@@ -27,6 +29,8 @@ use std::time::Duration;
 use clap::ValueEnum;
 
 pub use self::handlers::run_handlers;
+pub use self::headline::run_headline;
+pub use self::soak::run_soak;
 use crate::failure::Outcome;
 use crate::report::ScenarioReport;
 use crate::sides::Places;

@@ -65,7 +65,7 @@ async fn filled(bench: &Bench, peer: Peer, plan: &Plan) -> Outcome<Running> {
 async fn connect(peer: Peer, running: &Running, load: &Load, clock: Clock) -> Outcome<Producers> {
     let mut links = Vec::new();
     for _ in 0..load.producers {
-        links.push(peers::connect(peer, running, load).await?);
+        links.push(peers::connect(peer, running, load, None).await?);
     }
     Ok(Producers::over(links, 0, load, clock))
 }

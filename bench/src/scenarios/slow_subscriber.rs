@@ -7,7 +7,7 @@ use serde_json::json;
 use super::Bench;
 use super::flow::{Flow, PATIENCE};
 use super::rounds::Rounds;
-use crate::driver::{Behaviour, Latencies, Load, Pace, Standstills, Until};
+use crate::driver::{Behaviour, Latencies, Load, Pace, Until};
 use crate::failure::Outcome;
 use crate::messages::PutShape;
 use crate::report::{Bound, Figures, Goal, ScenarioReport};
@@ -79,7 +79,6 @@ async fn others(bench: &Bench, side: Side, behaviours: &[Behaviour]) -> Outcome<
         intake.wait_taken(messages, PATIENCE).await?;
         drop(intake.ages());
     }
-    let standstills = Standstills::watch(live.clock())?;
     let puts = producers.run_at(flow.pace, flow.until(bench, bench.time)).await;
     messages += live.explained(puts)?.messages;
     let mut ages = Latencies::default();
@@ -87,7 +86,6 @@ async fn others(bench: &Bench, side: Side, behaviours: &[Behaviour]) -> Outcome<
         intake.wait_taken(messages, PATIENCE).await?;
         ages.extend(intake.ages());
     }
-    ages.leave_out(&standstills.end()?);
     live.running.check()?;
     Ok((ages, live.running.usage()?.resident_bytes as f64 / f64::from(1 << 20)))
 }

@@ -1,6 +1,7 @@
 //! A side with subscribers that listen to it, whatever its client is.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{Places, Running, Setup, Side, calm, sdk};
 use crate::driver::{Ages, Clock, FrameLink, Intake, Link, Load, Producers, Receiver};
@@ -41,13 +42,18 @@ pub struct Live {
 
 impl Live {
     pub async fn start(side: Side, places: &Places, plan: &Plan) -> Outcome<Self> {
+        Self::start_with_handler(side, places, plan, None).await
+    }
+
+    /// `handler` is the time per message. The consumers of the SDK, Kafka, NATS and Redis support it.
+    pub(crate) async fn start_with_handler(side: Side, places: &Places, plan: &Plan, handler: Option<Duration>) -> Outcome<Self> {
         calm::disk(&places.data)?;
         if plan.ages == Ages::Every {
             calm::memory().await;
         }
         let clock = Clock::start();
         let (producers, partitions) = (plan.load.producers as usize, usize::from(plan.load.all_partitions()));
-        let intake = || Arc::new(Intake::new(Ledger::new(producers, partitions), clock, plan.ages));
+        let intake = || Arc::new(Intake::new(Ledger::new(producers, partitions), clock, plan.ages).with_handler(handler));
         let intakes: Vec<_> = std::iter::repeat_with(intake).take(plan.subscribers).collect();
         let mut setup = Setup {
             durability: plan.durability,
@@ -99,14 +105,37 @@ impl Live {
 
     /// Connects the producers of a load beside others: theirs are the numbers from `first`.
     pub async fn producers_from(&self, first: u32, load: &Load) -> Outcome<Producers> {
+        Ok(Producers::over(self.links(load, None).await?, first, load, self.clock))
+    }
+
+    /// Messages that the first subscriber has acknowledged.
+    pub(crate) fn taken(&self) -> u64 {
+        self.intakes.first().map_or(0, |intake| intake.taken())
+    }
+
+    /// When the last message was acknowledged. A listener returns before the SDK replies, so for the SDK the broker is asked.
+    pub(crate) async fn acknowledged_ns(&self) -> Outcome<u64> {
+        if self.side == Side::Sdk {
+            sdk::wait_acknowledged(self.running.address).await?;
+            return Ok(self.clock.now_ns());
+        }
+        Ok(self.intakes.iter().map(|intake| intake.answered_ns()).max().unwrap_or(0))
+    }
+
+    /// The producer settings that are worth comparing. HQueue always runs with its defaults.
+    pub(crate) fn settings(&self, load: &Load) -> Outcome<&'static [&'static str]> {
+        if let Side::Peer(peer) = self.side { peers::settings(peer, load) } else { Ok(&[]) }
+    }
+
+    pub(crate) async fn links(&self, load: &Load, setting: Option<&'static str>) -> Outcome<Vec<Box<dyn Link>>> {
         let mut links: Vec<Box<dyn Link>> = Vec::new();
         for _ in 0..load.producers {
             links.push(match self.side {
-                Side::Peer(peer) => peers::connect(peer, &self.running, load).await?,
+                Side::Peer(peer) => peers::connect(peer, &self.running, load, setting).await?,
                 Side::Sdk => sdk::connect(self.running.address, load).await?,
                 side => Box::new(FrameLink::connect(self.running.address, side.dialect(), load).await?),
             });
         }
-        Ok(Producers::over(links, first, load, self.clock))
+        Ok(links)
     }
 }

@@ -2,14 +2,18 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use hqueue::{HQueue, Listeners, Message, NewMessage, Position, Producer, ProducerOptions, Queue, Subscription, Target};
+use hqueue::{
+    BatchError, BatchListener, HQueue, Listeners, Message, NewMessage, Position, Producer, ProducerOptions, Queue, Subscription,
+    Target,
+};
 use tokio::task::JoinSet;
 
 use super::queue_name;
-use crate::driver::{Flights, Intake, Link, Load, Place};
+use crate::driver::{Admin, Flights, Intake, Link, Load, Place};
 use crate::failure::{Failure, Outcome};
 use crate::messages::{BareValues, Stamp};
 use crate::peers::Hearing;
@@ -70,18 +74,36 @@ impl Link for SdkLink {
     }
 }
 
+#[derive(Debug)]
+struct Listener(Arc<Intake>);
+
+impl BatchListener for Listener {
+    async fn consume_batch(&self, messages: &[Message]) -> Result<(), BatchError> {
+        let new = self.0.take(messages.iter().map(|message| &*message.value), self.0.now_ns());
+        self.0.handle(new).await;
+        self.0.acknowledged(new);
+        Ok(())
+    }
+}
+
+/// Waits until the broker reports no lag.
+pub(super) async fn wait_acknowledged(broker: SocketAddr) -> Outcome<()> {
+    let (mut admin, deadline) = (Admin::connect(broker).await?, Instant::now() + Duration::from_secs(60));
+    while admin.lag().await? > 0 {
+        if Instant::now() > deadline {
+            return Err(Failure::Invalid("consumed messages were not acknowledged".to_owned()));
+        }
+    }
+    Ok(())
+}
+
 /// Subscribes to everything, as the subscriber with this number.
 pub(super) async fn consume(broker: SocketAddr, load: &Load, number: usize, intake: &Arc<Intake>) -> Outcome<Hearing> {
     let hqueue = HQueue::connect(&format!("hqueue://{broker}")).await.map_err(failed("connecting"))?;
     let mut tasks = JoinSet::new();
     for queue in 0..load.queues {
         let queue = hqueue.queue(&queue_name(queue)).map_err(failed("opening a queue"))?;
-        let intake = Arc::clone(intake);
-        let listener = move |messages: &[Message]| {
-            let new = intake.take(messages.iter().map(|message| &*message.value), intake.now_ns());
-            intake.acknowledged(new);
-            Ok(())
-        };
+        let listener = Listener(Arc::clone(intake));
         let wanted = Subscription::new(format!("receiver{number}")).from(Position::Earliest);
         let mut subscriber = queue.create_subscriber(wanted, Listeners::batch(listener));
         subscriber.start().await.map_err(failed("subscribing"))?;

@@ -1,0 +1,80 @@
+//! Warms a side up until it stops getting faster, and finds its best producer setting.
+
+use std::time::{Duration, Instant};
+
+use crate::driver::{Pace, Producers};
+use crate::failure::Outcome;
+use crate::peers::Peer;
+use crate::scenarios::Bench;
+use crate::scenarios::flow::{Flow, wait_all_taken};
+use crate::sides::{Live, Side};
+
+const WINDOW: Duration = Duration::from_millis(1500);
+/// A JIT compiler improves in steps, and the pause between two steps looks stable.
+const MIN_JIT_TIME: Duration = Duration::from_secs(18);
+const MAX_TIME: Duration = Duration::from_secs(60);
+/// A window that beats all earlier ones by this factor shows that the side is still warming up.
+const IMPROVEMENT: f64 = 1.1;
+
+/// A side under a load that is not measured yet.
+#[derive(Debug)]
+pub(super) struct WarmUp<'a> {
+    pub(super) live: &'a mut Live,
+    pub(super) producers: &'a mut Producers,
+    pub(super) bench: &'a Bench,
+    pub(super) flow: &'a Flow,
+}
+
+impl WarmUp<'_> {
+    pub(super) async fn until_stable(&mut self, side: Side) -> Outcome<()> {
+        let has_jit = matches!(side, Side::Peer(Peer::Kafka | Peer::RocketMq | Peer::RabbitMq)) && self.bench.puts.is_none();
+        let (began, is_cold, mut best) = (Instant::now(), self.live.taken() == 0, 0.0);
+        loop {
+            let score = self.score().await?;
+            let is_young = has_jit && is_cold && began.elapsed() < MIN_JIT_TIME;
+            if (score <= best * IMPROVEMENT && !is_young) || began.elapsed() >= MAX_TIME {
+                return Ok(());
+            }
+            best = score.max(best);
+        }
+    }
+
+    /// Tries each producer setting, keeps the best and returns its name. `None` if the side has no choice.
+    pub(super) async fn tune(&mut self) -> Outcome<Option<&'static str>> {
+        let mut scores = Vec::new();
+        for setting in self.live.settings(&self.flow.load)? {
+            self.switch_to(setting).await?;
+            scores.push((self.score().await?, *setting));
+        }
+        let best = scores.into_iter().max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, setting)| setting);
+        if let Some(setting) = best {
+            self.switch_to(setting).await?;
+        }
+        Ok(best)
+    }
+
+    async fn switch_to(&mut self, setting: &'static str) -> Outcome<()> {
+        self.producers.relink(self.live.links(&self.flow.load, Some(setting)).await?);
+        // New clients fetch metadata on their first puts, which must not count against the setting.
+        self.run(WINDOW / 10).await.map(drop)
+    }
+
+    /// Higher is better: the rate of a closed loop, or the inverse of the median latency at a fixed rate.
+    async fn score(&mut self) -> Outcome<f64> {
+        let began = Instant::now();
+        let messages = self.run(WINDOW).await?;
+        let median = self.live.intakes.first().and_then(|intake| intake.ages().percentile_us(50.0));
+        Ok(match self.flow.pace {
+            Pace::Closed => messages as f64 / began.elapsed().as_secs_f64(),
+            Pace::Open(_) => median.map_or(0.0, f64::recip),
+        })
+    }
+
+    async fn run(&mut self, time: Duration) -> Outcome<u64> {
+        let before = self.live.taken();
+        let puts = self.producers.run_at(self.flow.pace, self.flow.until(self.bench, time)).await;
+        let messages = self.live.explained(puts)?.messages;
+        wait_all_taken(self.live, before + messages).await?;
+        Ok(messages)
+    }
+}
