@@ -101,7 +101,8 @@ impl ActiveSegment {
     }
 
     /// How many zeros follow a group that ends at `end`. Syncing a new file length waits for the file system's journal, so small
-    /// groups grow the file in larger steps, at most doubling it.
+    /// groups grow the file in larger steps, at most doubling it. `fallocate` does not help, because the first write to a reserved block
+    /// still changes the extents. For large groups, zeros cost more disk bandwidth than they save, even when written in the background.
     fn padding(&self, group: &Group, end: u64, segment_bytes: u64) -> u64 {
         if end < self.segment.file_len() || group.len() >= LARGE_GROUP {
             return self.page_rest(end);
