@@ -11,6 +11,7 @@ pub mod clock;
 #[cfg(any(test, feature = "testing"))]
 pub mod conformance;
 pub mod data_format;
+pub mod delayed;
 pub mod disk;
 pub mod expiry;
 pub mod file_queue;

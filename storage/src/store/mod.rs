@@ -23,6 +23,7 @@ use hqueue_protocol::stored::{PutBatch, StoredSlice, TopicTable};
 use uuid::Uuid;
 
 pub use self::error::StoreError;
+use crate::delayed::DelayTable;
 use crate::live_spec::FormerTtl;
 
 /// What a store has to know of a queue.
@@ -157,6 +158,16 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
     /// The size of the queue's files, or `None` if it has none on the local disk.
     fn disk_bytes(&self) -> Option<u64> {
         None
+    }
+
+    /// Where the queue keeps delayed messages, if the store supports them. Call it once per open queue.
+    fn delay_table(&self) -> Option<Arc<dyn DelayTable>> {
+        None
+    }
+
+    /// Makes acknowledged appends survive a power cut, whatever the [`Durability`]. Fails while a log waits to be reopened.
+    fn sync(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(std::future::ready(Ok(())))
     }
 
     /// New ids of the partition will be above `floor`.

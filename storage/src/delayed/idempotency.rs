@@ -1,0 +1,95 @@
+//! The idempotency keys of delayed puts. A key is written with its put, and outlives a release or cancellation until it expires.
+
+use std::collections::HashMap;
+
+use bytes::{Buf, Bytes};
+use futures_util::{StreamExt, stream};
+
+use super::handle::Handle;
+use super::rows::{NEVER, Rows, Update, get_position, put_position};
+use super::table::Change;
+use crate::store::StoreError;
+
+const CONCURRENT_LOOKUPS: usize = 8;
+const EXPIRED_PER_WRITE: usize = 1024;
+const VALUE_BYTES: usize = 32;
+
+/// The idempotency key of a delayed put.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PutKey {
+    hash: u128,
+    content: u64,
+    expires_ms: i64,
+}
+
+impl PutKey {
+    #[must_use]
+    pub const fn new(key_hash: u128, content_hash: u64, expires_ms: i64) -> Self {
+        Self { hash: key_hash, content: content_hash, expires_ms }
+    }
+}
+
+/// The stored keys that one group of puts refers to.
+#[derive(Debug, Default)]
+pub(super) struct KnownKeys(HashMap<u128, (PutKey, Handle)>);
+
+impl KnownKeys {
+    pub(super) async fn read(rows: &Rows, keys: Vec<PutKey>) -> Result<Self, StoreError> {
+        let lookup = |key: PutKey| async move { (key.hash, rows.get(by_hash(key.hash)).await) };
+        let mut lookups = stream::iter(keys).map(lookup).buffer_unordered(CONCURRENT_LOOKUPS);
+        let mut known = HashMap::new();
+        while let Some((hash, value)) = lookups.next().await {
+            if let Some(value) = value? {
+                known.insert(hash, decode(rows.partition(), hash, &value).ok_or_else(|| rows.damaged())?);
+            }
+        }
+        Ok(Self(known))
+    }
+
+    /// The earlier put with this key, and whether its content is the same.
+    pub(super) fn find(&self, key: PutKey, now_ms: i64) -> Option<(Handle, bool)> {
+        let (earlier, handle) = self.0.get(&key.hash)?;
+        (earlier.expires_ms >= now_ms).then_some((*handle, earlier.content == key.content))
+    }
+
+    pub(super) fn insert(&mut self, key: PutKey, handle: Handle, now_ms: i64, update: &mut Update) {
+        let key = PutKey { expires_ms: key.expires_ms.max(now_ms), ..key };
+        if let Some((expired, _)) = self.0.insert(key.hash, (key, handle)) {
+            update.changes.push(Change::delete(by_expiry(expired.expires_ms, key.hash), 0));
+        }
+        let mut value = [key.content.to_be_bytes(), key.expires_ms.to_be_bytes()].concat();
+        put_position(&mut value, handle);
+        update.changes.push(Change::put(by_hash(key.hash), value));
+        update.changes.push(Change::put(by_expiry(key.expires_ms, key.hash), Bytes::new()));
+        update.state.key_expiry_ms = update.state.key_expiry_ms.min(key.expires_ms);
+    }
+}
+
+/// Deletes some of the expired keys.
+pub(super) async fn expire(rows: &Rows, now_ms: i64, update: &mut Update) -> Result<(), StoreError> {
+    let from_ms = std::mem::replace(&mut update.state.key_expiry_ms, NEVER);
+    let found = rows.scan(by_expiry(from_ms, 0)..by_expiry(NEVER, 0), EXPIRED_PER_WRITE + 1).await?;
+    for (index, (key, _)) in found.into_iter().enumerate() {
+        let mut fields = key.get(1..).unwrap_or_default();
+        let (Ok(expires_ms), Ok(hash)) = (fields.try_get_i64(), fields.try_get_u128()) else { return Err(rows.damaged()) };
+        if expires_ms >= now_ms || index == EXPIRED_PER_WRITE {
+            update.state.key_expiry_ms = expires_ms;
+            break;
+        }
+        update.changes.extend([Change::delete(key, 0), Change::delete(by_hash(hash), VALUE_BYTES)]);
+    }
+    Ok(())
+}
+
+fn by_hash(hash: u128) -> Bytes {
+    [&b"k"[..], &hash.to_be_bytes()].concat().into()
+}
+
+fn by_expiry(expires_ms: i64, hash: u128) -> Bytes {
+    [&b"x"[..], &expires_ms.to_be_bytes(), &hash.to_be_bytes()].concat().into()
+}
+
+fn decode(partition: i16, hash: u128, mut value: &[u8]) -> Option<(PutKey, Handle)> {
+    let key = PutKey::new(hash, value.try_get_u64().ok()?, value.try_get_i64().ok()?);
+    Some((key, get_position(partition, &mut value)?))
+}

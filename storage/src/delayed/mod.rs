@@ -1,0 +1,19 @@
+//! Delayed messages: puts that are durable now and enter their partition when they are due.
+//!
+//! Each store provides a [`DelayTable`], an ordered map with atomic writes. A [`Schedule`] keeps one partition's puts in that table
+//! and releases each of them once. It has no task or clock of its own, and its memory does not depend on the number of puts.
+
+mod handle;
+mod idempotency;
+mod rows;
+mod schedule;
+mod stamp;
+mod table;
+
+pub use handle::{Handle, InvalidHandle};
+pub use idempotency::PutKey;
+pub use rows::{DelayedPut, Totals};
+pub(crate) use rows::{STATE_KEY, State};
+pub use schedule::{Cancellation, GROUP_BYTES, GROUP_PUTS, MAX_PUT_BYTES, NewPut, Rejection, Schedule, Scheduled};
+pub use stamp::HEADER;
+pub use table::{Change, DelayTable, Row, Value};

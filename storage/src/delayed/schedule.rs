@@ -1,0 +1,284 @@
+//! The delayed puts of one partition.
+//!
+//! A release has three durable steps: record an intent, append the messages, delete the puts together with the intent. If an intent
+//! is found, the partition is read from the position that it names, and only the messages that are not there stay pending.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::{PREFIX_LEN, PutBatch, StoredMessage, StoredSlice};
+
+use super::handle::Handle;
+use super::idempotency::{self, KnownKeys, PutKey};
+use super::rows::{DelayedPut, Intent, NEVER, Rows, State, Totals, Update};
+use super::stamp::{Appended, HEADER, stamp};
+use super::table::DelayTable;
+use crate::store::{IdRuns, QueueStore, StoreError};
+
+/// The largest delayed put in stored form. It has to fit into one journal block and one HBase cell.
+pub const MAX_PUT_BYTES: usize = 6 << 20;
+/// The most puts that are written or released together.
+pub const GROUP_PUTS: usize = 1024;
+/// The size limit of a group with more than one put.
+pub const GROUP_BYTES: usize = 1 << 20;
+
+/// Expired idempotency keys are collected for this long, to delete many at once.
+const KEY_SWEEP_MS: i64 = 5_000;
+
+/// A put to be scheduled.
+#[derive(Debug)]
+pub struct NewPut {
+    due_ms: i64,
+    batch: PutBatch,
+    key: Option<PutKey>,
+}
+
+impl NewPut {
+    /// A time in the past means now.
+    #[must_use]
+    pub const fn new(due_ms: i64, batch: PutBatch, key: Option<PutKey>) -> Self {
+        Self { due_ms, batch, key }
+    }
+
+    #[must_use]
+    pub fn byte_len(&self) -> usize {
+        self.batch.byte_len()
+    }
+}
+
+/// A durable put.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Scheduled {
+    pub handle: Handle,
+    /// The handle is that of an earlier put with the same idempotency key.
+    pub duplicate: bool,
+}
+
+/// Why one put of a group was not stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Rejection {
+    #[error("a delayed put needs at least one message, and all must be well-formed")]
+    Invalid,
+    #[error("a delayed put of {0} bytes is too large, the limit is {MAX_PUT_BYTES} bytes")]
+    TooLarge(usize),
+    #[error("the idempotency key was already used for a put with different content")]
+    KeyReused,
+    #[error("no room for a delayed put of {0} bytes")]
+    Full(u64),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Cancellation {
+    /// None of this many messages will enter the partition.
+    Cancelled(u32),
+    /// It is unknown, cancelled, or released at least in part.
+    NotPending,
+}
+
+/// Only the partition's owner may use it. Call [`load`](Self::load) and [`recover`](Self::recover) before the first operation and
+/// after any error. No method is cancel-safe.
+#[derive(Debug)]
+pub struct Schedule {
+    rows: Rows,
+    store: Arc<dyn QueueStore>,
+    state: State,
+    is_loaded: bool,
+    /// Set while the append of the current intent is known to have failed: the ids that it was given.
+    failed_append: Option<IdRuns>,
+}
+
+impl Schedule {
+    #[must_use]
+    pub fn new(table: Arc<dyn DelayTable>, store: Arc<dyn QueueStore>, partition: i16) -> Self {
+        Self { rows: Rows::new(table, partition), store, state: State::empty(partition), is_loaded: false, failed_append: None }
+    }
+
+    #[must_use]
+    pub const fn totals(&self) -> Totals {
+        self.state.totals
+    }
+
+    /// The earliest time at which [`release`](Self::release) has work to do.
+    #[must_use]
+    pub fn next_release_ms(&self) -> Option<i64> {
+        // Clocks are rounded down, so a put is only certain to be due once its millisecond has passed.
+        self.state.head.due_ms.min(self.state.key_expiry_ms.saturating_add(KEY_SWEEP_MS)).checked_add(1)
+    }
+
+    /// Reads the state unless it is known, and fences earlier owners. The caller then confirms that it still owns the partition.
+    pub async fn load(&mut self) -> Result<(), StoreError> {
+        if !self.is_loaded {
+            self.state = self.rows.load().await?;
+            self.is_loaded = true;
+        }
+        Ok(())
+    }
+
+    /// Resolves an interrupted release, if there is one. Messages that arrived before `expired_before_ms` have passed their TTL.
+    pub async fn recover(&mut self, expired_before_ms: i64) -> Result<(), StoreError> {
+        let Some(intent) = self.state.intent else { return Ok(()) };
+        if let Some(ids) = &self.failed_append {
+            self.rows.table().retract(self.rows.partition(), ids).await?;
+        }
+        // This fails until the log is reopened, which may bring a failed append to light.
+        self.store.sync().await?;
+        let puts = self.rows.puts(self.state.head, NEVER, intent.puts as usize).await?;
+        let appended = Appended::read(&*self.store, self.rows.partition(), intent).await?;
+        // Retention may have removed the evidence. It would have removed these messages too, so they count as released.
+        let is_past_retention = self.failed_append.is_none()
+            && (intent.at_ms <= expired_before_ms || appended.has_dropped)
+            && appended.unreadable >= puts.iter().map(|put| u64::from(put.messages)).sum();
+        let mut update = Update::of(State { intent: None, ..self.state });
+        for (put, body) in puts.iter().zip(self.rows.bodies(&puts).await?) {
+            let (mut rest, mut messages) = (Vec::new(), 0);
+            self.for_each_message(body, |message| {
+                if !is_past_retention && !message.header(HEADER).is_some_and(|stamp| appended.stamps.contains(stamp)) {
+                    rest.extend_from_slice(message.raw);
+                    messages += 1;
+                }
+            })?;
+            if messages == 0 {
+                update.remove(put);
+            } else if messages < put.messages {
+                update.replace(put, &DelayedPut { messages, bytes: to_u32(rest.len()), is_partial: true, ..put.clone() }, rest);
+            }
+        }
+        self.commit(update).await
+    }
+
+    /// Stores a group within [`GROUP_PUTS`] and [`GROUP_BYTES`] in one write. `admit` is asked for room for each new put.
+    pub async fn put(
+        &mut self,
+        puts: Vec<NewPut>,
+        now_ms: i64,
+        mut admit: impl FnMut(u64) -> bool + Send,
+    ) -> Result<Vec<Result<Scheduled, Rejection>>, StoreError> {
+        let keys = puts.iter().filter_map(|put| put.key).collect();
+        let mut known = KnownKeys::read(&self.rows, keys).await?;
+        let mut update = Update::of(self.state);
+        // Following the clock keeps handles unique after a truncation or a restore.
+        update.state.next_sequence = self.state.next_sequence.max(now_ms.unsigned_abs() << 16);
+        let schedule = |NewPut { due_ms, batch, key }| {
+            if let Some(earlier) = key.and_then(|key| known.find(key, now_ms)) {
+                return repeat_of(earlier);
+            }
+            let handle = Handle { due_ms: due_ms.max(now_ms), sequence: update.state.next_sequence, ..self.state.head };
+            let topic = batch.messages().next().and_then(Result::ok).ok_or(Rejection::Invalid)?.topic.to_vec();
+            let body = stamp(&batch, handle).map_err(|_| Rejection::Invalid)?;
+            match body.len() {
+                bytes if bytes > MAX_PUT_BYTES => return Err(Rejection::TooLarge(bytes)),
+                bytes if !admit(bytes as u64) => return Err(Rejection::Full(bytes as u64)),
+                _ => update.state.next_sequence += 1,
+            }
+            let (messages, bytes) = (to_u32(batch.count()), to_u32(body.len()));
+            update.insert(&DelayedPut { handle, messages, bytes, topic, is_partial: false }, body);
+            if let Some(key) = key {
+                known.insert(key, handle, now_ms, &mut update);
+            }
+            Ok(Scheduled { handle, duplicate: false })
+        };
+        let results = puts.into_iter().map(schedule).collect();
+        if !update.changes.is_empty() {
+            self.commit(update).await?;
+        }
+        Ok(results)
+    }
+
+    /// What [`put`](Self::put) would return if `key` is in use. Stores nothing.
+    pub async fn lookup(&self, key: PutKey, now_ms: i64) -> Result<Option<Result<Scheduled, Rejection>>, StoreError> {
+        Ok(KnownKeys::read(&self.rows, vec![key]).await?.find(key, now_ms).map(repeat_of))
+    }
+
+    /// Cancels a group of puts in one write.
+    pub async fn cancel(&mut self, handles: &[Handle]) -> Result<Vec<Cancellation>, StoreError> {
+        let (mut update, mut results) = (Update::of(self.state), Vec::new());
+        for (index, handle) in handles.iter().enumerate() {
+            let is_repeat = handles.iter().take(index).any(|earlier| earlier == handle);
+            results.push(match self.rows.puts(*handle, handle.due_ms + 1, 1).await?.pop() {
+                Some(put) if put.handle == *handle && !put.is_partial && !is_repeat => {
+                    update.remove(&put);
+                    Cancellation::Cancelled(put.messages)
+                }
+                _ => Cancellation::NotPending,
+            });
+        }
+        if !update.changes.is_empty() {
+            self.commit(update).await?;
+        }
+        Ok(results)
+    }
+
+    /// The first `limit` puts that sort after `after`, which may belong to any partition.
+    pub async fn list(&self, after: Option<Handle>, limit: usize) -> Result<Vec<DelayedPut>, StoreError> {
+        let head = self.state.head;
+        self.rows.puts(after.map_or(head, |after| after.next_in(head.partition).max(head)), NEVER, limit).await
+    }
+
+    /// Appends the first due put, and further ones up to `max_bytes`, as one batch. Returns the number of messages.
+    pub async fn release(&mut self, now_ms: i64, max_bytes: usize) -> Result<usize, StoreError> {
+        let mut puts = self.rows.puts(self.state.head, now_ms, GROUP_PUTS).await?;
+        let mut room = max_bytes.min(GROUP_BYTES);
+        let fitting = puts.iter().map_while(|put| room.checked_sub(put.bytes as usize).map(|rest| room = rest)).count();
+        puts.truncate(fitting.max(1));
+        let messages = if puts.is_empty() { 0 } else { self.append(&puts, now_ms).await? };
+        let mut update = Update::of(State { intent: None, ..self.state });
+        puts.iter().for_each(|put| update.remove(put));
+        if update.state.totals.messages > 0 {
+            let last = puts.last().map(|put| put.handle);
+            update.state.head = self.list(last, 1).await?.pop().ok_or_else(|| self.rows.damaged())?.handle;
+        }
+        if self.state.key_expiry_ms.saturating_add(KEY_SWEEP_MS) < now_ms {
+            idempotency::expire(&self.rows, now_ms, &mut update).await?;
+        }
+        self.commit(update).await.map(|()| messages)
+    }
+
+    /// Records the intent, and appends the messages durably.
+    async fn append(&mut self, puts: &[DelayedPut], now_ms: i64) -> Result<usize, StoreError> {
+        let mut batch = PutBatch::with_capacity(puts.len(), puts.iter().map(|put| put.bytes as usize).sum());
+        for body in self.rows.bodies(puts).await? {
+            self.for_each_message(body, |message| {
+                batch.push_fields(message.topic, message.raw.get(PREFIX_LEN..).unwrap_or_default())
+            })?;
+        }
+        let (partition, messages) = (self.rows.partition(), batch.count());
+        let committed = self.store.committed(partition)?;
+        let after = committed.last.unwrap_or(MessageId::MIN);
+        let intent = Intent { puts: to_u32(puts.len()), after, next_number: committed.next_number, at_ms: now_ms };
+        self.failed_append = Some(IdRuns::default());
+        self.commit(Update::of(State { intent: Some(intent), ..self.state })).await?;
+        if let Some(reserving_ids) = self.store.ready(partition, messages) {
+            reserving_ids.await?;
+        }
+        let append = self.store.append(partition, batch)?;
+        self.failed_append = Some(append.ids);
+        append.done.await.unwrap_or(Err(StoreError::Closed))?;
+        self.failed_append = None;
+        self.store.sync().await.map(|()| messages)
+    }
+
+    async fn commit(&mut self, update: Update) -> Result<(), StoreError> {
+        self.is_loaded = false;
+        self.state = self.rows.write(update).await?;
+        self.is_loaded = true;
+        Ok(())
+    }
+
+    fn for_each_message(&self, body: Bytes, mut visit: impl FnMut(StoredMessage<'_>)) -> Result<(), StoreError> {
+        let slice = StoredSlice::from_stored(body).ok().flatten().ok_or_else(|| self.rows.damaged())?;
+        slice.messages().try_for_each(|message| message.map(&mut visit)).map_err(|_| self.rows.damaged())
+    }
+}
+
+const fn repeat_of((handle, has_same_content): (Handle, bool)) -> Result<Scheduled, Rejection> {
+    if has_same_content { Ok(Scheduled { handle, duplicate: true }) } else { Err(Rejection::KeyReused) }
+}
+
+/// For sizes and counts that [`MAX_PUT_BYTES`] bounds.
+fn to_u32(number: usize) -> u32 {
+    u32::try_from(number).unwrap_or(u32::MAX)
+}

@@ -1,0 +1,106 @@
+//! What a store provides for delayed messages.
+
+use std::fmt::Debug;
+use std::ops::Range;
+
+use bytes::{Buf, BufMut, Bytes};
+use futures_util::future::BoxFuture;
+
+use crate::store::{IdRuns, StoreError};
+
+/// A key and its value.
+pub type Row = (Bytes, Bytes);
+
+/// One ordered map per partition of a queue. Rows never expire, and keys have at most 64 bytes.
+pub trait DelayTable: Debug + Send + Sync + 'static {
+    /// The partitions that may have rows. Creates nothing.
+    fn partitions(&self) -> BoxFuture<'_, Result<Vec<i16>, StoreError>>;
+
+    /// Takes over a partition: no earlier write takes effect later. Required before its first use and after a failed write.
+    fn acquire(&self, partition: i16) -> BoxFuture<'_, Result<(), StoreError>>;
+
+    /// The first `limit` rows in `keys`.
+    fn scan(&self, partition: i16, keys: Range<Bytes>, limit: usize) -> BoxFuture<'_, Result<Vec<Row>, StoreError>>;
+
+    /// Applies up to 7 MiB of changes to distinct keys, atomically and durably. After an error, all or none of them are applied.
+    fn write(&self, partition: i16, changes: Vec<Change>) -> BoxFuture<'_, Result<(), StoreError>>;
+
+    /// Deletes all rows, even if they are damaged or missing. Must not overlap with other calls.
+    fn clear(&self) -> BoxFuture<'_, Result<(), StoreError>>;
+
+    /// Removes what a failed append left in the queue, if readers could otherwise find it only later.
+    fn retract<'a>(&'a self, partition: i16, ids: &'a IdRuns) -> BoxFuture<'a, Result<(), StoreError>>;
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Value {
+    Present(Bytes),
+    /// `freed` estimates the size of the deleted row, which tells a table when to reclaim space.
+    Deleted {
+        freed: u32,
+    },
+}
+
+/// Sets or deletes a row.
+///
+/// ```text
+/// 1  key length   …  key   1  1 = present, 0 = deleted   4  value length, or bytes freed   …  value
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Change {
+    pub key: Bytes,
+    pub value: Value,
+}
+
+impl Change {
+    const OVERHEAD: usize = 6;
+
+    pub fn put(key: Bytes, value: impl Into<Bytes>) -> Self {
+        Self { key, value: Value::Present(value.into()) }
+    }
+
+    #[must_use]
+    pub fn delete(key: Bytes, value_len: usize) -> Self {
+        let freed = u32::try_from(Self::OVERHEAD + key.len() + value_len).unwrap_or(u32::MAX);
+        Self { key, value: Value::Deleted { freed } }
+    }
+
+    #[must_use]
+    pub fn encoded_len(&self) -> usize {
+        Self::OVERHEAD + self.key.len() + if let Value::Present(value) = &self.value { value.len() } else { 0 }
+    }
+
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        out.put_u8(u8::try_from(self.key.len()).unwrap_or(u8::MAX));
+        out.put_slice(&self.key);
+        match &self.value {
+            Value::Present(value) => {
+                out.put_u8(1);
+                out.put_u32(u32::try_from(value.len()).unwrap_or(u32::MAX));
+                out.put_slice(value);
+            }
+            Value::Deleted { freed } => {
+                out.put_u8(0);
+                out.put_u32(*freed);
+            }
+        }
+    }
+
+    /// Decodes consecutive changes, which share the memory of `bytes`.
+    #[must_use]
+    pub fn decode_all(mut bytes: Bytes) -> Option<Vec<Self>> {
+        let take = |bytes: &mut Bytes, len: usize| (len <= bytes.len()).then(|| bytes.split_to(len));
+        let mut changes = Vec::new();
+        while let Ok(key_len) = bytes.try_get_u8() {
+            let key = take(&mut bytes, key_len.into())?;
+            let value = match (bytes.try_get_u8().ok()?, bytes.try_get_u32().ok()?) {
+                (0, freed) => Value::Deleted { freed },
+                (1, len) => Value::Present(take(&mut bytes, len as usize)?),
+                _ => return None,
+            };
+            changes.push(Self { key, value });
+        }
+        Some(changes)
+    }
+}
