@@ -110,8 +110,13 @@ impl Journal {
     /// # Errors
     /// `Damaged` or `Io`, as [`open`](Self::open) would.
     pub fn verify(disk: &dyn Disk, path: &Path) -> Result<Option<u64>, JournalError> {
+        Self::read(disk, path, &mut |_| Ok(()))
+    }
+
+    /// Like [`verify`](Self::verify), passing each record to `replay`.
+    pub(crate) fn read(disk: &dyn Disk, path: &Path, replay: Replay<'_>) -> Result<Option<u64>, JournalError> {
         let file = disk.open_read_only(path).map_err(|error| JournalError::io("opening", path, &error))?;
-        let found = recover(&*file, path, &mut |_| Ok(()))?;
+        let found = recover(&*file, path, replay)?;
         Ok(found.torn.map(|_| found.end))
     }
 

@@ -118,6 +118,19 @@ impl Committer {
         done
     }
 
+    /// Syncs what has been written, without holding up appends.
+    pub(super) async fn sync(self: Arc<Self>) -> Result<(), StoreError> {
+        let shared = Arc::clone(&self.log.shared);
+        if shared.options.durability == Durability::Sync {
+            return self.log.health.check();
+        }
+        let sync = move || {
+            let flush = self.pipeline.lock().writer.flusher();
+            flush().map_err(|failure| self.log.health.record(failure))
+        };
+        shared.syncs.run(sync).await.unwrap_or(Err(StoreError::Closed))
+    }
+
     /// Starts the retention work that is due. If it fails, the next sweep retries.
     pub(super) fn sweep(self: &Arc<Self>) {
         if let Some(command) = due_command(&self.log).or_else(|| self.has_retired.load(Relaxed).then_some(Command::Reclaim)) {

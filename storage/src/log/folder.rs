@@ -4,6 +4,7 @@
 //! <data>/queues/<name>/uid                       uid of the queue, as text
 //! <data>/queues/<name>/<epoch, 16 hex digits>.segment
 //! <data>/queues/<name>/<epoch, 16 hex digits>.spare    has been a segment, or is about to become one
+//! <data>/queues/<name>/delayed/                  delayed messages
 //! <data>/queues/.removed-<number>/               what is being removed
 //! ```
 
@@ -38,12 +39,18 @@ pub(super) struct Contents {
     pub(super) segments: Vec<(u64, Option<Uuid>)>,
     /// The size of the segments.
     pub(super) bytes: u64,
+    has_delayed: bool,
 }
 
 impl Contents {
     /// Headers have a checksum, so they count before the uid file.
     pub(super) fn owner(&self) -> Option<Uuid> {
         self.segments.iter().rev().find_map(|(_, uid)| *uid).or(self.label)
+    }
+
+    /// Whether it has no files that can hold messages.
+    pub(super) fn is_empty(&self) -> bool {
+        self.segments.is_empty() && !self.has_delayed
     }
 
     pub(super) fn has_files_of(&self, uid: Uuid) -> bool {
@@ -54,6 +61,10 @@ impl Contents {
 /// The folder of all queues.
 pub(super) fn queues_dir(data: &Path) -> PathBuf {
     data.join("queues")
+}
+
+pub(super) fn delayed_dir(dir: &Path) -> PathBuf {
+    dir.join("delayed")
 }
 
 pub(super) fn segment_path(dir: &Path, epoch: u64) -> PathBuf {
@@ -105,7 +116,7 @@ pub(super) fn contents(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Content
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::FileTooLarge) => None,
         Err(error) => return Err(error),
     };
-    let mut contents = Contents { label, ..Contents::default() };
+    let mut contents = Contents { label, has_delayed: disk.exists(&delayed_dir(dir))?, ..Contents::default() };
     for epoch in list(disk, dir)?.epochs {
         let file = disk.open_read_only(&segment_path(dir, epoch))?;
         contents.bytes += file.len()?;

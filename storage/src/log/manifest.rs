@@ -82,12 +82,38 @@ impl Manifest {
 
     /// Durably removes the entry of a dropped queue.
     pub(super) fn remove(&self, name: &str, uid: Uuid) -> io::Result<()> {
+        self.remove_delayed(uid)?;
         let Some(entry) = self.find(name, uid) else { return Ok(()) };
         match self.disk.remove_file(&self.path(&entry)).and_then(|()| self.disk.sync_dir(&self.dir)) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             _ => self.entries.lock().remove(&entry.0),
         };
         Ok(())
+    }
+
+    /// The empty file that says that a queue has a table of delayed messages.
+    pub(super) fn delayed_path(&self, uid: Uuid) -> PathBuf {
+        self.dir.join(format!("{uid}.delayed"))
+    }
+
+    pub(super) fn has_delayed(&self, uid: Uuid) -> io::Result<bool> {
+        self.disk.exists(&self.delayed_path(uid))
+    }
+
+    pub(super) fn record_delayed(&self, uid: Uuid) -> io::Result<()> {
+        if self.has_delayed(uid)? {
+            return Ok(());
+        }
+        self.disk.create_dir_all(&self.dir)?;
+        self.disk.create(&self.delayed_path(uid))?;
+        self.sync()
+    }
+
+    pub(super) fn remove_delayed(&self, uid: Uuid) -> io::Result<()> {
+        match self.disk.remove_file(&self.delayed_path(uid)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| self.disk.sync_dir(&self.dir)),
+        }
     }
 
     fn find(&self, name: &str, uid: Uuid) -> Option<Entry> {

@@ -6,6 +6,7 @@
 mod buffers;
 mod committer;
 mod counters;
+mod delayed;
 mod directory;
 mod files;
 mod folder;

@@ -11,6 +11,7 @@ use hqueue_protocol::stored::PutBatch;
 use parking_lot::{RwLock, RwLockReadGuard};
 
 use super::committer::Committer;
+use super::delayed::LocalTable;
 use super::manifest::Expected;
 use super::queue_dirs::QueueDirs;
 use super::reader::{Counter, LogReader};
@@ -19,6 +20,7 @@ use super::retention::Command;
 use super::shared::Shared;
 use super::state::LogState;
 use super::{health, indexing};
+use crate::delayed::DelayTable;
 use crate::live_spec::{FormerTtl, LiveSpec};
 use crate::store::{
     Append, Backlog, CommitListener, Committed, Count, Cursor, PartitionStatistics, QueueSpec, QueueStore, ReadBatch, StoreError,
@@ -66,6 +68,7 @@ impl QueueLog {
 pub(super) struct QueueHandle {
     /// Write-locked only to swap in a recovered log.
     log: RwLock<QueueLog>,
+    delayed: Arc<LocalTable>,
     closed: AtomicBool,
 }
 
@@ -77,7 +80,9 @@ impl QueueHandle {
         ending: Ending,
     ) -> io::Result<Self> {
         let spec = Arc::new(LiveSpec::new(spec));
-        Ok(Self { log: RwLock::new(QueueLog::recover(shared, spec, listener, ending)?), closed: AtomicBool::new(false) })
+        let log = QueueLog::recover(shared, spec, listener, ending)?;
+        let delayed = LocalTable::new(Arc::clone(shared), log.state.dir.clone(), log.state.spec.uid);
+        Ok(Self { log: RwLock::new(log), delayed, closed: AtomicBool::new(false) })
     }
 
     pub(super) fn state(&self) -> Arc<LogState> {
@@ -122,6 +127,7 @@ impl QueueHandle {
     /// Commits what is queued and rejects further calls. Returns whether everything is durable.
     pub(super) fn close(&self) -> bool {
         self.closed.store(true, Release);
+        self.delayed.close();
         let is_durable = self.committer().close();
         let log = self.state();
         log.close_files();
@@ -246,6 +252,14 @@ impl QueueStore for QueueHandle {
 
     fn statistics(&self, partition: i16) -> BoxFuture<'_, Result<PartitionStatistics, StoreError>> {
         self.read_blocking(partition, move |log| log.counter.statistics(partition))
+    }
+
+    fn delay_table(&self) -> Option<Arc<dyn DelayTable>> {
+        Some(Arc::clone(&self.delayed) as _)
+    }
+
+    fn sync(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(self.committer().sync())
     }
 
     fn write_failure(&self) -> Option<String> {

@@ -1,12 +1,13 @@
 //! Assigns directories to queues. Only the files of a dropped queue are deleted. Data that is in the way of another queue moves to
 //! `<data>/queues/.quarantine/<name>@<number>/`, and moves back when a queue with its uid is opened.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use uuid::Uuid;
 
+use super::delayed::pending_messages;
 use super::folder::{self, Contents};
 use super::manifest::Expected;
 use super::recovery::{Ending, Scan};
@@ -81,7 +82,7 @@ impl<'a> QueueDirs<'a> {
 
     /// Whether a queue may use a directory in which no file names it: one without segments, or its own with unreadable headers.
     fn can_take_over(&self, contents: &Contents, uid: Uuid, expected: Option<Expected>) -> io::Result<bool> {
-        let is_free = contents.segments.is_empty() || (contents.owner().is_none() && expected.is_some());
+        let is_free = contents.is_empty() || (contents.owner().is_none() && expected.is_some());
         Ok(is_free && self.find_quarantined(uid)?.is_none())
     }
 
@@ -103,13 +104,13 @@ impl<'a> QueueDirs<'a> {
         Ok(names.into_iter().map(|name| self.dir(name)).chain(self.quarantined()?).collect())
     }
 
-    /// `None` if the directory has no segments.
+    /// `None` if the directory has neither segments nor delayed messages.
     pub(super) fn describe(&self, dir: &QueueDir) -> io::Result<Option<StoredQueue>> {
         let contents = match folder::contents(self.disk, &dir.path) {
             Err(error) if error.kind() == io::ErrorKind::NotADirectory => None,
             contents => contents?,
         };
-        Ok(contents.filter(|contents| !contents.segments.is_empty()).map(|contents| StoredQueue {
+        Ok(contents.filter(|contents| !contents.is_empty()).map(|contents| StoredQueue {
             name: dir.name.clone(),
             uid: contents.owner().unwrap_or_default(),
             path: dir.path.clone(),
@@ -133,12 +134,15 @@ impl<'a> QueueDirs<'a> {
     fn inspect(&self, dir: &QueueDir) -> io::Result<Option<Leftover>> {
         let Some(stored) = self.describe(dir)? else { return Ok(None) };
         let scan = Scan::read(self.disk, &dir.path, stored.uid, 0, Ending::Killed)?;
+        let delayed = pending_messages(self.disk, &dir.path, stored.uid)?;
+        let partitions: BTreeSet<i16> = scan.live_partitions().into_iter().chain(delayed.keys().copied()).collect();
         let leftover = Leftover {
             stored,
-            messages: scan.messages(),
-            min_partitions: scan.partitions(),
-            partitions: scan.live_partitions(),
-            oldest_ms: scan.oldest_ms()?,
+            messages: scan.messages() + delayed.values().sum::<u64>(),
+            min_partitions: scan.partitions().max(partitions.last().map_or(0, |last| last.saturating_add(1))),
+            partitions: partitions.into_iter().collect(),
+            // The TTL of a delayed message has not started.
+            oldest_ms: if scan.messages() > 0 { scan.oldest_ms()? } else { i64::MAX },
         };
         Ok((leftover.messages > 0).then_some(leftover))
     }

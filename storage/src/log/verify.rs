@@ -5,7 +5,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::folder;
 use super::index::closed_queues;
 use super::manifest::{Expected, Manifest};
 use super::queue_dirs::QueueDirs;
@@ -13,6 +12,7 @@ use super::recovery::{Ending, Scan};
 use super::scan::{block_at, body_of, next_block};
 use super::segment::Segment;
 use super::source::Source;
+use super::{delayed, folder};
 use crate::data_format;
 use crate::disk::Disk;
 use crate::store::StoredQueue;
@@ -71,12 +71,18 @@ pub fn verify(disk: &Arc<dyn Disk>, data: &Path, progress: &mut dyn FnMut(u64, u
     }
     let mut absent = manifest.entries();
     absent.retain(|((uid, _), expected)| expected.newest > 0 && queues.iter().all(|queue| queue.uid != *uid));
+    for ((uid, name), _) in manifest.entries() {
+        if queues.iter().all(|queue| queue.uid != uid) && manifest.has_delayed(uid)? {
+            report.problems.push(Finding::new(&folder::delayed_dir(&dirs.path(&name)), "the delayed messages are missing"));
+        }
+    }
     let total = queues.iter().map(|queue| queue.bytes).sum();
     let mut verifier = Verifier { disk: &**disk, report, done: 0, progress: &mut |done| progress(done, total) };
     for stored in queues {
         let ending = if closed.contains(&stored.uid) { Ending::Clean } else { Ending::Killed };
         let expected = manifest.get(&stored.name, stored.uid).unwrap_or_default();
-        verifier.check_queue(stored, expected, ending);
+        let has_delayed = manifest.has_delayed(stored.uid)?;
+        verifier.check_queue(stored, expected, ending, has_delayed);
     }
     for entry @ ((_, name), _) in &absent {
         let text = format!(
@@ -100,9 +106,12 @@ impl Verifier<'_> {
         self.report.problems.push(Finding::new(path, description));
     }
 
-    fn check_queue(&mut self, stored: StoredQueue, expected: Expected, ending: Ending) {
+    fn check_queue(&mut self, stored: StoredQueue, expected: Expected, ending: Ending, has_delayed: bool) {
         let (problems, done) = (self.report.problems.len(), self.done);
         let messages = self.check_log(&stored, expected, ending).map_err(|error| self.problem(&stored.path, error)).ok();
+        if let Err(error) = delayed::verify(self.disk, &stored.path, stored.uid, has_delayed) {
+            self.problem(&folder::delayed_dir(&stored.path), error);
+        }
         self.done = done + stored.bytes;
         (self.progress)(self.done);
         self.report.queues.push(VerifiedQueue { stored, messages, intact: self.report.problems.len() == problems });

@@ -9,6 +9,8 @@
 //!       16   8  running number of its first message
 //! ```
 //! Big-endian, so that keys stand in the order of queues, partitions and ids.
+//!
+//! The block index of a run of delayed messages has the key: uid (16), ff ff, id of the run (8).
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -82,6 +84,18 @@ impl Database {
         gone.iter().try_for_each(|key| guarded(|| self.db.remove(key)).map(|_| ()))
     }
 
+    pub(super) fn run_index(&self, uid: Uuid, run: u64) -> Result<Option<Vec<u8>>, Reason> {
+        Ok(guarded(|| self.db.get(run_key(uid, run)))?.map(|index| index.to_vec()))
+    }
+
+    pub(super) fn insert_run_index(&self, uid: Uuid, run: u64, index: &[u8]) -> Result<(), Reason> {
+        guarded(|| self.db.insert(run_key(uid, run), index)).map(drop)
+    }
+
+    pub(super) fn remove_run_index(&self, uid: Uuid, run: u64) -> Result<(), Reason> {
+        guarded(|| self.db.remove(run_key(uid, run))).map(drop)
+    }
+
     /// Removes all entries of a queue.
     pub(super) fn remove_queue(&self, uid: Uuid) -> Result<(), Reason> {
         let mut keys = self.db.scan_prefix(uid.as_bytes()).keys();
@@ -130,6 +144,10 @@ fn key(uid: Uuid, partition: i16, first: MessageId) -> Vec<u8> {
     key.extend_from_slice(&first.timestamp.to_be_bytes());
     key.extend_from_slice(&first.sequence.to_be_bytes());
     key
+}
+
+fn run_key(uid: Uuid, run: u64) -> Vec<u8> {
+    [&uid.as_bytes()[..], &[0xff; 2], &run.to_be_bytes()].concat()
 }
 
 fn value(entry: &IndexEntry) -> Vec<u8> {

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
+use bytes::Bytes;
 use hqueue_protocol::id::MessageId;
 use uuid::Uuid;
 
@@ -233,6 +234,26 @@ impl Index {
         mark(&mut self.checkpoint());
         self.write_checkpoint();
         true
+    }
+
+    /// The due-time index of a run of delayed messages.
+    pub(super) fn run_index(&self, uid: Uuid, run: u64) -> Option<Bytes> {
+        self.ask(|database| database.run_index(uid, run)).flatten().map(Bytes::from)
+    }
+
+    /// Like [`save`](Self::save), this runs only on the upkeep thread.
+    pub(super) fn save_run_index(&self, uid: Uuid, run: u64, index: &[u8]) {
+        if self.is_unmade.swap(false, SeqCst)
+            && let Some(folder) = &self.folder
+        {
+            self.make_database(folder);
+            self.write_checkpoint();
+        }
+        self.ask(|database| database.insert_run_index(uid, run, index).and_then(|()| database.flush()));
+    }
+
+    pub(super) fn remove_run_index(&self, uid: Uuid, run: u64) {
+        self.ask(|database| database.remove_run_index(uid, run));
     }
 
     /// Segments of a lower epoch are gone.

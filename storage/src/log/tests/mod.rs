@@ -1,6 +1,7 @@
 //! The log under faults, from inside.
 
 mod behind;
+mod delayed;
 mod faults;
 mod index;
 mod missing_data;

@@ -182,6 +182,12 @@ impl LogWriter {
         self.syncer.flush()
     }
 
+    /// Like [`flush`](Self::flush), but callable while the writer is in use.
+    pub(super) fn flusher(&self) -> impl FnOnce() -> Result<(), Failure> + use<> {
+        let syncer = Arc::clone(&self.syncer);
+        move || syncer.flush()
+    }
+
     /// See [`Syncer::rewrite_unsynced`].
     pub(super) fn rewrite_unsynced(&self) -> io::Result<()> {
         self.syncer.rewrite_unsynced()

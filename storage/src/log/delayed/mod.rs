@@ -1,0 +1,23 @@
+//! The table of delayed messages on the local disk: a small log-structured merge tree, created by a queue's first delayed put.
+//!
+//! ```text
+//! <data>/queues/<name>/delayed/journal     the list of runs, then the changes that are in no run yet
+//! <data>/queues/<name>/delayed/<id>.run    changes sorted by partition and key
+//! <data>/manifest/<uid>.delayed            says that the journal should exist
+//! ```
+//!
+//! Writes are grouped into one journal sync. A full journal becomes a run, and a background thread merges runs when there are many or
+//! half of their bytes are deleted. sled holds the block index of each run, so that opening a table reads only the journal.
+
+mod compaction;
+mod inspect;
+mod merge;
+mod run;
+mod table;
+mod tree;
+mod view;
+
+pub(super) use inspect::{pending_messages, verify};
+pub(super) use table::LocalTable;
+
+const JOURNAL: &str = "journal";

@@ -1,0 +1,191 @@
+//! An immutable file of changes in key order. Numbers are big-endian.
+//!
+//! ```text
+//! file    blocks: length of the changes (4), CRC32C of the run's id, the block's offset and the changes (4), changes
+//! index   for each block: its length (4), then its first and last key, each after its length (1); finally a CRC32C (4)
+//! ```
+
+use std::io::{self, IoSlice};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use bytes::{Buf, BufMut, Bytes};
+use uuid::Uuid;
+
+use crate::data_format::invalid;
+use crate::delayed::{Change, Value};
+use crate::disk::{Disk, DiskFile, read_exact_at, write_all_at};
+
+pub(super) const EXTENSION: &str = ".run";
+const HEADER_BYTES: usize = 8;
+const BLOCK_BYTES: usize = 32 << 10;
+/// A large run is synced in steps, so that other syncs never wait for all of it.
+const SYNC_BYTES: u64 = 4 << 20;
+
+/// What the journal records about a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct RunInfo {
+    /// Random, so that an index entry never matches another file.
+    pub(super) id: u64,
+    pub(super) bytes: u64,
+    /// The size of its deletions and of the rows in older runs that they delete.
+    pub(super) garbage: u64,
+}
+
+impl RunInfo {
+    pub(super) fn path(&self, dir: &Path) -> PathBuf {
+        dir.join(format!("{:016x}{EXTENSION}", self.id))
+    }
+}
+
+#[derive(Debug)]
+struct Block {
+    offset: u64,
+    first: Bytes,
+    last: Bytes,
+}
+
+#[derive(Debug)]
+pub(super) struct Run {
+    info: RunInfo,
+    path: PathBuf,
+    index: Bytes,
+    blocks: Vec<Block>,
+}
+
+impl Run {
+    /// Writes a durable run, or leaves no file.
+    pub(super) fn write(disk: &dyn Disk, dir: &Path, changes: impl Iterator<Item = io::Result<Change>>) -> io::Result<Self> {
+        let mut info = RunInfo { id: Uuid::new_v4().as_u64_pair().1, bytes: 0, garbage: 0 };
+        let path = info.path(dir);
+        let written =
+            write_blocks(&*disk.create(&path)?, &mut info, changes).and_then(|index| disk.sync_dir(dir).map(|()| index));
+        Self::from_entries(info, &path, written.inspect_err(|_| drop(disk.remove_file(&path)))?)
+    }
+
+    /// Without a valid `index`, reads and checks the whole file.
+    pub(super) fn open(disk: &dyn Disk, dir: &Path, info: RunInfo, index: Option<Bytes>) -> io::Result<Self> {
+        let path = info.path(dir);
+        if !disk.exists(&path)? {
+            return Err(invalid(format!("{} is missing", path.display())));
+        }
+        let file = disk.open_read_only(&path)?;
+        if file.len()? != info.bytes {
+            return Err(invalid(format!("{} should have {} bytes", path.display(), info.bytes)));
+        }
+        if let Some(run) = index.and_then(|index| Self::from_index(info, &path, index)) {
+            return Ok(run);
+        }
+        let (mut entries, mut offset) = (Vec::new(), 0);
+        while offset < info.bytes {
+            offset += add_entry(&mut entries, &read_block(&*file, &path, info, offset)?);
+        }
+        Self::from_entries(info, &path, entries)
+    }
+
+    pub(super) const fn info(&self) -> RunInfo {
+        self.info
+    }
+
+    pub(super) const fn index(&self) -> &Bytes {
+        &self.index
+    }
+
+    /// Reads one block at a time, and keeps no file open.
+    pub(super) fn scan<'a>(
+        &'a self,
+        disk: &'a dyn Disk,
+        keys: &'a Range<Bytes>,
+    ) -> impl Iterator<Item = io::Result<Change>> + 'a {
+        let blocks = self.blocks.iter().skip(self.blocks.partition_point(|block| block.last < keys.start));
+        blocks.take_while(|block| block.first < keys.end).flat_map(move |block| {
+            let read = disk.open_read_only(&self.path).and_then(|file| read_block(&*file, &self.path, self.info, block.offset));
+            let (changes, error) = read.map_or_else(|error| (Vec::new(), Some(Err(error))), |changes| (changes, None));
+            changes.into_iter().filter(move |change| keys.contains(&change.key)).map(Ok).chain(error)
+        })
+    }
+
+    fn from_entries(info: RunInfo, path: &Path, mut entries: Vec<u8>) -> io::Result<Self> {
+        entries.put_u32(checksum(info, info.bytes, &entries));
+        Self::from_index(info, path, entries.into()).ok_or_else(|| invalid(format!("{} cannot be indexed", path.display())))
+    }
+
+    fn from_index(info: RunInfo, path: &Path, index: Bytes) -> Option<Self> {
+        let (entries, crc) = index.split_last_chunk()?;
+        if u32::from_be_bytes(*crc) != checksum(info, info.bytes, entries) {
+            return None;
+        }
+        let key = |entries: &mut Bytes| {
+            let len = usize::from(entries.try_get_u8().ok()?);
+            (len <= entries.len()).then(|| entries.split_to(len))
+        };
+        let (mut entries, mut blocks, mut offset) = (index.slice_ref(entries), Vec::new(), 0);
+        while let Ok(len) = entries.try_get_u32() {
+            blocks.push(Block { offset, first: key(&mut entries)?, last: key(&mut entries)? });
+            offset += u64::from(len);
+        }
+        Some(Self { info, path: path.to_owned(), index, blocks })
+    }
+}
+
+/// Returns the index entries.
+fn write_blocks(
+    file: &dyn DiskFile,
+    info: &mut RunInfo,
+    changes: impl Iterator<Item = io::Result<Change>>,
+) -> io::Result<Vec<u8>> {
+    let (mut entries, mut block, mut body, mut synced) = (Vec::new(), Vec::new(), Vec::new(), 0);
+    let mut changes = changes.peekable();
+    while let Some(change) = changes.next().transpose()? {
+        if let Value::Deleted { freed } = change.value {
+            info.garbage += u64::from(freed) + change.encoded_len() as u64;
+        }
+        change.encode(&mut body);
+        block.push(change);
+        if matches!(changes.peek(), Some(Ok(next)) if body.len() + next.encoded_len() <= BLOCK_BYTES) {
+            continue;
+        }
+        let header =
+            [u32::try_from(body.len()).map_err(io::Error::other)?, checksum(*info, info.bytes, &body)].map(u32::to_be_bytes);
+        write_all_at(file, &mut [IoSlice::new(header.as_flattened()), IoSlice::new(&body)], info.bytes)?;
+        info.bytes += add_entry(&mut entries, &block);
+        block.clear();
+        body.clear();
+        if info.bytes - synced >= SYNC_BYTES {
+            file.sync_data()?;
+            synced = info.bytes;
+        }
+    }
+    file.sync_data().map(|()| entries)
+}
+
+fn read_block(file: &dyn DiskFile, path: &Path, info: RunInfo, offset: u64) -> io::Result<Vec<Change>> {
+    let damaged = || invalid(format!("{} is damaged at byte {offset}", path.display()));
+    let mut header = [[0; 4]; 2];
+    read_exact_at(file, header.as_flattened_mut(), offset)?;
+    let ([len, crc], start) = (header.map(u32::from_be_bytes), offset + HEADER_BYTES as u64);
+    if start + u64::from(len) > info.bytes || len as usize > crate::journal::MAX_BATCH_BYTES {
+        return Err(damaged());
+    }
+    let mut body = vec![0; len as usize];
+    read_exact_at(file, &mut body, start)?;
+    if crc != checksum(info, offset, &body) {
+        return Err(damaged());
+    }
+    Change::decode_all(body.into()).ok_or_else(damaged)
+}
+
+/// Adds a block to an index, and returns the block's length.
+fn add_entry(entries: &mut Vec<u8>, block: &[Change]) -> u64 {
+    let len = HEADER_BYTES + block.iter().map(Change::encoded_len).sum::<usize>();
+    entries.put_u32(u32::try_from(len).unwrap_or(u32::MAX));
+    for Change { key, .. } in block.first().into_iter().chain(block.last()) {
+        entries.put_u8(u8::try_from(key.len()).unwrap_or(u8::MAX));
+        entries.put_slice(key);
+    }
+    len as u64
+}
+
+fn checksum(info: RunInfo, offset: u64, bytes: &[u8]) -> u32 {
+    crc32c::crc32c_append(crc32c::crc32c([info.id, offset].map(u64::to_be_bytes).as_flattened()), bytes)
+}

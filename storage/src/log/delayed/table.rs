@@ -1,0 +1,189 @@
+//! Implements [`DelayTable`]: opens the tree on first use, and groups the writes of all partitions.
+
+use std::collections::VecDeque;
+use std::io;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, RwLock};
+use tokio::sync::oneshot;
+use uuid::Uuid;
+
+use super::tree::Tree;
+use super::view::key_in;
+use crate::delayed::{Change, DelayTable, Row};
+use crate::log::folder;
+use crate::log::shared::Shared;
+use crate::store::{IdRuns, StoreError};
+
+/// The size limit of a group with more than one write.
+const GROUP_BYTES: usize = 2 << 20;
+
+#[derive(Debug)]
+pub(in crate::log) struct LocalTable {
+    this: Weak<Self>,
+    shared: Arc<Shared>,
+    queue_dir: PathBuf,
+    uid: Uuid,
+    /// Read-locked while the tree is in use.
+    state: RwLock<State>,
+    /// `Some` while a commit is scheduled or running.
+    waiting: Mutex<Option<VecDeque<Write>>>,
+}
+
+#[derive(Debug)]
+enum State {
+    Unopened,
+    Open(Arc<Tree>),
+    Closed,
+}
+
+#[derive(Debug)]
+struct Write {
+    changes: Vec<Change>,
+    bytes: usize,
+    done: oneshot::Sender<Result<(), StoreError>>,
+}
+
+impl LocalTable {
+    pub(in crate::log) fn new(shared: Arc<Shared>, queue_dir: PathBuf, uid: Uuid) -> Arc<Self> {
+        let (state, waiting) = (RwLock::new(State::Unopened), Mutex::default());
+        Arc::new_cyclic(|this| Self { this: this.clone(), shared, queue_dir, uid, state, waiting })
+    }
+
+    /// Blocks until no file is in use.
+    pub(in crate::log) fn close(&self) {
+        if let State::Open(tree) = std::mem::replace(&mut *self.state.write(), State::Closed) {
+            tree.close();
+        }
+    }
+
+    fn dir(&self) -> PathBuf {
+        folder::delayed_dir(&self.queue_dir)
+    }
+
+    /// Returns the default if there is no table. An open that failed is tried again, so restored files need no restart.
+    fn with_tree<T: Default>(&self, create: bool, job: impl FnOnce(&Arc<Tree>) -> io::Result<T>) -> Result<T, StoreError> {
+        loop {
+            match &*self.state.read() {
+                State::Open(tree) => return job(tree).map_err(|error| self.error(&error)),
+                State::Closed => return Err(StoreError::Closed),
+                State::Unopened => {}
+            }
+            let mut state = self.state.write();
+            if matches!(*state, State::Unopened) {
+                let opened = folder::delete_removed(&*self.shared.disk, &self.queue_dir)
+                    .and_then(|()| Tree::open(&self.shared, self.dir(), self.uid, create));
+                let Some(tree) = opened.map_err(|error| self.error(&error))? else { return Ok(T::default()) };
+                *state = State::Open(tree);
+            }
+        }
+    }
+
+    fn error(&self, error: &io::Error) -> StoreError {
+        match self.shared.error("access", &self.dir(), error) {
+            StoreError::Damaged { path, reason } => {
+                let marker = self.shared.manifest.delayed_path(self.uid);
+                let remedy =
+                    "Restore the directory. To give up the delayed messages, stop the broker and delete the directory and";
+                StoreError::Damaged { path, reason: format!("{reason}. {remedy} {}", marker.display()) }
+            }
+            error => error,
+        }
+    }
+
+    fn run<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&Self) -> Result<T, StoreError> + Send + 'static,
+    ) -> BoxFuture<'_, Result<T, StoreError>> {
+        Box::pin(async move {
+            let table = self.this.upgrade().ok_or(StoreError::Closed)?;
+            self.shared.readers.run(move || job(&table)).await.unwrap_or(Err(StoreError::Closed))
+        })
+    }
+
+    fn schedule_commit(&self) {
+        if !self.this.upgrade().is_some_and(|table| self.shared.io.submit(move || table.commit())) {
+            *self.waiting.lock() = None;
+        }
+    }
+
+    fn commit(&self) {
+        let (mut changes, mut replies, mut bytes) = (Vec::new(), Vec::new(), 0);
+        if let Some(waiting) = &mut *self.waiting.lock() {
+            while waiting.front().is_some_and(|next| replies.is_empty() || bytes + next.bytes <= GROUP_BYTES)
+                && let Some(write) = waiting.pop_front()
+            {
+                bytes += write.bytes;
+                changes.extend(write.changes);
+                replies.push(write.done);
+            }
+        }
+        let result = self.with_tree(true, |tree| tree.write(changes));
+        replies.into_iter().for_each(|done| drop(done.send(result.clone())));
+        if self.waiting.lock().take_if(|waiting| waiting.is_empty()).is_none() {
+            self.schedule_commit();
+        }
+    }
+
+    /// Needs no free space.
+    fn delete_files(&self) -> Result<(), StoreError> {
+        let mut state = self.state.write();
+        match &*state {
+            State::Open(tree) => {
+                tree.close();
+                tree.view().runs().iter().for_each(|run| self.shared.index.remove_run_index(self.uid, run.info().id));
+            }
+            State::Closed => return Err(StoreError::Closed),
+            State::Unopened => {}
+        }
+        *state = State::Unopened;
+        let (disk, dir) = (&*self.shared.disk, self.dir());
+        let remove = |()| if disk.exists(&dir)? { folder::remove(disk, &dir) } else { Ok(()) };
+        self.shared.manifest.remove_delayed(self.uid).and_then(remove).map_err(|error| self.error(&error))
+    }
+}
+
+impl DelayTable for LocalTable {
+    fn partitions(&self) -> BoxFuture<'_, Result<Vec<i16>, StoreError>> {
+        self.run(|table| table.with_tree(false, |tree| tree.view().partitions(&*table.shared.disk)))
+    }
+
+    fn acquire(&self, _: i16) -> BoxFuture<'_, Result<(), StoreError>> {
+        self.run(|table| table.with_tree(false, |tree| tree.repair()))
+    }
+
+    fn scan(&self, partition: i16, keys: Range<Bytes>, limit: usize) -> BoxFuture<'_, Result<Vec<Row>, StoreError>> {
+        self.run(move |table| {
+            let keys = key_in(partition, &keys.start)..key_in(partition, &keys.end);
+            let rows = table.with_tree(false, |tree| tree.view().scan(&*table.shared.disk, &keys, limit))?;
+            Ok(rows.into_iter().map(|(key, value)| (key.slice(size_of::<i16>()..), value)).collect())
+        })
+    }
+
+    fn write(&self, partition: i16, mut changes: Vec<Change>) -> BoxFuture<'_, Result<(), StoreError>> {
+        changes.iter_mut().for_each(|change| change.key = key_in(partition, &change.key));
+        let (done, result) = oneshot::channel();
+        let write = Write { bytes: changes.iter().map(Change::encoded_len).sum(), changes, done };
+        let mut waiting = self.waiting.lock();
+        let was_idle = waiting.is_none();
+        waiting.get_or_insert_default().push_back(write);
+        drop(waiting);
+        if was_idle {
+            self.schedule_commit();
+        }
+        Box::pin(async { result.await.unwrap_or(Err(StoreError::Closed)) })
+    }
+
+    fn clear(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+        self.run(Self::delete_files)
+    }
+
+    /// Reopening the log decides a failed append for all readers.
+    fn retract<'a>(&'a self, _: i16, _: &'a IdRuns) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
+}

@@ -1,0 +1,230 @@
+//! An open table: writes the journal, turns it into runs and merges them. All methods block.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::thread::JoinHandle;
+
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use uuid::Uuid;
+
+use super::JOURNAL;
+use super::compaction::{first_to_merge, is_mostly_garbage};
+use super::merge::{Source, merge};
+use super::run::{EXTENSION, Run, RunInfo};
+use super::view::{ALL_KEYS, Replay, View, missing_journal};
+use crate::data_format::invalid;
+use crate::delayed::{Change, Value};
+use crate::disk::list_if_exists;
+use crate::journal::{Journal, JournalError, RecordBatch};
+use crate::log::shared::Shared;
+
+/// The journal becomes a run at this size, which bounds both memory and the time to open the table.
+const JOURNAL_BYTES: u64 = 2 << 20;
+/// The pause after a failed flush or merge.
+const RETRY_MS: i64 = 10_000;
+
+#[derive(Debug)]
+pub(super) struct Tree {
+    shared: Arc<Shared>,
+    dir: PathBuf,
+    uid: Uuid,
+    /// Locked before `view`, which changes only under this lock.
+    writer: Mutex<Writer>,
+    view: RwLock<View>,
+    is_closed: AtomicBool,
+}
+
+#[derive(Debug)]
+struct Writer {
+    journal: Journal,
+    merger: Option<JoinHandle<()>>,
+    /// By the monotonic clock.
+    merge_after_ms: i64,
+}
+
+impl Tree {
+    /// Returns `None` if the queue never had a table, unless `create` is set.
+    pub(super) fn open(shared: &Arc<Shared>, dir: PathBuf, uid: Uuid, create: bool) -> io::Result<Option<Arc<Self>>> {
+        let disk = &*shared.disk;
+        let names = list_if_exists(disk, &dir)?;
+        let mut run_files: Vec<_> = names.iter().filter(|name| name.ends_with(EXTENSION)).map(|name| dir.join(name)).collect();
+        let is_expected = !run_files.is_empty() || shared.manifest.has_delayed(uid)?;
+        if !names.iter().any(|name| name == JOURNAL) && (is_expected || !create) {
+            return if is_expected { Err(missing_journal()) } else { Ok(None) };
+        }
+        let mut replay = Replay::default();
+        let mut journal =
+            Journal::open(Arc::clone(&shared.disk), &dir, JOURNAL, &mut |record| replay.push(uid, record)).map_err(to_io)?;
+        let view = if replay.is_empty() && !is_expected {
+            journal.rewrite(&mut |snapshot| View::default().snapshot(uid, snapshot)).map_err(to_io)?;
+            View::default()
+        } else {
+            replay.finish(|info| {
+                let index = shared.index.run_index(uid, info.id);
+                let run = Run::open(disk, &dir, info, index.clone())?;
+                if index.as_ref() != Some(run.index()) {
+                    save_index(shared, uid, &run);
+                }
+                Ok(run)
+            })?
+        };
+        shared.manifest.record_delayed(uid)?;
+        // Left by an interrupted flush or merge.
+        run_files.retain(|path| view.runs().iter().all(|run| run.info().path(&dir) != *path));
+        run_files.iter().try_for_each(|path| disk.remove_file(path))?;
+        let writer = Mutex::new(Writer { journal, merger: None, merge_after_ms: i64::MIN });
+        let tree =
+            Arc::new(Self { shared: Arc::clone(shared), dir, uid, writer, view: RwLock::new(view), is_closed: false.into() });
+        tree.start_merging(&mut tree.writer.lock());
+        Ok(Some(tree))
+    }
+
+    /// Its runs exist for as long as the guard does.
+    pub(super) fn view(&self) -> RwLockReadGuard<'_, View> {
+        self.view.read()
+    }
+
+    /// Undoes a failed write, which could otherwise take effect at the next start.
+    pub(super) fn repair(&self) -> io::Result<()> {
+        self.writer.lock().journal.repair(&mut |snapshot| self.view().snapshot(self.uid, snapshot)).map_err(to_io)
+    }
+
+    pub(super) fn write(self: &Arc<Self>, changes: Vec<Change>) -> io::Result<()> {
+        let (mut record, mut batch) = (Vec::new(), RecordBatch::default());
+        changes.iter().for_each(|change| change.encode(&mut record));
+        batch.push(&[&record]);
+        self.repair()?;
+        let mut writer = self.writer.lock();
+        if writer.journal.byte_len() >= self.journal_bytes() {
+            self.flush(&mut writer.journal)?;
+        }
+        writer.journal.append(&batch).map_err(to_io)?;
+        let mut view = self.view.write();
+        changes.into_iter().for_each(|change| view.apply(change));
+        drop(view);
+        self.start_merging(&mut writer);
+        Ok(())
+    }
+
+    /// Stops merging and marks the journal as complete.
+    pub(super) fn close(&self) {
+        self.is_closed.store(true, SeqCst);
+        let merger = self.writer.lock().merger.take();
+        drop(merger.map(JoinHandle::join));
+        if let Err(error) = self.writer.lock().journal.append(&RecordBatch::default()) {
+            tracing::debug!(%error, "the journal of delayed messages is left as after a crash");
+        }
+    }
+
+    fn journal_bytes(&self) -> u64 {
+        JOURNAL_BYTES.min(self.shared.options.segment_bytes)
+    }
+
+    /// Moves the changes in the journal to a new run.
+    fn flush(&self, journal: &mut Journal) -> io::Result<()> {
+        let view = self.view();
+        let run = self.write_run(view.recent(ALL_KEYS.clone()).map(Ok), view.runs().is_empty())?;
+        let flushed = View::default().with_runs([view.runs(), &[Arc::clone(&run)]].concat());
+        drop(view);
+        self.install(journal, flushed, &run)
+    }
+
+    /// Deletions are dropped from the oldest run.
+    fn write_run(&self, changes: impl Iterator<Item = io::Result<Change>>, is_oldest: bool) -> io::Result<Arc<Run>> {
+        let kept = changes.filter(|change| !(is_oldest && matches!(change, Ok(Change { value: Value::Deleted { .. }, .. }))));
+        Run::write(&*self.shared.disk, &self.dir, kept).map(Arc::new)
+    }
+
+    /// Durably switches to a view with the same rows and one new run.
+    fn install(&self, journal: &mut Journal, view: View, run: &Run) -> io::Result<()> {
+        if let Err(error) = journal.rewrite(&mut |snapshot| view.snapshot(self.uid, snapshot)) {
+            // After other errors the journal may name the run, so the next start decides.
+            if matches!(error, JournalError::NoSpace { .. } | JournalError::Poisoned { .. }) {
+                self.delete(run.info());
+            }
+            return Err(to_io(error));
+        }
+        *self.view.write() = view;
+        save_index(&self.shared, self.uid, run);
+        Ok(())
+    }
+
+    fn delete(&self, run: RunInfo) {
+        let (shared, uid, path) = (Arc::clone(&self.shared), self.uid, run.path(&self.dir));
+        self.shared.upkeep.submit(move || shared.index.remove_run_index(uid, run.id));
+        if let Err(error) = self.shared.disk.remove_file(&path) {
+            tracing::warn!(path = %path.display(), %error, "an unused file is left until the next start");
+        }
+    }
+
+    /// The first run to merge, and whether the deletions in the journal should be flushed before.
+    fn next_merge(&self) -> Option<(usize, bool)> {
+        let (view, min_garbage) = (self.view(), self.journal_bytes() / 2);
+        let runs: Vec<_> = view.runs().iter().map(|run| run.info()).collect();
+        if view.freed() > 0 && is_mostly_garbage(&runs, view.freed(), min_garbage) {
+            return Some((0, true));
+        }
+        first_to_merge(&runs, min_garbage).map(|first| (first, false))
+    }
+
+    fn start_merging(self: &Arc<Self>, writer: &mut Writer) {
+        if writer.merger.is_none() && self.shared.clock.monotonic_ms() >= writer.merge_after_ms && self.next_merge().is_some() {
+            let tree = Arc::clone(self);
+            // If no thread can be started, the next write tries again.
+            writer.merger = std::thread::Builder::new().name("hqueue-merge".to_owned()).spawn(move || tree.run_merges()).ok();
+        }
+    }
+
+    fn run_merges(&self) {
+        let mut writer = self.writer.lock();
+        while let Some((first, needs_flush)) = self.next_merge().filter(|_| !self.is_stopping()) {
+            let flushed = if needs_flush { self.flush(&mut writer.journal) } else { Ok(()) };
+            drop(writer);
+            let merged = flushed.and_then(|()| self.merge_from(first));
+            writer = self.writer.lock();
+            if let Some(error) = merged.err().filter(|_| !self.is_stopping()) {
+                tracing::warn!(path = %self.dir.display(), %error, "cannot compact delayed messages");
+                writer.merge_after_ms = self.shared.clock.monotonic_ms() + RETRY_MS;
+                break;
+            }
+        }
+        writer.merger = None;
+    }
+
+    fn merge_from(&self, first: usize) -> io::Result<()> {
+        let inputs: Vec<_> = self.view().runs().iter().skip(first).cloned().collect();
+        let sources = inputs.iter().map(|run| Box::new(run.scan(&*self.shared.disk, &ALL_KEYS)) as Source<'_>);
+        let changes =
+            merge(sources).map(|change| if self.is_stopping() { Err(io::ErrorKind::Interrupted.into()) } else { change });
+        let run = self.write_run(changes, first == 0)?;
+        let mut writer = self.writer.lock();
+        let view = self.view().clone();
+        let mut runs = view.runs().to_vec();
+        runs.splice(first..first + inputs.len(), [Arc::clone(&run)]);
+        self.install(&mut writer.journal, view.with_runs(runs), &run)?;
+        drop(writer);
+        inputs.iter().for_each(|input| self.delete(input.info()));
+        Ok(())
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.is_closed.load(SeqCst) || self.shared.stopping.load(SeqCst)
+    }
+}
+
+fn save_index(shared: &Arc<Shared>, uid: Uuid, run: &Run) {
+    let (owned, id, index) = (Arc::clone(shared), run.info().id, run.index().clone());
+    shared.upkeep.submit(move || owned.index.save_run_index(uid, id, &index));
+}
+
+pub(super) fn to_io(error: JournalError) -> io::Error {
+    match error {
+        JournalError::NoSpace { .. } => io::Error::new(io::ErrorKind::StorageFull, error),
+        JournalError::Damaged { path, offset, reason } => {
+            invalid(format!("{} is damaged at byte {offset}: {reason}", path.display()))
+        }
+        _ => io::Error::other(error),
+    }
+}

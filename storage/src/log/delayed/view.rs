@@ -1,0 +1,138 @@
+//! The contents of a table, and their form in the journal.
+//!
+//! ```text
+//! first record    version (1), uid of the queue (16), and for each run from the oldest: id (8), bytes (8), garbage (8)
+//! other records   changes, whose keys start with the partition (2)
+//! ```
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::{Buf, BufMut, Bytes};
+use uuid::Uuid;
+
+use super::merge::{Source, merge, superseding};
+use super::run::{Run, RunInfo};
+use crate::data_format::invalid;
+use crate::delayed::{Change, Row, Value};
+use crate::disk::Disk;
+use crate::journal::Snapshot;
+
+const VERSION: u8 = 1;
+
+/// Partitions are not negative, so this covers every key.
+pub(super) static ALL_KEYS: Range<Bytes> = Bytes::new()..Bytes::from_static(&[0xff]);
+
+pub(super) fn key_in(partition: i16, key: &[u8]) -> Bytes {
+    [&partition.to_be_bytes(), key].concat().into()
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct View {
+    /// Oldest first.
+    runs: Vec<Arc<Run>>,
+    /// The changes that are only in the journal.
+    recent: BTreeMap<Bytes, Value>,
+    /// The size of the rows in runs that `recent` deletes.
+    freed: u64,
+}
+
+impl View {
+    pub(super) fn with_runs(self, runs: Vec<Arc<Run>>) -> Self {
+        Self { runs, ..self }
+    }
+
+    pub(super) fn runs(&self) -> &[Arc<Run>] {
+        &self.runs
+    }
+
+    pub(super) const fn freed(&self) -> u64 {
+        self.freed
+    }
+
+    pub(super) fn apply(&mut self, Change { key, value }: Change) {
+        let value = if self.recent.contains_key(&key) { superseding(value) } else { value };
+        if let Value::Deleted { freed } = value {
+            self.freed += u64::from(freed);
+        }
+        self.recent.insert(key, value);
+    }
+
+    pub(super) fn recent(&self, keys: Range<Bytes>) -> impl Iterator<Item = Change> {
+        self.recent.range(keys).map(|(key, value)| Change { key: key.clone(), value: value.clone() })
+    }
+
+    pub(super) fn scan(&self, disk: &dyn Disk, keys: &Range<Bytes>, limit: usize) -> io::Result<Vec<Row>> {
+        if keys.is_empty() {
+            return Ok(Vec::new());
+        }
+        let runs = self.runs.iter().map(|run| Box::new(run.scan(disk, keys)) as Source<'_>);
+        let recent: Source<'_> = Box::new(self.recent(keys.clone()).map(Ok));
+        let row = |change: io::Result<Change>| match change {
+            Ok(Change { key, value: Value::Present(value) }) => Some(Ok((key, value))),
+            Ok(_) => None,
+            Err(error) => Some(Err(error)),
+        };
+        merge(runs.chain([recent])).filter_map(row).take(limit).collect()
+    }
+
+    pub(super) fn partitions(&self, disk: &dyn Disk) -> io::Result<Vec<i16>> {
+        let mut partitions: Vec<i16> = Vec::new();
+        while let Some(from) = partitions.last().map_or(Some(0), |last| last.checked_add(1))
+            && let Some((mut key, _)) = self.scan(disk, &(key_in(from, &[])..ALL_KEYS.end.clone()), 1)?.pop()
+        {
+            partitions.push(key.try_get_i16()?);
+        }
+        Ok(partitions)
+    }
+
+    pub(super) fn snapshot(&self, uid: Uuid, snapshot: &mut Snapshot<'_>) {
+        let mut record = [&[VERSION][..], uid.as_bytes()].concat();
+        for RunInfo { id, bytes, garbage } in self.runs.iter().map(|run| run.info()) {
+            [id, bytes, garbage].into_iter().for_each(|number| record.put_u64(number));
+        }
+        snapshot.push(&[&record]);
+        for change in self.recent(ALL_KEYS.clone()) {
+            record.clear();
+            change.encode(&mut record);
+            snapshot.push(&[&record]);
+        }
+    }
+}
+
+/// Builds a view from the records of a journal.
+#[derive(Debug, Default)]
+pub(super) struct Replay {
+    runs: Option<Vec<RunInfo>>,
+    view: View,
+}
+
+impl Replay {
+    pub(super) fn push(&mut self, uid: Uuid, record: &[u8]) -> Result<(), String> {
+        if self.runs.is_some() {
+            let changes = Change::decode_all(Bytes::copy_from_slice(record)).ok_or("invalid record")?;
+            changes.into_iter().for_each(|change| self.view.apply(change));
+            return Ok(());
+        }
+        let record = record.strip_prefix(&[VERSION]).ok_or("unsupported version, which needs a newer release")?;
+        let runs = record.strip_prefix(uid.as_bytes()).ok_or("it belongs to another queue")?;
+        let info = |mut run: &[u8]| RunInfo { id: run.get_u64(), bytes: run.get_u64(), garbage: run.get_u64() };
+        self.runs = Some(runs.chunks_exact(24).map(info).collect());
+        Ok(())
+    }
+
+    pub(super) const fn is_empty(&self) -> bool {
+        self.runs.is_none()
+    }
+
+    pub(super) fn finish(self, mut open: impl FnMut(RunInfo) -> io::Result<Run>) -> io::Result<View> {
+        let runs = self.runs.ok_or_else(missing_journal)?;
+        Ok(self.view.with_runs(runs.into_iter().map(|info| open(info).map(Arc::new)).collect::<io::Result<_>>()?))
+    }
+}
+
+pub(super) fn missing_journal() -> io::Error {
+    invalid("the journal of the delayed messages is missing or empty".to_owned())
+}
