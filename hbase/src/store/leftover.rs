@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use hqueue_storage::store::{CommitListener, Leftover, QueueSpec, StoreError, StoredQueue};
 
+use super::delayed::DelayedRows;
 use super::policy::TablePolicy;
 use super::queue::HBaseQueue;
 use super::shared::{Shared, failed};
@@ -23,7 +24,9 @@ pub(super) async fn find(shared: &Arc<Shared>, table: TableName) -> Result<Optio
     let found = table::describe(&shared.gateways, &table, shared.read_deadline()).await.map_err(failed(what))?;
     let Some(identity) = found.and_then(|found| found.identity) else { return Ok(None) };
     let last = table::edge_key(&shared.gateways, &table, true, shared.read_deadline()).await.map_err(failed(what))?;
-    let partitions = last.and_then(|key| parse_row_key(&key)).map_or(1, |(partition, _)| partition.saturating_add(1));
+    let delayed = DelayedRows::new(shared, identity.incarnation).partitions().await.map_err(failed(what))?;
+    let last = last.and_then(|key| parse_row_key(&key)).map(|(partition, _)| partition).max(delayed.last().copied());
+    let partitions = last.map_or(1, |partition| partition.saturating_add(1));
     let spec = QueueSpec { name: table.name.clone(), uid: identity.uid, partitions, ttl_ms: i64::MAX, limit: None };
     let policy = TablePolicy::read(shared, &table, spec.ttl_ms).await.map_err(failed(what))?;
     let queue = HBaseQueue::new(spec, identity, table.clone(), policy, Arc::clone(shared), partitions, Arc::new(NoListener));

@@ -2,6 +2,7 @@
 
 mod admin;
 mod count;
+mod delayed;
 mod gone;
 mod hold;
 mod ids;
@@ -36,6 +37,7 @@ use hqueue_storage::store::{CommitListener, Leftover, MessageStore, QueueSpec, Q
 use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
+use self::delayed::DelayedRows;
 pub use self::options::{DEFAULT_REGIONS, HBaseOptions};
 use self::policy::{TablePolicy, put_durability};
 use self::queue::{HBaseQueue, OpenQueue};
@@ -199,6 +201,12 @@ impl HBaseStore {
     }
 
     async fn remove_now(&self, name: &str, uid: Uuid, partitions: Option<i16>) -> Result<(), StoreError> {
+        self.check()?;
+        // This can take minutes, so other queues do not wait for it.
+        let what = "removing delayed messages from HBase";
+        if let Some(incarnation) = marker::read(&self.shared, &self.table(name), uid).await.map_err(failed(what))? {
+            DelayedRows::new(&self.shared, incarnation).destroy().await.map_err(failed(what))?;
+        }
         let _one_at_a_time = self.changing.lock().await;
         self.check()?;
         let known = {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::PutBatch;
+use hqueue_storage::delayed::DelayTable;
 use hqueue_storage::live_spec::{FormerTtl, LiveSpec};
 use hqueue_storage::per_partition::PerPartition;
 use hqueue_storage::store::{
@@ -19,6 +20,7 @@ use hqueue_storage::store::{
 use hqueue_storage::tails::Tail;
 use tokio::sync::{Notify, oneshot};
 
+use super::delayed::HBaseDelayTable;
 use super::ids::{Refusal, may_give};
 use super::lane::Lane;
 use super::partition::{CallSize, Partition, View};
@@ -295,6 +297,10 @@ impl QueueStore for OpenQueue {
             self.0.check(partition)?;
             self.0.backlog(partition, from, &topics).await.map(Some)
         })
+    }
+
+    fn delay_table(&self) -> Option<Arc<dyn DelayTable>> {
+        Some(Arc::new(HBaseDelayTable::new(Arc::clone(&self.0))))
     }
 
     fn truncated_below(&self, partition: i16) -> u64 {

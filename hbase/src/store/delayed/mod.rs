@@ -1,0 +1,19 @@
+//! Delayed messages in HBase. All queues share the table `hqueue:delayed`, which the first delayed put creates.
+//!
+//! ```text
+//! row key                                        columns
+//! incarnation (16)  h  partition (2)             s:v  version (8), floor (8), nonce (16)     s:w  the changes of the last write
+//! incarnation (16)  r  partition (2)  key        s:v  the value
+//! incarnation (16)  ff fe  partition (2)         s:v  empty; in `hqueue:partitions`, to detect that the rows above are lost
+//! ```
+//!
+//! HBase changes only single rows atomically. A write therefore commits by a compare-and-set on the partition's head row, which also
+//! fences former owners. Its changes are then applied with the version as their timestamp, so applying them late or twice is harmless,
+//! and each new owner applies the last write again. Rows older than the floor are truncated.
+
+mod head;
+mod rows;
+mod table;
+
+pub(super) use rows::DelayedRows;
+pub(super) use table::HBaseDelayTable;

@@ -1,0 +1,124 @@
+//! Implements [`DelayTable`] on the head rows.
+
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use hqueue_storage::delayed::{Change, DelayTable, Row};
+use hqueue_storage::store::{IdRuns, StoreError};
+use parking_lot::Mutex;
+
+use super::head::Head;
+use super::rows::{DelayedRows, FOREVER, unreadable};
+use crate::gateway::GatewayError;
+use crate::schema::row_key;
+use crate::store::queue::HBaseQueue;
+use crate::store::shared::failed;
+
+#[derive(Debug)]
+pub(in crate::store) struct HBaseDelayTable {
+    queue: Arc<HBaseQueue>,
+    rows: DelayedRows,
+    /// The last head that this broker wrote, for each acquired partition that has one.
+    heads: Mutex<HashMap<i16, Head>>,
+}
+
+impl HBaseDelayTable {
+    pub(in crate::store) fn new(queue: Arc<HBaseQueue>) -> Self {
+        Self { rows: DelayedRows::new(&queue.shared, queue.identity.incarnation), queue, heads: Mutex::default() }
+    }
+
+    fn head(&self, partition: i16) -> Option<Head> {
+        self.heads.lock().get(&partition).copied()
+    }
+
+    async fn commit(&self, partition: i16, old: Option<Head>, changes: &[Change]) -> Result<Head, GatewayError> {
+        let (new, durability) = (Head::after(old, self.queue.shared.clock.now_ms()), self.queue.policy.durability());
+        self.rows.swap_head(partition, (old, new), changes, durability).await?;
+        self.rows.apply(partition, new.version, changes, durability).await?;
+        self.heads.lock().insert(partition, new);
+        Ok(new)
+    }
+
+    fn run<'a, T>(
+        &'a self,
+        job: impl Future<Output = Result<T, GatewayError>> + Send + 'a,
+    ) -> BoxFuture<'a, Result<T, StoreError>> {
+        Box::pin(async move {
+            if self.queue.is_closed() {
+                return Err(StoreError::Closed);
+            }
+            job.await.map_err(failed("accessing delayed messages in HBase"))
+        })
+    }
+}
+
+impl DelayTable for HBaseDelayTable {
+    fn partitions(&self) -> BoxFuture<'_, Result<Vec<i16>, StoreError>> {
+        self.run(async { Ok(self.rows.partitions().await?.into_iter().collect()) })
+    }
+
+    fn acquire(&self, partition: i16) -> BoxFuture<'_, Result<(), StoreError>> {
+        self.run(async move {
+            self.heads.lock().remove(&partition);
+            let is_marked = self.rows.is_marked(partition).await?;
+            let Some((old, last_write)) = self.rows.head(partition).await? else {
+                let message = format!(
+                    "the rows of partition {partition} are missing from table hqueue:delayed. Restore it from a snapshot, \
+                     or truncate the queue to give up all of its messages"
+                );
+                return if is_marked { Err(GatewayError::Failed { message, can_retry: false }) } else { Ok(()) };
+            };
+            let new = self.commit(partition, Some(old), &Change::decode_all(last_write).ok_or_else(unreadable)?).await?;
+            if is_marked { Ok(()) } else { self.rows.mark(partition, new.version).await }
+        })
+    }
+
+    fn scan(&self, partition: i16, keys: Range<Bytes>, limit: usize) -> BoxFuture<'_, Result<Vec<Row>, StoreError>> {
+        self.run(async move {
+            let Some(head) = self.head(partition) else { return Ok(Vec::new()) };
+            self.rows.scan(partition, keys, head.floor, limit).await
+        })
+    }
+
+    fn write(&self, partition: i16, changes: Vec<Change>) -> BoxFuture<'_, Result<(), StoreError>> {
+        self.run(async move {
+            if let Some(old) = self.head(partition) {
+                return self.commit(partition, Some(old), &changes).await.map(drop);
+            }
+            self.rows.create_table().await?;
+            let new = self.commit(partition, None, &changes).await?;
+            self.rows.mark(partition, new.version).await
+        })
+    }
+
+    fn clear(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+        self.run(async {
+            let (shared, mut floors) = (&self.queue.shared, Vec::new());
+            for partition in self.rows.partitions().await? {
+                self.rows.create_table().await?;
+                let old = self.rows.head(partition).await?.map(|(head, _)| head);
+                let new = Head::after(old, shared.clock.now_ms()).truncating();
+                self.rows.swap_head(partition, (old, new), &[], self.queue.policy.durability()).await?;
+                floors.push((partition, new.floor));
+            }
+            // The rows are already hidden, and the queue is offline until this returns.
+            let rows = self.rows.clone();
+            shared.runtime.spawn(async move {
+                for (partition, floor) in floors {
+                    if let Err(error) = rows.purge(partition, floor).await {
+                        return tracing::warn!(%error, "truncated delayed messages use space until the next truncate or drop");
+                    }
+                }
+            });
+            Ok(())
+        })
+    }
+
+    fn retract<'a>(&'a self, partition: i16, ids: &'a IdRuns) -> BoxFuture<'a, Result<(), StoreError>> {
+        let keys: Vec<_> = ids.iter().map(|id| row_key(partition, id).to_vec()).collect();
+        self.run(async move { self.rows.delete(&self.queue.rows_table, &keys, FOREVER, self.queue.policy.durability()).await })
+    }
+}
