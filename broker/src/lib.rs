@@ -10,6 +10,7 @@ mod catalog;
 mod cluster;
 mod data_folder;
 mod dead_letters;
+mod delayed;
 mod descriptors;
 mod explain;
 mod gateway;

@@ -42,6 +42,8 @@ pub(super) async fn queue_warnings(queue: &Queue, registry: &QueueRegistry, plac
     let mut warnings = Vec::new();
     warnings.extend(registry.error(name).map(|error| format!("queue {name} on {broker}: {error}")));
     warnings.extend(queue.store.write_failure().map(|failure| format!("queue {name} rejects puts on {broker}: {failure}")));
+    let blocked = queue.delayed.summary().error;
+    warnings.extend(blocked.map(|error| format!("queue {name} cannot release delayed messages on {broker}: {error}")));
     if let Placement::Pinned(_) = placement {
         let mut stranded = 0;
         for p in (0..queue.partitions()).filter(|p| queue.assigned_broker(*p).is_some_and(|assigned| *assigned != *broker)) {

@@ -5,6 +5,7 @@
 
 mod alter;
 mod cluster;
+mod delayed;
 mod diagnostics;
 mod leases;
 mod leftovers;
@@ -35,6 +36,7 @@ use hqueue_storage::admin::StoreAdmin;
 
 use self::alter::QueueAlter;
 use self::cluster::ClusterAdmin;
+use self::delayed::DelayedAdmin;
 pub use self::leftovers::FindLeftover;
 use self::leftovers::Leftovers;
 use self::messages::MessageAdmin;
@@ -88,6 +90,7 @@ pub struct Api {
     positions: Arc<Positions>,
     registrations: Arc<Registrations>,
     messages: MessageAdmin,
+    delayed: DelayedAdmin,
     cluster: ClusterAdmin,
     status: Status,
 }
@@ -131,6 +134,7 @@ impl Api {
                 checkpoints(),
             ),
             messages: MessageAdmin::new(registry(), router(), records(), DeadLetters::new(registry(), router(), metadata())),
+            delayed: DelayedAdmin::new(registry(), router()),
             cluster: ClusterAdmin::new(metadata(), registry(), placement.clone()),
             status: Status::new(identity, registry(), router(), store()),
             positions,
@@ -176,6 +180,10 @@ impl Api {
 
     pub fn messages(&self) -> &MessageAdmin {
         &self.messages
+    }
+
+    pub fn delayed(&self) -> &DelayedAdmin {
+        &self.delayed
     }
 
     pub fn cluster(&self) -> &ClusterAdmin {

@@ -166,6 +166,7 @@ impl QueueAdmin {
         if self.router.placement().partitions_move() {
             return Err(Refusal::invalid(format!("queue {} is truncated as a whole", queue.name)));
         }
+        queue.delayed.clear().await?;
         queue.store.truncate().await?;
         queue.letters.iter().for_each(|letters| letters.clear());
         queue.subscriptions().iter().for_each(|subscription| subscription.truncated());

@@ -87,8 +87,14 @@ impl Status {
     pub async fn queue_local(&self, _: RequestContext, args: rpc::QueueStatusArgs) -> Result<TQueueStatus, Refusal> {
         let (mut partitions, mut subscriptions, mut probe) = (Vec::new(), Vec::new(), StoreProbe::new(&*self.store));
         let mut warnings = unserved_data(&*self.store, &self.registry, &self.identity.name, Some(&args.queue_name)).await;
+        let mut delayed = None;
         let state = match self.registry.find(&args.queue_name).await {
             Ok(queue) => {
+                if !queue.delayed.wait_until_loaded().await {
+                    warnings
+                        .push(format!("{} is still loading the delayed messages of queue {}", self.identity.name, queue.name));
+                }
+                delayed = Some(queue.delayed.summary());
                 for partition in 0..queue.partitions() {
                     partitions.push(self.partition(&queue, partition, &mut probe).await);
                 }
@@ -124,8 +130,8 @@ impl Status {
             partitions: Some(partitions),
             subscriptions: Some(subscriptions),
             warnings: Some(warnings),
-            delayed_messages: None,
-            delayed_bytes: None,
+            delayed_messages: delayed.as_ref().map(|delayed| to_i64(delayed.messages)),
+            delayed_bytes: delayed.map(|delayed| to_i64(delayed.bytes)),
         })
     }
 

@@ -16,9 +16,11 @@ use uuid::Uuid;
 use super::letter_format::is_dead_letter_queue;
 use super::{Inbox, LetterIndex};
 use crate::cluster::{Lease, Ownership};
+use crate::delayed::Scheduler;
 use crate::partition::{CommitWaiters, MessageScanner, TopicFilter};
 use crate::refusal::Refusal;
 use crate::subscription::{Subscription, SubscriptionWorker, Unread};
+use crate::tasks::TaskScope;
 use crate::time::Moment;
 
 /// A position up to this far ahead of the clock means the end of the partition.
@@ -41,6 +43,7 @@ pub struct Queue {
     /// What a size limit with `keep_unread` must not drop.
     pub unread: Arc<Unread>,
     pub ownership: Arc<Ownership>,
+    pub delayed: Arc<Scheduler>,
     pub inbox: Arc<Inbox>,
     /// Serializes this broker's commands on the queue.
     pub commands: tokio::sync::Mutex<()>,
@@ -59,6 +62,7 @@ pub struct PutCounters {
 }
 
 impl Queue {
+    #[expect(clippy::too_many_arguments, reason = "assembles the parts of a queue")]
     pub fn new(
         name: QueueName,
         record: QueueRecord,
@@ -67,12 +71,22 @@ impl Queue {
         waiters: Arc<CommitWaiters>,
         lease: Lease,
         inbox: Arc<Inbox>,
+        scope: TaskScope,
     ) -> Self {
+        let ownership = Arc::new(Ownership::new(lease, record.partitions));
+        let disabled = Arc::new(AtomicBool::new(record.state != QueueState::Enabled));
         Self {
             letters: is_dead_letter_queue(name.as_str()).then(Arc::default),
             unread: Arc::new(Unread::new(Arc::clone(&store))),
-            ownership: Arc::new(Ownership::new(lease, record.partitions)),
-            disabled: Arc::new(AtomicBool::new(record.state != QueueState::Enabled)),
+            delayed: Arc::new(Scheduler::new(
+                name.clone(),
+                Arc::clone(&store),
+                Arc::clone(&ownership),
+                Arc::clone(&disabled),
+                scope,
+            )),
+            ownership,
+            disabled,
             uid: record.uid,
             partitions: record.partitions.into(),
             record: Mutex::new((record, version)),

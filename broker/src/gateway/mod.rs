@@ -77,6 +77,8 @@ fn routed_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Cal
         ExplainMessage => messages.explain,
         RedriveDeadLetters => messages.redrive,
         DropDeadLetters => messages.drop_dead_letters,
+        ListDelayed => delayed.list,
+        CancelDelayed => delayed.cancel,
     }
     match context.origin {
         Origin::Client => client_call(api, context, method, call),

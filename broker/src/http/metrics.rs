@@ -14,6 +14,7 @@ use prometheus_client::registry::{Registry, Unit};
 
 use super::cluster_figures::cluster_figures;
 use super::dead_letter_metrics::DeadLetterMetrics;
+use super::delayed_metrics::DelayedMetrics;
 use super::figures::{count, level};
 use super::sync_time::SyncTime;
 use crate::api::subscription_status;
@@ -93,11 +94,13 @@ impl MetricsSource {
         let queues = QueueFigures::register(&mut registry);
         let subscriptions = SubscriptionFigures::register(&mut registry);
         let dead_letters = DeadLetterMetrics::register(&mut registry);
+        let delayed = DelayedMetrics::register(&mut registry);
         let (mut partition_room, mut subscription_room) = (MAX_SERIES, MAX_SERIES);
         for queue in self.registry.queues() {
             left_out += queues.note(&queue, &mut partition_room);
             left_out += subscriptions.note(&queue, &mut subscription_room).await;
             dead_letters.record(&queue).await;
+            delayed.record(&queue);
         }
         level(&mut registry, "series_left_out", "Partitions and subscriptions omitted because of the series limit", left_out);
         let mut text = String::new();

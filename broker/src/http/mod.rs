@@ -2,6 +2,7 @@
 
 mod cluster_figures;
 mod dead_letter_metrics;
+mod delayed_metrics;
 mod figures;
 mod metrics;
 mod readiness;

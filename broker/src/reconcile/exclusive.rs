@@ -33,6 +33,7 @@ pub async fn truncate_shared(
     };
     let truncate = async {
         wait_until_unowned(metadata, queue).await?;
+        queue.delayed.clear().await?;
         let has_lock = || cluster.claims.lease.session() == Some(session);
         let truncated = store.truncate_unowned(name, queue.uid, &has_lock).await.map_err(Refusal::from);
         truncated.map_err(|refusal| Refusal::new(refusal.code, format!("some or all messages may be gone: {refusal}")))

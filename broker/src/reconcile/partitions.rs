@@ -12,7 +12,7 @@ use hqueue_storage::admin::StoreAdmin;
 use std::sync::Arc;
 
 use super::checkpoint::check_plausible;
-use crate::catalog::{Change, Queue};
+use crate::catalog::{Change, Queue, store_spec};
 use crate::cluster::{Claimed, Claims, Lease, release};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
@@ -49,7 +49,7 @@ impl<'a> Partitions<'a> {
         let (queue, session) = (self.queue, self.lease.last_session());
         let (name, all) = (queue.name.as_str(), 0..queue.partitions());
         let before: Vec<_> = all.clone().map(|p| queue.ownership.claim_of(p)).collect();
-        let outcome = match self.placement {
+        let outcome: (Vec<i16>, _) = match self.placement {
             Placement::Standalone => {
                 if let Some(session) = session {
                     all.clone().for_each(|p| queue.ownership.claimed(p, session));
@@ -75,6 +75,10 @@ impl<'a> Partitions<'a> {
                 (all.filter(|p| session.is_some() && queue.ownership.claim_of(*p) == session).collect(), claimed)
             }
         };
+        queue.delayed.configure(&store_spec(name, &queue.record().0), outcome.0.len());
+        if (0..queue.partitions()).zip(&before).any(|(p, before)| queue.ownership.claim_of(p) != *before) {
+            queue.delayed.discover();
+        }
         let subscriptions = queue.subscriptions();
         for (p, _) in (0..queue.partitions()).zip(before).filter(|(p, before)| queue.ownership.claim_of(*p) != *before) {
             subscriptions.iter().for_each(|subscription| subscription.wake(p));
@@ -187,6 +191,7 @@ impl<'a> Partitions<'a> {
             queue.subscriptions().iter().for_each(|subscription| subscription.end(partition));
         }
         queue.store.acquire(partition).await?;
+        queue.delayed.invalidate(partition);
         if let Some(letters) = &queue.letters {
             letters.reload(&queue.store).await?;
         }

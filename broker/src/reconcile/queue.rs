@@ -173,7 +173,7 @@ impl<'a> QueueReconciler<'a> {
     }
 
     async fn open_queue(&self, record: QueueRecord, version: i32) -> Result<Arc<Queue>, Refusal> {
-        let Reconciler { metadata, registry, store, placement, lease, opens, .. } = self.parent;
+        let Reconciler { metadata, registry, store, placement, lease, opens, scope, .. } = self.parent;
         let name = QueueName::from_bytes(self.name.as_bytes()).map_err(Refusal::invalid)?;
         registry.begin_open(&self.name, Some(record.clone()));
         let _permit = opens.acquire().await;
@@ -193,7 +193,8 @@ impl<'a> QueueReconciler<'a> {
         if record.former_ttl.is_some() {
             configure(&*log, &self.name, &record).await?;
         }
-        let queue = Arc::new(Queue::new(name, record, version, log, waiters, lease.clone(), Arc::clone(&self.inbox)));
+        let queue =
+            Arc::new(Queue::new(name, record, version, log, waiters, lease.clone(), Arc::clone(&self.inbox), scope.clone()));
         // A partition that moves is indexed each time it is acquired.
         if let Some(letters) = queue.letters.as_ref().filter(|_| !placement.partitions_move()) {
             letters.reload(&queue.store).await?;
@@ -222,6 +223,7 @@ impl<'a> QueueReconciler<'a> {
     async fn close(&mut self) -> Option<Arc<Queue>> {
         let (queue, _) = self.open.take()?;
         self.parent.registry.remove(&self.name);
+        queue.delayed.close().await;
         self.parent.partitions(&queue).hand_over_all().await;
         join_all(queue.take_subscriptions().into_iter().map(drain)).await;
         self.parent.store.detach(&self.name, queue.uid).await;

@@ -17,7 +17,7 @@ const LAYERS: &[&str] = &[
     "dead_letters",
     "routing",
     "catalog memory",
-    "subscription placement",
+    "subscription delayed placement",
     "cluster",
     "partition",
     "advertised webhook wire",

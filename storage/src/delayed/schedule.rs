@@ -102,6 +102,17 @@ impl Schedule {
         self.state.totals
     }
 
+    /// No pending put is due earlier.
+    #[must_use]
+    pub fn next_due_ms(&self) -> Option<i64> {
+        (self.state.totals.messages > 0).then_some(self.state.head.due_ms)
+    }
+
+    /// Forgets everything, after the table was cleared or the partition had another owner.
+    pub fn reset(&mut self) {
+        (self.state, self.is_loaded, self.failed_append) = (State::empty(self.rows.partition()), false, None);
+    }
+
     /// The earliest time at which [`release`](Self::release) has work to do.
     #[must_use]
     pub fn next_release_ms(&self) -> Option<i64> {

@@ -1,0 +1,32 @@
+//! What the workers of one queue share.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
+
+use hqueue_protocol::names::QueueName;
+use hqueue_storage::store::QueueStore;
+use tokio::sync::{RwLock, Semaphore};
+use tokio_util::sync::CancellationToken;
+
+use crate::cluster::Ownership;
+
+#[derive(Debug)]
+pub(super) struct Context {
+    pub(super) queue: QueueName,
+    pub(super) store: Arc<dyn QueueStore>,
+    pub(super) ownership: Arc<Ownership>,
+    pub(super) disabled: Arc<AtomicBool>,
+    /// Cancelled when the queue closes or the broker stops.
+    pub(super) stop: CancellationToken,
+    /// Read-locked by each step of a worker, and write-locked to truncate.
+    pub(super) steps: RwLock<()>,
+    /// Limits the releases that hold messages in memory.
+    pub(super) releases: Semaphore,
+    pub(super) ttl_ms: AtomicI64,
+    /// This broker's share of the queue's size limit.
+    pub(super) max_bytes: AtomicU64,
+    /// Of all partitions, including the puts that are being written.
+    pub(super) pending_bytes: AtomicU64,
+    pub(super) released: AtomicU64,
+    pub(super) cancelled: AtomicU64,
+}

@@ -1,0 +1,116 @@
+//! The requests for a partition's worker, and its reports.
+
+use std::collections::VecDeque;
+
+use hqueue_storage::delayed::{Cancellation, DelayedPut, GROUP_BYTES, GROUP_PUTS, Handle, NewPut, PutKey, Scheduled, Totals};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
+
+use crate::refusal::Refusal;
+
+pub(super) type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
+
+#[derive(Debug)]
+pub(super) enum Request {
+    Put(NewPut, Reply<Scheduled>),
+    Cancel(Handle, Reply<Cancellation>),
+    Lookup(PutKey, Reply<Option<Scheduled>>),
+    List(Option<Handle>, usize, Reply<Vec<DelayedPut>>),
+}
+
+impl Request {
+    pub(super) fn byte_len(&self) -> usize {
+        size_of::<Self>() + if let Self::Put(put, _) = self { put.byte_len() } else { 0 }
+    }
+
+    pub(super) fn fail(self, refusal: Refusal) {
+        match self {
+            Self::Put(_, reply) => drop(reply.send(Err(refusal))),
+            Self::Cancel(_, reply) => drop(reply.send(Err(refusal))),
+            Self::Lookup(_, reply) => drop(reply.send(Err(refusal))),
+            Self::List(_, _, reply) => drop(reply.send(Err(refusal))),
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Report {
+    pub(super) totals: Totals,
+    pub(super) next_due_ms: Option<i64>,
+    pub(super) error: Option<String>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Mailbox {
+    state: Mutex<State>,
+    wakeup: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    requests: VecDeque<(Request, OwnedSemaphorePermit)>,
+    is_running: bool,
+    /// Something changed since the worker's step began.
+    is_woken: bool,
+    /// The stored state may have changed without the worker.
+    is_stale: bool,
+    report: Report,
+}
+
+impl Mailbox {
+    pub(super) fn push(&self, request: Request, room: OwnedSemaphorePermit) {
+        self.state.lock().requests.push_back((request, room));
+    }
+
+    /// Returns true if the caller has to start the worker's task.
+    pub(super) fn wake(&self) -> bool {
+        let mut state = self.state.lock();
+        state.is_woken = true;
+        self.wakeup.notify_one();
+        !std::mem::replace(&mut state.is_running, true)
+    }
+
+    pub(super) async fn woken(&self) {
+        if self.state.lock().requests.is_empty() {
+            self.wakeup.notified().await;
+        }
+    }
+
+    /// Returns true if the worker's task may end.
+    pub(super) fn try_finish(&self) -> bool {
+        let mut state = self.state.lock();
+        state.is_running = state.is_woken || !state.requests.is_empty();
+        !state.is_running
+    }
+
+    pub(super) fn invalidate(&self) {
+        let mut state = self.state.lock();
+        (state.is_stale, state.report) = (true, Report::default());
+    }
+
+    pub(super) fn is_stale(&self) -> bool {
+        self.state.lock().is_stale
+    }
+
+    /// Returns the next group of requests, and whether the worker has to forget what it knows.
+    pub(super) fn begin_step(&self) -> (Vec<Request>, bool) {
+        let (mut state, mut group, mut bytes) = (self.state.lock(), Vec::new(), 0);
+        while let Some((next, _)) = state.requests.front() {
+            bytes += next.byte_len();
+            if group.len() == GROUP_PUTS || (bytes > GROUP_BYTES && !group.is_empty()) {
+                break;
+            }
+            group.extend(state.requests.pop_front().map(|(request, _)| request));
+        }
+        state.is_woken = false;
+        (group, std::mem::take(&mut state.is_stale))
+    }
+
+    pub(super) fn report(&self) -> Report {
+        self.state.lock().report.clone()
+    }
+
+    pub(super) fn set_report(&self, report: Report) {
+        self.state.lock().report = report;
+    }
+}

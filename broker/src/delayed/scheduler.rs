@@ -1,0 +1,276 @@
+//! The delayed messages of one queue on this broker.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use hqueue_protocol::names::QueueName;
+use hqueue_protocol::stored::PutBatch;
+use hqueue_storage::delayed::{Cancellation, DelayTable, DelayedPut, Handle, NewPut, PutKey, Schedule, Scheduled};
+use hqueue_storage::store::{QueueSpec, QueueStore, StoreError};
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, oneshot, watch};
+use tokio_util::sync::DropGuard;
+
+use super::context::Context;
+use super::mailbox::{Mailbox, Reply, Request};
+use super::worker::Worker;
+use crate::cluster::Ownership;
+use crate::refusal::Refusal;
+use crate::tasks::TaskScope;
+use crate::time::Moment;
+
+const MAX_DELAY_DAYS: i64 = 366;
+const MAX_WAITING_BYTES: usize = 64 << 20;
+const CONCURRENT_PARTITIONS: usize = 16;
+const DISCOVERY_RETRY: Duration = Duration::from_secs(2);
+/// How long a status waits for the totals of newly claimed partitions.
+const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The figures of this broker's partitions.
+#[derive(Debug, Default)]
+pub struct Summary {
+    pub messages: u64,
+    pub bytes: u64,
+    pub next_due_ms: Option<i64>,
+    pub released: u64,
+    pub cancelled: u64,
+    /// Why some messages cannot be released.
+    pub error: Option<String>,
+}
+
+#[derive(Debug)]
+pub struct Scheduler {
+    context: Arc<Context>,
+    table: Option<Arc<dyn DelayTable>>,
+    scope: TaskScope,
+    /// The partitions that have had delayed messages.
+    slots: Mutex<BTreeMap<i16, Slot>>,
+    waiting_bytes: Arc<Semaphore>,
+    /// Stops the search for partitions with delayed messages.
+    discovery: Mutex<Option<DropGuard>>,
+    /// The result of that search, once it has one.
+    discovered: watch::Sender<Option<Result<(), Refusal>>>,
+}
+
+#[derive(Clone, Debug)]
+struct Slot {
+    mailbox: Arc<Mailbox>,
+    /// Locked by the worker's task.
+    worker: Arc<tokio::sync::Mutex<Worker>>,
+}
+
+impl Scheduler {
+    pub fn new(
+        queue: QueueName,
+        store: Arc<dyn QueueStore>,
+        ownership: Arc<Ownership>,
+        disabled: Arc<AtomicBool>,
+        scope: TaskScope,
+    ) -> Self {
+        let table = store.delay_table().filter(|_| queue.dead_letter_of().is_none());
+        let context = Context {
+            queue,
+            store,
+            ownership,
+            disabled,
+            stop: scope.stop.child_token(),
+            steps: tokio::sync::RwLock::default(),
+            releases: Semaphore::new(CONCURRENT_PARTITIONS),
+            ttl_ms: i64::MAX.into(),
+            max_bytes: u64::MAX.into(),
+            pending_bytes: 0.into(),
+            released: 0.into(),
+            cancelled: 0.into(),
+        };
+        Self {
+            context: Arc::new(context),
+            table,
+            scope,
+            slots: Mutex::default(),
+            waiting_bytes: Arc::new(Semaphore::new(MAX_WAITING_BYTES)),
+            discovery: Mutex::default(),
+            discovered: watch::Sender::new(Some(Ok(()))),
+        }
+    }
+
+    /// Schedules a put. Its order is fixed when this returns, and the future resolves once it is durable. The caller holds the
+    /// partition's ownership guard.
+    pub fn put(
+        &self,
+        partition: i16,
+        due_ms: i64,
+        batch: PutBatch,
+        key: Option<PutKey>,
+    ) -> impl Future<Output = Result<Scheduled, Refusal>> + Send + use<> {
+        let is_allowed = due_ms.saturating_sub(Moment::now().0) <= MAX_DELAY_DAYS * 86_400_000;
+        let stored = is_allowed.then(|| self.request(partition, |reply| Request::Put(NewPut::new(due_ms, batch, key), reply)));
+        let too_late =
+            move || format!("a message can be delayed by at most a year ({MAX_DELAY_DAYS} days), not until {}", Moment(due_ms));
+        async move { answer(stored.ok_or_else(|| Refusal::invalid(too_late()))?).await }
+    }
+
+    /// Finds the put that was stored with an idempotency key.
+    pub fn lookup(&self, partition: i16, key: PutKey) -> impl Future<Output = Result<Option<Scheduled>, Refusal>> + Send + use<> {
+        answer(self.request(partition, |reply| Request::Lookup(key, reply)))
+    }
+
+    pub async fn cancel(&self, handle: Handle) -> Result<Cancellation, Refusal> {
+        answer(self.request(handle.partition(), |reply| Request::Cancel(handle, reply))).await
+    }
+
+    /// The partitions that may have delayed messages in this broker's store, whoever owns them.
+    pub async fn partitions(&self) -> Result<Vec<i16>, Refusal> {
+        let Some(table) = &self.table else { return Ok(Vec::new()) };
+        Ok(table.partitions().await?)
+    }
+
+    /// The first `limit` puts after `after` in owned partitions. Every partition is loaded, even if one fails.
+    pub async fn list(&self, partitions: Vec<i16>, after: Option<Handle>, limit: usize) -> Result<Vec<DelayedPut>, Refusal> {
+        let page = |partition| answer(self.request(partition, |reply| Request::List(after, limit, reply)));
+        let mut pages = stream::iter(partitions).map(page).buffer_unordered(CONCURRENT_PARTITIONS);
+        let (mut puts, mut result) = (Vec::<DelayedPut>::new(), Ok(()));
+        while let Some(page) = pages.next().await {
+            result = result.and(page.map(|page| puts.extend(page)));
+            puts.sort_by_key(|put| put.handle);
+            puts.truncate(limit);
+        }
+        result.map(|()| puts)
+    }
+
+    /// Deletes all pending puts. In a shared store, no partition may have an owner.
+    pub async fn clear(self: &Arc<Self>) -> Result<(), Refusal> {
+        let Some(table) = self.table.clone() else { return Ok(()) };
+        let (scheduler, (reply, result)) = (Arc::clone(self), oneshot::channel());
+        // In a task, so that the workers stay locked out if the client disconnects.
+        self.spawn(async move {
+            let _exclusive = scheduler.context.steps.write().await;
+            let cleared = table.clear().await;
+            scheduler.slots.lock().values().for_each(|slot| slot.mailbox.invalidate());
+            scheduler.wake_all();
+            drop(reply.send(cleared.map_err(Refusal::from)));
+        });
+        answer(result).await
+    }
+
+    /// Applies the queue's settings and state. This broker serves `served` of its partitions.
+    pub fn configure(&self, spec: &QueueSpec, served: usize) {
+        let served = i16::try_from(served).unwrap_or(i16::MAX);
+        self.context.ttl_ms.store(spec.ttl_ms, Relaxed);
+        self.context.max_bytes.store(spec.limit.map_or(u64::MAX, |limit| limit.share(served, spec.partitions)), Relaxed);
+        self.wake_all();
+    }
+
+    /// Forgets what is known of a partition that another broker may have changed.
+    pub fn invalidate(&self, partition: i16) {
+        if let Some(slot) = self.slots.lock().get(&partition) {
+            slot.mailbox.invalidate();
+        }
+    }
+
+    /// Loads the delayed messages of the claimed partitions in the background, and retries until that succeeds.
+    pub fn discover(self: &Arc<Self>) {
+        let (scheduler, stop) = (Arc::clone(self), self.context.stop.child_token());
+        *self.discovery.lock() = Some(stop.clone().drop_guard());
+        self.discovered.send_replace(None);
+        let discover = async move {
+            while let Err(refusal) = scheduler.load_claimed().await {
+                if scheduler.discovered.send_replace(Some(Err(refusal.clone()))).is_none() {
+                    tracing::warn!(queue = %scheduler.context.queue, "cannot release delayed messages: {refusal}");
+                }
+                tokio::time::sleep(DISCOVERY_RETRY).await;
+            }
+            scheduler.discovered.send_replace(Some(Ok(())));
+        };
+        self.spawn(async move { stop.run_until_cancelled(discover).await.unwrap_or_default() });
+    }
+
+    /// Waits briefly until [`summary`](Self::summary) covers all claimed partitions, and returns whether it does.
+    pub async fn wait_until_loaded(&self) -> bool {
+        let mut discovered = self.discovered.subscribe();
+        tokio::time::timeout(DISCOVERY_TIMEOUT, discovered.wait_for(Option::is_some)).await.is_ok()
+    }
+
+    pub fn summary(&self) -> Summary {
+        let mut summary = Summary {
+            released: self.context.released.load(Relaxed),
+            cancelled: self.context.cancelled.load(Relaxed),
+            error: self.discovered.borrow().clone().and_then(Result::err).map(|refusal| refusal.message),
+            ..Summary::default()
+        };
+        for (_, slot) in self.slots.lock().iter().filter(|(partition, _)| self.is_claimed(**partition)) {
+            let report = slot.mailbox.report();
+            summary.messages += report.totals.messages;
+            summary.bytes += report.totals.bytes;
+            summary.next_due_ms = summary.next_due_ms.into_iter().chain(report.next_due_ms).min();
+            summary.error = summary.error.or(report.error);
+        }
+        summary
+    }
+
+    /// Stops releasing, and waits for the writes in flight.
+    pub async fn close(&self) {
+        self.context.stop.cancel();
+        drop(self.context.steps.write().await);
+    }
+
+    async fn load_claimed(&self) -> Result<(), Refusal> {
+        let mut partitions = self.partitions().await?;
+        partitions.retain(|partition| self.is_claimed(*partition));
+        self.list(partitions, None, 0).await.map(drop)
+    }
+
+    fn is_claimed(&self, partition: i16) -> bool {
+        self.context.ownership.claim_of(partition).is_some()
+    }
+
+    fn request<T>(&self, partition: i16, request: impl FnOnce(Reply<T>) -> Request) -> oneshot::Receiver<Result<T, Refusal>> {
+        let (queue, (reply, result)) = (&self.context.queue, oneshot::channel());
+        let request = request(reply);
+        let room = Arc::clone(&self.waiting_bytes).try_acquire_many_owned(request.byte_len().try_into().unwrap_or(u32::MAX));
+        match (self.slot(partition), room) {
+            (Some(slot), Ok(room)) => {
+                slot.mailbox.push(request, room);
+                self.wake(&slot);
+            }
+            (None, _) => request.fail(Refusal::invalid(format!("queue {queue} cannot have delayed messages"))),
+            (_, Err(_)) => request.fail(Refusal::busy(format!(
+                "too many delayed puts to queue {queue} are waiting to be written, the limit is {MAX_WAITING_BYTES} bytes"
+            ))),
+        }
+        result
+    }
+
+    fn slot(&self, partition: i16) -> Option<Slot> {
+        let table = self.table.as_ref()?;
+        let create = || {
+            let (mailbox, schedule) =
+                (Arc::default(), Schedule::new(Arc::clone(table), Arc::clone(&self.context.store), partition));
+            let worker = Worker::new(Arc::clone(&self.context), Arc::clone(&mailbox), partition, schedule);
+            Slot { mailbox, worker: Arc::new(worker.into()) }
+        };
+        Some(self.slots.lock().entry(partition).or_insert_with(create).clone())
+    }
+
+    fn wake_all(&self) {
+        self.slots.lock().values().for_each(|slot| self.wake(slot));
+    }
+
+    fn wake(&self, slot: &Slot) {
+        if slot.mailbox.wake() {
+            let worker = Arc::clone(&slot.worker);
+            self.spawn(async move { worker.lock().await.run().await });
+        }
+    }
+
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let abort = self.scope.abort.clone();
+        self.scope.spawn(async move { abort.run_until_cancelled(task).await.unwrap_or_default() });
+    }
+}
+
+async fn answer<T>(result: oneshot::Receiver<Result<T, Refusal>>) -> Result<T, Refusal> {
+    result.await.unwrap_or_else(|_| Err(StoreError::Closed.into()))
+}

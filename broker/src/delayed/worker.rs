@@ -1,0 +1,222 @@
+//! Drives the schedule of one partition.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Acquire, Relaxed};
+use std::time::Duration;
+
+use hqueue_protocol::generated::TErrorCode;
+use hqueue_storage::delayed::{Cancellation, Handle, NewPut, Rejection, Schedule, Scheduled};
+use tokio::time::{Instant, sleep};
+
+use super::context::Context;
+use super::mailbox::{Mailbox, Reply, Report, Request};
+use crate::backoff;
+use crate::refusal::Refusal;
+use crate::time::Moment;
+
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
+/// Timers do not follow steps of the wall clock, so it is read at least this often.
+const MAX_SLEEP: Duration = Duration::from_secs(10);
+/// One release takes at most `1 / LIMIT_FRACTION` of the size limit.
+const LIMIT_FRACTION: u64 = 64;
+
+#[derive(Debug)]
+pub(super) struct Worker {
+    context: Arc<Context>,
+    mailbox: Arc<Mailbox>,
+    partition: i16,
+    schedule: Schedule,
+    /// This partition's part of `Context::pending_bytes`.
+    counted_bytes: u64,
+    failure: Option<Failure>,
+}
+
+#[derive(Debug)]
+struct Failure {
+    message: String,
+    count: u32,
+    retry_at: Instant,
+}
+
+impl Worker {
+    pub(super) const fn new(context: Arc<Context>, mailbox: Arc<Mailbox>, partition: i16, schedule: Schedule) -> Self {
+        Self { context, mailbox, partition, schedule, counted_bytes: 0, failure: None }
+    }
+
+    /// Returns when there is nothing to wait for.
+    pub(super) async fn run(&mut self) {
+        loop {
+            self.step().await;
+            match self.pause() {
+                None if self.mailbox.try_finish() => return,
+                None | Some(Duration::ZERO) => {}
+                Some(pause) => tokio::select! {
+                    () = sleep(pause) => {}
+                    () = self.mailbox.woken() => {}
+                    () = self.context.stop.cancelled() => {}
+                },
+            }
+        }
+    }
+
+    /// The time until the next step, if one is needed without a request.
+    fn pause(&self) -> Option<Duration> {
+        self.context.ownership.claim_of(self.partition).filter(|_| self.may_release())?;
+        // A lease can recover without a new claim, and so without a wakeup.
+        if self.context.ownership.held(self.partition).is_none() {
+            return Some(MAX_BACKOFF);
+        }
+        if let Some(failure) = &self.failure {
+            return Some(failure.retry_at.saturating_duration_since(Instant::now()));
+        }
+        let wait_ms = self.schedule.next_release_ms()?.saturating_sub(Moment::now().0);
+        Some(Duration::from_millis(wait_ms.try_into().unwrap_or(0)).min(MAX_SLEEP))
+    }
+
+    fn may_release(&self) -> bool {
+        !self.context.stop.is_cancelled() && !self.context.disabled.load(Acquire)
+    }
+
+    async fn step(&mut self) {
+        let context = Arc::clone(&self.context);
+        let _step = context.steps.read().await;
+        let (requests, is_stale) = self.mailbox.begin_step();
+        if is_stale {
+            self.schedule.reset();
+            self.failure = None;
+        }
+        self.serve(requests).await;
+        if self.may_release()
+            && self.failure.as_ref().is_none_or(|failure| failure.retry_at <= Instant::now())
+            && let Some(_owner) = context.ownership.enter(self.partition)
+        {
+            let result = self.release().await;
+            self.record(result);
+        }
+        self.report();
+    }
+
+    /// Makes the schedule usable. This needs no I/O unless it is new or an operation has failed.
+    async fn prepare(&mut self) -> Result<(), Refusal> {
+        self.check_owned()?;
+        self.schedule.load().await?;
+        self.check_owned()?;
+        let recovered = self.schedule.recover(Moment::now().0.saturating_sub(self.context.ttl_ms.load(Relaxed))).await;
+        self.report();
+        Ok(recovered?)
+    }
+
+    fn check_owned(&self) -> Result<(), Refusal> {
+        let (partition, queue) = (self.partition, &self.context.queue);
+        if self.context.ownership.owned(partition).is_none() || self.mailbox.is_stale() {
+            return Err(Refusal::offline(format!("partition {partition} of queue {queue} is no longer owned by this broker")));
+        }
+        Ok(())
+    }
+
+    async fn serve(&mut self, requests: Vec<Request>) {
+        if !requests.is_empty()
+            && let Err(refusal) = self.prepare().await
+        {
+            return requests.into_iter().for_each(|request| request.fail(refusal.clone()));
+        }
+        let (mut puts, mut cancellations) = (Vec::new(), Vec::new());
+        for request in requests {
+            match request {
+                Request::Put(put, reply) => puts.push((put, reply)),
+                Request::Cancel(handle, reply) => cancellations.push((handle, reply)),
+                Request::List(after, limit, reply) => {
+                    drop(reply.send(self.schedule.list(after, limit).await.map_err(Refusal::from)))
+                }
+                Request::Lookup(key, reply) => {
+                    let found = self.schedule.lookup(key, Moment::now().0).await.map_err(Refusal::from);
+                    drop(reply.send(found.and_then(|found| found.transpose().map_err(Refusal::invalid))));
+                }
+            }
+        }
+        if !puts.is_empty() {
+            let (puts, replies) = puts.into_iter().unzip();
+            let results = self.put(puts).await;
+            self.reply(replies, results);
+        }
+        if !cancellations.is_empty() {
+            let (handles, replies) = cancellations.into_iter().unzip();
+            let results = self.cancel(handles).await;
+            self.reply(replies, results);
+        }
+    }
+
+    /// Reports first, so that a client sees its change in the status.
+    fn reply<T>(&mut self, replies: Vec<Reply<T>>, results: Result<Vec<Result<T, Refusal>>, Refusal>) {
+        self.report();
+        match results {
+            Ok(results) => replies.into_iter().zip(results).for_each(|(reply, result)| drop(reply.send(result))),
+            Err(refusal) => replies.into_iter().for_each(|reply| drop(reply.send(Err(refusal.clone())))),
+        }
+    }
+
+    async fn put(&mut self, puts: Vec<NewPut>) -> Result<Vec<Result<Scheduled, Refusal>>, Refusal> {
+        let Context { queue, pending_bytes, max_bytes, .. } = &*self.context;
+        let (limit, counted) = (max_bytes.load(Relaxed), &mut self.counted_bytes);
+        let admit = |bytes| {
+            let reserved = pending_bytes.fetch_update(Relaxed, Relaxed, |used| Some(used + bytes).filter(|sum| *sum <= limit));
+            reserved.map(|_| *counted += bytes).is_ok()
+        };
+        let results = self.schedule.put(puts, Moment::now().0, admit).await?;
+        let refusal = |rejection| match rejection {
+            Rejection::Full(_) => {
+                let usage =
+                    format!("{} bytes of delayed messages are pending, the limit is {limit}", pending_bytes.load(Relaxed));
+                Refusal::new(TErrorCode::NO_SPACE, format!("queue {queue} is full: {rejection}; {usage}"))
+            }
+            _ => Refusal::invalid(rejection),
+        };
+        Ok(results.into_iter().map(|result| result.map_err(refusal)).collect())
+    }
+
+    async fn cancel(&mut self, handles: Vec<Handle>) -> Result<Vec<Result<Cancellation, Refusal>>, Refusal> {
+        self.prepare().await?;
+        let before = self.schedule.totals().messages;
+        let results = self.schedule.cancel(&handles).await?;
+        self.context.cancelled.fetch_add(before - self.schedule.totals().messages, Relaxed);
+        Ok(results.into_iter().map(Ok).collect())
+    }
+
+    async fn release(&mut self) -> Result<(), Refusal> {
+        self.prepare().await?;
+        if self.schedule.next_release_ms().is_none_or(|at_ms| at_ms > Moment::now().0) {
+            return Ok(());
+        }
+        let context = Arc::clone(&self.context);
+        let _permit = context.releases.acquire().await;
+        // After a failure a single put is tried, which may fit where a batch does not.
+        let max_bytes = if self.failure.is_some() { 0 } else { context.max_bytes.load(Relaxed) / LIMIT_FRACTION };
+        let released = self.schedule.release(Moment::now().0, max_bytes.try_into().unwrap_or(usize::MAX)).await;
+        if released.is_err() {
+            // Only this process knows that the append failed, so record that now if possible.
+            drop(self.prepare().await);
+        }
+        context.released.fetch_add(released? as u64, Relaxed);
+        Ok(())
+    }
+
+    fn record(&mut self, result: Result<(), Refusal>) {
+        let (queue, partition) = (self.context.queue.as_str(), self.partition);
+        let count = self.failure.take().map_or(0, |failure| failure.count).saturating_add(1);
+        let Err(Refusal { message, .. }) = result else { return };
+        if count == 1 {
+            tracing::warn!(queue, partition, "cannot release delayed messages: {message}");
+        }
+        let retry_at = Instant::now() + backoff::delay(MIN_BACKOFF, MAX_BACKOFF, count, fastrand::f64());
+        self.failure = Some(Failure { message, count, retry_at });
+    }
+
+    fn report(&mut self) {
+        let totals = self.schedule.totals();
+        let change = totals.bytes.wrapping_sub(std::mem::replace(&mut self.counted_bytes, totals.bytes));
+        self.context.pending_bytes.fetch_add(change, Relaxed);
+        let error = self.failure.as_ref().map(|failure| failure.message.clone());
+        self.mailbox.set_report(Report { totals, next_due_ms: self.schedule.next_due_ms(), error });
+    }
+}
