@@ -182,7 +182,7 @@ pub use hqueue_protocol::position::{BadPosition, Position};
 pub use hqueue_protocol::tls;
 
 pub use self::admin::{
-    Admin, BrokerStatus, CallDetails, ClusterReport, ClusterStatus, Explanation, MessageStanding, PartitionReport,
+    Admin, BrokerStatus, CallDetails, ClusterReport, ClusterStatus, DelayedPut, Explanation, MessageStanding, PartitionReport,
     PartitionStatus, QueueChanges, QueueDescription, QueueReport, QueueSpec, QueueStatus, QueueSummary, Redriven,
     SubscriberChanges, SubscriberSpec, SubscriptionReport, SubscriptionStatus, WhenFull,
 };

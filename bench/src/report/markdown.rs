@@ -79,7 +79,10 @@ fn took(text: &mut String, reports: &[Report]) {
 
 /// Every goal once: against the best peer where it is about peers.
 fn goals(text: &mut String, scenarios: &[&ScenarioReport]) {
-    put!(text, "\n## Goals\n\nA ratio to a peer is given for the best peer.\n\n| Scenario | Figure | Goal | Median | Range | Rounds | |\n|---|---|---|---|---|---|---|");
+    put!(
+        text,
+        "\n## Goals\n\nA ratio to a peer is given for the best peer.\n\n| Scenario | Figure | Goal | Median | Range | Rounds | |\n|---|---|---|---|---|---|---|"
+    );
     for scenario in scenarios {
         for ratio in hardest(&scenario.ratios) {
             let met = match ratio.met {
@@ -90,7 +93,14 @@ fn goals(text: &mut String, scenarios: &[&ScenarioReport]) {
             let median = ratio.median.map_or_else(|| "no figure".to_owned(), short);
             let spread = ratio.least.zip(ratio.most).map(|(least, most)| format!("{} to {}", short(least), short(most)));
             let spread = spread.unwrap_or_default();
-            put!(text, "| {} | {} | {} | {median} | {spread} | {} | {met} |", scenario.name, ratio.of, ratio.goal, ratio.values.len());
+            put!(
+                text,
+                "| {} | {} | {} | {median} | {spread} | {} | {met} |",
+                scenario.name,
+                ratio.of,
+                ratio.goal,
+                ratio.values.len()
+            );
         }
     }
 }
@@ -124,11 +134,15 @@ fn failures(text: &mut String, scenarios: &[&ScenarioReport]) {
 }
 
 fn soak(text: &mut String, scenario: &ScenarioReport) {
-    put!(text, "\n## Sustained load\n\n`soak` runs the `tput-1k` load on one broker with a 15 s TTL. Medians of each quarter of the run:\n");
+    put!(
+        text,
+        "\n## Sustained load\n\n`soak` runs the `tput-1k` load on one broker with a 15 s TTL. Medians of each quarter of the run:\n"
+    );
     put!(text, "| Figure | 1 | 2 | 3 | 4 |\n|---|---|---|---|---|");
     for figure in pictures::SOAK_FIGURES {
         let quarters = scenario.rounds.chunks(scenario.rounds.len().div_ceil(4).max(1));
-        let medians = quarters.filter_map(|rounds| Summary::of(rounds.iter().filter_map(|round| round.get("hqueue-sdk", figure)).collect()));
+        let medians = quarters
+            .filter_map(|rounds| Summary::of(rounds.iter().filter_map(|round| round.get("hqueue-sdk", figure)).collect()));
         put!(text, "| {figure} | {} |", medians.map(|summary| short(summary.median)).collect::<Vec<_>>().join(" | "));
     }
 }

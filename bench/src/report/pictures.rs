@@ -34,7 +34,8 @@ fn soak(scenarios: &[&ScenarioReport]) -> Option<(String, String, String)> {
     });
     let title = "Rate, memory and disk use under sustained load".to_owned();
     let marks = samples().map(|(at, _)| (at, format!("{at:.0}"))).collect();
-    let plot = Plot { title: title.clone(), x: "seconds".to_owned(), y: String::new(), marks, log_x: false, series: series.into() };
+    let plot =
+        Plot { title: title.clone(), x: "seconds".to_owned(), y: String::new(), marks, log_x: false, series: series.into() };
     Some(("soak".to_owned(), title, plot.lines()))
 }
 

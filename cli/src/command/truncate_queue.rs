@@ -7,7 +7,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
 
-/// Delete all messages of a queue. Subscribers are kept and ids keep increasing.
+/// Delete all messages of a queue, including delayed ones. Subscribers are kept and ids keep increasing.
 #[derive(Args, Debug)]
 pub(crate) struct TruncateQueue {
     #[arg(value_parser = values::queue)]

@@ -86,7 +86,12 @@ pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &[Subscrib
 /// `status QUEUE`.
 pub(crate) fn print_queue_status(queue: &QueueReport, letters: &[OldestLetter]) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
-    writeln!(out, "queue {}, {}\n", queue.name, queue.state)?;
+    let delayed = match queue.delayed_messages {
+        0 => String::new(),
+        1 => format!(", 1 delayed message ({} bytes)", queue.delayed_bytes),
+        count => format!(", {count} delayed messages ({} bytes)", queue.delayed_bytes),
+    };
+    writeln!(out, "queue {}, {}{delayed}\n", queue.name, queue.state)?;
     let mut table = Table::new(&[">PARTITION", "OWNER", "STATE", "FIRST ID", "LAST ID", ">MESSAGES", ">BYTES"]);
     let id = |id: Option<MessageId>| id.map_or_else(|| "-".to_owned(), |id| id.to_string());
     for p in queue.partitions.iter().map(|report| &report.status) {

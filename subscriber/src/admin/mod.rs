@@ -1,6 +1,7 @@
 //! Administration: queues, subscribers, status.
 
 mod changes;
+mod delayed;
 mod description;
 mod explanation;
 mod report;
@@ -17,6 +18,7 @@ use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc;
 
 pub use self::changes::{QueueChanges, SubscriberChanges};
+pub use self::delayed::DelayedPut;
 pub use self::description::QueueDescription;
 pub use self::explanation::{CallDetails, Explanation, MessageStanding};
 pub use self::report::{ClusterReport, PartitionReport, QueueReport, SubscriptionReport};
@@ -173,6 +175,22 @@ impl Admin {
         let timeout = CALL_TIMEOUT * 2 + CREATE_TIMEOUT_PER_PARTITION * changes.partitions.map_or(0, i32::unsigned_abs);
         let args = rpc::AlterQueueArgs { queue_name: queue.into(), changes: changes.to_wire(), dry_run };
         Ok(self.client.with_call_timeout(timeout).call::<rpc::AlterQueue>(&args).await?)
+    }
+
+    /// Lists up to `limit` (1 to 10,000) pending delayed puts, earliest first. `after` is the last handle of the previous page.
+    pub async fn list_delayed(&self, queue: &str, after: Option<&str>, limit: u16) -> Result<Vec<DelayedPut>, Error> {
+        let args = rpc::ListDelayedArgs {
+            queue_name: queue.into(),
+            after_handle: after.unwrap_or_default().to_owned(),
+            limit: limit.into(),
+        };
+        Ok(self.client.call::<rpc::ListDelayed>(&args).await?.into_iter().map(DelayedPut::from).collect())
+    }
+
+    /// Cancels a delayed put. Fails with the code `NotFound` if it was already released or cancelled.
+    pub async fn cancel_delayed(&self, queue: &str, handle: &str) -> Result<(), Error> {
+        let args = rpc::CancelDelayedArgs { queue_name: queue.into(), handle: handle.to_owned() };
+        Ok(self.client.call::<rpc::CancelDelayed>(&args).await?)
     }
 
     /// Adds a subscriber.

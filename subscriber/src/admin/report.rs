@@ -25,6 +25,9 @@ pub struct QueueReport {
     pub state: String,
     pub partitions: Vec<PartitionReport>,
     pub subscriptions: Vec<SubscriptionReport>,
+    /// Delayed messages that have not entered their partitions yet.
+    pub delayed_messages: i64,
+    pub delayed_bytes: i64,
     /// Conditions that need an operator's attention.
     pub warnings: Vec<String>,
 }
@@ -66,6 +69,8 @@ impl QueueReport {
             state: queue.state.unwrap_or_default(),
             partitions: partitions.collect::<Result<_, _>>()?,
             subscriptions: subscriptions.collect::<Result<_, _>>()?,
+            delayed_messages: queue.delayed_messages.unwrap_or_default(),
+            delayed_bytes: queue.delayed_bytes.unwrap_or_default(),
             warnings: queue.warnings.unwrap_or_default(),
         })
     }
