@@ -24,6 +24,7 @@ mod lease;
 mod options;
 mod reader;
 mod reports;
+mod restrict;
 mod root;
 mod session;
 mod shared;
@@ -46,6 +47,7 @@ pub use self::options::{
 };
 use self::session::Sessions;
 use self::shared::Shared;
+use self::wire::Rights;
 use crate::{
     BoxFuture, CoordinationError, Coordinator, Created, EphemeralQuota, MAX_PAYLOAD_BYTES, Node, NodeKind, Observed, SessionState,
 };
@@ -91,6 +93,26 @@ impl ZooKeeperCoordinator {
     #[doc(hidden)]
     #[must_use]
     pub fn start_tuned(options: ZooKeeperOptions, tuning: Tuning) -> Self {
+        Self::start_with(options, tuning, Rights::Creator)
+    }
+
+    /// Like [`start`](Self::start), but a new node is world-writable if its parent is. Clients without credentials can then share
+    /// the tree until [`restrict_access`](Self::restrict_access) is called.
+    #[must_use]
+    pub fn start_inheriting_access(options: ZooKeeperOptions) -> Self {
+        Self::start_with(options, Tuning::default(), Rights::Inherited)
+    }
+
+    /// Removes world access from the root and from the subtrees at `top_level`, and returns the number of nodes changed.
+    ///
+    /// # Errors
+    /// `Failed` if a node stays world-writable, or if the root is open and has other children.
+    pub async fn restrict_access(&self, top_level: &'static [&'static str]) -> Result<usize, CoordinationError> {
+        let connection = self.shared.connection()?;
+        restrict::restrict_tree(&connection, top_level).await
+    }
+
+    fn start_with(options: ZooKeeperOptions, tuning: Tuning, rights: Rights) -> Self {
         let shared = Arc::new(Shared::new());
         let (closing, is_closing) = watch::channel(false);
         let (ending, ended) = watch::channel(());
@@ -100,7 +122,7 @@ impl ZooKeeperCoordinator {
         let thread = match options.check() {
             Ok(()) => {
                 let log = tracing::dispatcher::get_default(Clone::clone);
-                let sessions = Sessions { options, tuning, shared: Arc::clone(&shared), log };
+                let sessions = Sessions { options, tuning, rights, shared: Arc::clone(&shared), log };
                 spawn(sessions, is_closing, ending)
             }
             Err(error) => Err(error.to_string()),

@@ -39,6 +39,8 @@ const CLOSE: Duration = Duration::from_secs(2);
 pub(super) struct Sessions {
     pub(super) options: ZooKeeperOptions,
     pub(super) tuning: Tuning,
+    /// For new nodes, if the options have credentials.
+    pub(super) rights: Rights,
     pub(super) shared: Arc<Shared>,
     pub(super) log: Dispatch,
 }
@@ -124,7 +126,7 @@ impl Sessions {
                 "{address} grants a session timeout of {granted:?}, at least {MIN_SESSION_TIMEOUT:?} is needed (maxSessionTimeout)"
             )));
         }
-        let rights = if self.options.auth.is_some() { Rights::Creator } else { Rights::Everybody };
+        let rights = if self.options.auth.is_some() { self.rights } else { Rights::Everybody };
         let root = Root::new(&self.options.root);
         let task = Task { address, session_timeout: self.options.session_timeout, root, rights };
         let epoch = self.shared.watches.begin();

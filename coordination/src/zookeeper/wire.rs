@@ -1,29 +1,27 @@
 //! One connection to ZooKeeper as the rest of this module sees it: paths below our root, our rights on what is made, requests
-//! counted. Only this file and `client.rs` name the client crate.
+//! counted.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use zookeeper_async::{Acl, CreateMode, Stat, ZkError, ZooKeeper};
+use zookeeper_async::{Acl, CreateMode, Permission, Stat, ZkError, ZooKeeper};
 
 use super::root::Root;
+use crate::parent_of;
 
 /// Whether what is made belongs to the user who makes it, or to everybody.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Rights {
     Creator,
     Everybody,
+    /// Everybody below a node that everybody may write, otherwise the creator.
+    Inherited,
 }
 
-impl Rights {
-    fn acl(self) -> Vec<Acl> {
-        match self {
-            Self::Creator => Acl::creator_all().clone(),
-            Self::Everybody => Acl::open_unsafe().clone(),
-        }
-    }
+pub(super) fn is_world(entry: &Acl) -> bool {
+    entry.scheme == "world"
 }
 
-/// The crate's client. Every method is one request, and none may be cancelled.
+/// The crate's client. Every method has one request in flight at a time, and none may be cancelled.
 pub(super) struct Wire {
     zk: ZooKeeper,
     root: Root,
@@ -65,8 +63,26 @@ impl Wire {
 
     /// Makes a node at a path of ZooKeeper's own.
     pub(super) async fn create_at(&self, full: &str, payload: &[u8], mode: CreateMode) -> Result<(String, Stat), ZkError> {
+        let is_open = match (self.rights, self.root.inner(full).and_then(parent_of)) {
+            (Rights::Inherited, Some(parent)) => {
+                let (acl, _) = self.acl(parent).await?.ok_or(ZkError::NoNode)?;
+                acl.iter().any(|entry| is_world(entry) && entry.perms.can(Permission::WRITE))
+            }
+            (rights, _) => rights == Rights::Everybody,
+        };
+        let acl = if is_open { Acl::open_unsafe() } else { Acl::creator_all() };
         self.count();
-        self.zk.create2(full, payload.to_vec(), self.rights.acl(), mode).await
+        self.zk.create2(full, payload.to_vec(), acl.clone(), mode).await
+    }
+
+    pub(super) async fn acl(&self, path: &str) -> Result<Option<(Vec<Acl>, Stat)>, ZkError> {
+        self.count();
+        none_if_missing(self.zk.get_acl(&self.root.full(path)).await)
+    }
+
+    pub(super) async fn set_acl(&self, path: &str, acl: Vec<Acl>) -> Result<(), ZkError> {
+        self.count();
+        self.zk.set_acl(&self.root.full(path), acl, None).await.map(drop)
     }
 
     pub(super) async fn exists(&self, path: &str, watch: bool) -> Result<Option<Stat>, ZkError> {
