@@ -1,6 +1,8 @@
 //! Starts a broker, and stops its parts in the reverse order.
 
+use std::fs;
 use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,7 +20,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::advertised::advertised;
-use crate::api::BrokerIdentity;
+use crate::api::{AccessControl, BrokerIdentity};
 use crate::cluster::{Balancer, Claims, Cluster, Lease, Members, Peers};
 use crate::data_folder::{DataFolder, SessionBook};
 use crate::gateway::ThriftGateway;
@@ -27,6 +29,7 @@ use crate::identity;
 use crate::memory::MemoryBudgets;
 use crate::options::{Coordination, Options, ProcessOptions};
 use crate::placement::Placement;
+use crate::secure_start::{check_options, secure_cluster, secure_server};
 use crate::services::Services;
 use crate::start_error::StartError;
 use crate::stores::{WAIT_LOG_INTERVAL, open_store};
@@ -63,29 +66,37 @@ impl Broker {
     /// Like [`start`](Self::start), with a memory limit and other settings of the hosting process.
     pub async fn start_with(options: Options, process: ProcessOptions) -> Result<Self, StartError> {
         options.check()?;
+        let access = Arc::new(AccessControl::new(process.security.clone(), process.allow_plaintext));
+        check_options(&access, &options)?;
         let memory = MemoryBudgets::new(process.memory_limit, &options);
         crate::descriptors::raise_limit();
         let folder = DataFolder::open(&options.data)?;
         let name = folder.broker_name()?;
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-        let coordinator = open_coordination(&options, &folder, Arc::clone(&disk)).await?;
-        let own = matches!(options.coordination, Coordination::Embedded);
+        let zookeeper = connect_zookeeper(&options, &access).await;
+        let coordinator: SharedCoordinator = match &zookeeper {
+            Some(zookeeper) => Arc::clone(zookeeper) as _,
+            None => Arc::new(open_embedded(&folder, Arc::clone(&disk))?),
+        };
         let (metadata, scope) = (MetadataStore::new(Arc::clone(&coordinator)), TaskScope::current());
-        identity::check(&metadata, &folder, own).await?;
+        identity::check(&metadata, &folder, zookeeper.is_none()).await?;
         let store = open_store(&options, &memory.plan, &folder, &metadata, &name, disk).await?;
         // Bound early to learn the port, which is advertised before it accepts connections.
         let (socket, address) = bind(options.listen)?;
         let (http_socket, http_address) = options.http.map(bind).transpose()?.unzip();
         let identity = BrokerIdentity { name: name.clone(), address: advertised(&options, address).await? };
-        let placement = if own {
-            let record = BrokerRecord::new(identity.address.clone(), Moment::now().0);
+        let record = BrokerRecord { tls: access.is_secured(), ..BrokerRecord::new(identity.address.clone(), Moment::now().0) };
+        let placement = if let Some(zookeeper) = &zookeeper {
+            secure_cluster(&access, zookeeper, &name, address, &identity.address).await?;
+            join(&coordinator, &folder, &name, record, store.is_remote(), &access, &scope).await
+        } else {
             coordinator.create(&paths::broker(&name), &record.to_payload(), NodeKind::Ephemeral).await?;
             Placement::Standalone
-        } else {
-            join(&coordinator, &folder, &name, &identity.address, store.is_remote(), &scope).await
         };
         let push = push_dial(&process, [Some(address), http_address, identity.address.parse().ok()]);
-        let services = Services::start(identity, metadata, Arc::clone(&store), placement, &memory, push, &scope).await?;
+        let services =
+            Services::start(identity, Arc::clone(&access), metadata, Arc::clone(&store), placement, &memory, push, &scope)
+                .await?;
         services.reconciler.loaded(LISTEN_DELAY).await;
         for path in folder.unknown_queues(|name| services.registry.contains(name)) {
             tracing::warn!(
@@ -95,7 +106,7 @@ impl Broker {
         }
         let gateway = ThriftGateway::new(Arc::clone(&services.api), options.max_message_bytes);
         let limits = ServerOptions { max_buffered_bytes: memory.plan.connection_buffers(), ..ServerOptions::default() };
-        let server = Server::with_throttle(limits, Arc::new(gateway), Arc::clone(&memory.requests))?;
+        let server = secure_server(&access, Server::with_throttle(limits, Arc::new(gateway), Arc::clone(&memory.requests))?);
         let source = Arc::new(MetricsSource {
             registry: Arc::clone(&services.registry),
             router: Arc::clone(&services.router),
@@ -172,20 +183,20 @@ async fn ended(what: &str, task: JoinHandle<()>) {
     }
 }
 
-async fn open_coordination(options: &Options, folder: &DataFolder, disk: Arc<dyn Disk>) -> Result<SharedCoordinator, StartError> {
-    match &options.coordination {
-        Coordination::Embedded => Ok(Arc::new(open_embedded(folder, disk)?)),
-        Coordination::ZooKeeper(zookeeper) => {
-            let coordinator = ZooKeeperCoordinator::start(zookeeper.clone());
-            loop {
-                let began = tokio::time::Instant::now();
-                let Err(error) = coordinator.connected(WAIT_LOG_INTERVAL).await else { break };
-                tracing::warn!("waiting for ZooKeeper: {error}");
-                // What somebody has to put right, such as rights, is told at once, and again only after the same time.
-                tokio::time::sleep_until(began + WAIT_LOG_INTERVAL).await;
-            }
-            Ok(Arc::new(coordinator))
-        }
+/// Waits for a session. Returns `None` for a standalone broker.
+async fn connect_zookeeper(options: &Options, access: &AccessControl) -> Option<Arc<ZooKeeperCoordinator>> {
+    let Coordination::ZooKeeper(zookeeper) = &options.coordination else { return None };
+    let coordinator = if access.is_secured() && access.accepts_plaintext() {
+        ZooKeeperCoordinator::start_inheriting_access(zookeeper.clone())
+    } else {
+        ZooKeeperCoordinator::start(zookeeper.clone())
+    };
+    loop {
+        let began = tokio::time::Instant::now();
+        let Err(error) = coordinator.connected(WAIT_LOG_INTERVAL).await else { return Some(Arc::new(coordinator)) };
+        tracing::warn!("waiting for ZooKeeper: {error}");
+        // A permanent error returns immediately.
+        tokio::time::sleep_until(began + WAIT_LOG_INTERVAL).await;
     }
 }
 
@@ -194,20 +205,23 @@ async fn join(
     coordinator: &SharedCoordinator,
     folder: &DataFolder,
     name: &str,
-    address: &str,
+    record: BrokerRecord,
     is_shared: bool,
+    access: &AccessControl,
     scope: &TaskScope,
 ) -> Placement {
     let book = Arc::new(SessionBook::open(folder));
-    let (name_, address) = (name.to_owned(), address.to_owned());
-    let members = Arc::new(Members::new(Arc::clone(coordinator), Arc::clone(&book), name_, address, is_shared));
+    let record = BrokerRecord { starting: is_shared, ..record };
+    let members = Arc::new(Members::new(Arc::clone(coordinator), Arc::clone(&book), name.to_owned(), record));
     let balancer = Arc::new(Balancer::new(Arc::clone(coordinator), Arc::clone(&members), Arc::clone(&book), is_shared));
     scope.spawn(Arc::clone(&members).run(scope.stop.clone()));
     members.registered().await;
     scope.spawn(Arc::clone(&balancer).run(scope.stop.clone()));
     let claims =
         Claims { coordinator: Arc::clone(coordinator), lease: Lease::new(&**coordinator), book, broker: name.to_owned() };
-    let cluster = Arc::new(Cluster { members, balancer, claims, peers: Peers::default() });
+    let tls = access.security().map(|security| security.broker_connector().clone());
+    let peers = Peers::new(Arc::clone(&members), tls, access.accepts_plaintext());
+    let cluster = Arc::new(Cluster { members, balancer, claims, peers });
     if is_shared { Placement::Shared(cluster) } else { Placement::Pinned(cluster) }
 }
 
@@ -219,7 +233,11 @@ fn open_embedded(folder: &DataFolder, disk: Arc<dyn Disk>) -> Result<EmbeddedCoo
         let (data, journal) = (folder.path().display().to_string(), journal.display().to_string());
         return Err(StartError::CoordinationLost { data, journal });
     }
-    Ok(EmbeddedCoordinator::open(disk, &dir)?)
+    let coordinator = EmbeddedCoordinator::open(disk, &dir)?;
+    if let Err(error) = fs::set_permissions(&dir, fs::Permissions::from_mode(0o700)) {
+        tracing::warn!("cannot restrict access to {}, which holds webhook secrets: {error}", dir.display());
+    }
+    Ok(coordinator)
 }
 
 /// Connections that wait to be accepted. With the usual 128 a burst of clients meets dropped SYNs, which they repeat a second later.
@@ -239,7 +257,8 @@ fn bind(address: SocketAddr) -> Result<(TcpSocket, SocketAddr), StartError> {
 fn push_dial(process: &ProcessOptions, own: [Option<SocketAddr>; 3]) -> DialOptions {
     let allow = own.into_iter().flatten().fold(AllowList::new(process.push_allow.clone()), AllowList::deny_own);
     let mut dial = DialOptions::default();
-    dial.allow = Some(Arc::new(allow));
+    dial.allow = Some(Arc::new(allow.deny_link_local(process.security.is_some())));
+    dial.tls = process.security.as_ref().map(|security| security.subscriber_connector().clone());
     dial
 }
 

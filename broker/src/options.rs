@@ -2,11 +2,13 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use hqueue_coordination::zookeeper::{ZooKeeperOptions, ZooKeeperOptionsError};
 
 use hqueue_hbase::store::HBaseOptions;
 use hqueue_protocol::limits;
+use hqueue_security::Security;
 use hqueue_storage::store::Durability;
 
 use hqueue_metadata::check_address;
@@ -82,6 +84,10 @@ pub struct ProcessOptions {
     pub dropped_log_lines: Option<fn() -> u64>,
     /// The destinations that the broker may push to. Empty allows all.
     pub push_allow: Vec<AllowRule>,
+    /// Turns on TLS, authentication and grants. Call [`Security::reload`] to apply changes.
+    pub security: Option<Arc<Security>>,
+    /// With `security`: also accept plaintext connections, with full access, while a cluster is being secured.
+    pub allow_plaintext: bool,
 }
 
 pub const DEFAULT_TAIL_CACHE: usize = 192 << 20;

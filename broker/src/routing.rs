@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use hqueue_protocol::client::{ClientError, ClientOptions, RpcClient};
+use hqueue_protocol::client::{ClientError, Credentials, RpcClient};
+use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::rpc::Method;
 use hqueue_protocol::wire::Protocol;
 
@@ -18,7 +19,6 @@ use crate::refusal::Refusal;
 pub const CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a put waits for a handover. The previous owner may spend 8 seconds draining its calls.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(12);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Who sent a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,7 +137,11 @@ impl Router {
 
     pub fn peer(&self, address: &str) -> Result<Peer, Refusal> {
         let cluster = self.placement.cluster().ok_or_else(|| Refusal::offline("there are no other brokers"))?;
-        Ok(Peer { client: cluster.peers.client(address), address: address.to_owned() })
+        Ok(Peer {
+            client: cluster.peers.client(address),
+            credentials: cluster.peers.credentials(address),
+            address: address.to_owned(),
+        })
     }
 
     /// Calls every other live broker and returns each one's name and result.
@@ -179,6 +183,7 @@ pub fn not_owner(queue: &Queue, partition: i16) -> Refusal {
 #[derive(Clone, Debug)]
 pub struct Peer {
     client: RpcClient,
+    credentials: Credentials,
     address: String,
 }
 
@@ -198,9 +203,7 @@ impl Peer {
 
     /// A separate connection for a long poll, which would otherwise delay every reply on the shared one.
     pub fn dedicated(&self, call_timeout: Duration) -> Self {
-        let defaults = ClientOptions::new(vec![self.address.clone()]);
-        let client = RpcClient::new(ClientOptions { connect_timeout: CONNECT_TIMEOUT, call_timeout, ..defaults });
-        Self { client, address: self.address.clone() }
+        Self { client: self.client.with_credentials(self.credentials.clone()).with_call_timeout(call_timeout), ..self.clone() }
     }
 }
 
@@ -216,6 +219,10 @@ impl PeerError {
     fn new(broker: &str, error: ClientError) -> Self {
         let unsent = matches!(error, ClientError::Connect { .. } | ClientError::Lost { sent: false, .. });
         let refusal = match error {
+            // This broker was rejected, not its client.
+            ClientError::Refused { code: TErrorCode::UNAUTHENTICATED, message } => {
+                Refusal::offline(format!("broker {broker} does not accept this broker: {message}"))
+            }
             ClientError::Refused { code, message } => Refusal::new(code, message),
             other => Refusal::offline(format!("broker {broker}: {other}")),
         };

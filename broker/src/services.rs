@@ -7,7 +7,7 @@ use hqueue_metadata::{MetadataStore, paths};
 use hqueue_protocol::dial::DialOptions;
 use hqueue_storage::admin::StoreAdmin;
 
-use crate::api::{Api, BrokerIdentity};
+use crate::api::{AccessControl, Api, BrokerIdentity};
 use crate::catalog::QueueRegistry;
 use crate::cluster::{Lease, retry_startup};
 use crate::dead_letters::DeadLetters;
@@ -29,8 +29,10 @@ pub struct Services {
 
 impl Services {
     /// Starts the background tasks. Queues are opened after this returns.
+    #[expect(clippy::too_many_arguments, reason = "wires the whole broker together")]
     pub async fn start(
         identity: BrokerIdentity,
+        access: Arc<AccessControl>,
         metadata: MetadataStore,
         store: Arc<dyn StoreAdmin>,
         placement: Placement,
@@ -46,8 +48,18 @@ impl Services {
         let allow = push.allow.clone().unwrap_or_default();
         let subscriptions =
             SubscriptionFactory::new(Arc::clone(&checkpoints), dead_letters, Arc::clone(&memory.deliveries), push, scope.clone());
-        let api =
-            Arc::new(Api::new(identity, &metadata, &registry, &router, &store, &checkpoints, &memory.replies, allow, scope));
+        let api = Arc::new(Api::new(
+            identity,
+            access,
+            &metadata,
+            &registry,
+            &router,
+            &store,
+            &checkpoints,
+            &memory.replies,
+            allow,
+            scope,
+        ));
         let reconciler = Reconciler::start(metadata, Arc::clone(&registry), store, placement, subscriptions, scope.clone());
         Ok(Self { api, reconciler, registry, router, checkpoints })
     }

@@ -26,11 +26,14 @@ pub struct BrokerRecord {
     /// Set until the listener is open, with a shared store only. The balancer assigns nothing new to a starting broker.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub starting: bool,
+    /// Set if the broker accepts TLS.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub tls: bool,
 }
 
 impl BrokerRecord {
     pub fn new(address: String, started: i64) -> Self {
-        Self { address, started, version: env!("CARGO_PKG_VERSION").to_owned(), starting: false }
+        Self { address, started, version: env!("CARGO_PKG_VERSION").to_owned(), starting: false, tls: false }
     }
 }
 

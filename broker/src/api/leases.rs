@@ -52,6 +52,10 @@ impl<K: Copy + Eq + Hash + Send + 'static, V: Clone + Send + 'static> Leases<K, 
         is_free
     }
 
+    pub(super) fn get(&self, id: K) -> Option<V> {
+        self.entries.lock().get(&id).map(|(value, _)| value.clone())
+    }
+
     pub(super) fn renew(&self, id: K) -> Option<V> {
         let mut entries = self.entries.lock();
         let (value, deadline) = entries.get_mut(&id)?;

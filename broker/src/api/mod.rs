@@ -3,6 +3,7 @@
 //! A command validates its arguments, writes metadata and waits until the registry shows the result. Methods named `*_local` are this
 //! broker's part of a command that another broker is running.
 
+mod access;
 mod alter;
 mod cluster;
 mod delayed;
@@ -16,6 +17,7 @@ mod producer;
 mod put_order;
 mod queues;
 mod reader;
+mod registration_calls;
 mod registrations;
 mod scanners;
 mod status;
@@ -25,7 +27,6 @@ mod subscription_status;
 mod subscriptions;
 mod summary;
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -34,6 +35,7 @@ use hqueue_protocol::dial::AllowList;
 use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::admin::StoreAdmin;
 
+pub use self::access::{AccessControl, Caller, RequestContext};
 use self::alter::QueueAlter;
 use self::cluster::ClusterAdmin;
 use self::delayed::DelayedAdmin;
@@ -44,6 +46,7 @@ use self::positions::Positions;
 pub use self::producer::{EncodedPut, Producer};
 use self::queues::QueueAdmin;
 use self::reader::Reader;
+pub use self::registration_calls::{ForwardedRenew, ForwardedUnsubscribe};
 use self::registrations::Registrations;
 use self::scanners::Scanners;
 pub use self::status::BrokerIdentity;
@@ -55,19 +58,12 @@ use self::subscriptions::SubscriptionAdmin;
 use crate::catalog::QueueRegistry;
 use crate::dead_letters::DeadLetters;
 use crate::memory::ReplyBudget;
-use crate::routing::{Origin, Router};
+use crate::routing::Router;
 use crate::subscription::CheckpointUpdater;
 use crate::tasks::TaskScope;
 
 /// How many metadata requests one command keeps in flight.
 const CONCURRENT_REQUESTS: usize = 32;
-
-/// Who is asking. Every request carries one.
-#[derive(Clone, Copy, Debug)]
-pub struct RequestContext {
-    pub origin: Origin,
-    pub peer: SocketAddr,
-}
 
 /// The result of a read.
 #[derive(Debug)]
@@ -80,6 +76,7 @@ pub enum Messages<T = Vec<StoredSlice>> {
 /// The services of one broker.
 #[derive(Debug)]
 pub struct Api {
+    access: Arc<AccessControl>,
     producer: Producer,
     reader: Reader,
     scanners: Scanners,
@@ -99,6 +96,7 @@ impl Api {
     #[expect(clippy::too_many_arguments, reason = "hands each service only the collaborators that it uses")]
     pub fn new(
         identity: BrokerIdentity,
+        access: Arc<AccessControl>,
         metadata: &MetadataStore,
         registry: &Arc<QueueRegistry>,
         router: &Arc<Router>,
@@ -114,13 +112,21 @@ impl Api {
         let records = Arc::new(SubscriberRecords::new(metadata(), registry(), placement.clone(), allow, scope.clone()));
         let records = || Arc::clone(&records);
         let positions = Arc::new(Positions::new(metadata(), registry(), router(), records(), checkpoints()));
-        let registrations =
-            Registrations::start(metadata(), registry(), router(), records(), Arc::clone(&positions), checkpoints(), scope);
+        let registrations = Registrations::start(
+            Arc::clone(&access),
+            metadata(),
+            registry(),
+            router(),
+            records(),
+            Arc::clone(&positions),
+            checkpoints(),
+            scope,
+        );
         let leftovers = Arc::new(Leftovers::new(metadata(), router(), store()));
         Self {
             producer: Producer::new(registry(), router(), scope.stop.clone()),
             reader: Reader::new(metadata(), registry(), router(), checkpoints(), Arc::clone(replies)),
-            scanners: Scanners::new(registry(), router(), Arc::clone(replies), scope),
+            scanners: Scanners::new(Arc::clone(&access), registry(), router(), Arc::clone(replies), scope),
             queues: QueueAdmin::new(metadata(), registry(), router(), store(), Arc::clone(&leftovers)),
             alter: QueueAlter::new(metadata(), registry(), router(), store(), records()),
             leftovers,
@@ -139,7 +145,12 @@ impl Api {
             status: Status::new(identity, registry(), router(), store()),
             positions,
             registrations,
+            access,
         }
+    }
+
+    pub fn access(&self) -> &AccessControl {
+        &self.access
     }
 
     pub fn producer(&self) -> &Producer {

@@ -13,8 +13,10 @@ use hqueue_protocol::rpc;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
+use super::access::{AccessControl, Holder};
 use super::leases::Leases;
 use super::positions::{Positions, check_name, check_partitions, parse_position};
+use super::registration_calls::{ForwardedRenew, ForwardedUnsubscribe, RegistrationArgs};
 use super::subscriber_records::SubscriberRecords;
 use super::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::{Queue, QueueRegistry};
@@ -36,6 +38,7 @@ const MAX_REGISTRATIONS: usize = 100_000;
 #[derive(Debug)]
 struct Registration {
     id: i64,
+    holder: Holder,
     queue: String,
     queue_uid: Uuid,
     subscriber: String,
@@ -60,6 +63,7 @@ impl Registration {
 
 #[derive(Debug)]
 pub struct Registrations {
+    access: Arc<AccessControl>,
     metadata: MetadataStore,
     registry: Arc<QueueRegistry>,
     router: Arc<Router>,
@@ -70,7 +74,9 @@ pub struct Registrations {
 }
 
 impl Registrations {
+    #[expect(clippy::too_many_arguments, reason = "takes only the collaborators that it uses")]
     pub(super) fn start(
+        access: Arc<AccessControl>,
         metadata: MetadataStore,
         registry: Arc<QueueRegistry>,
         router: Arc<Router>,
@@ -84,13 +90,13 @@ impl Registrations {
             tracing::warn!(%queue, subscriber, address, "the registration was not renewed and has expired");
             expired.remove_nodes().await;
         });
-        let registrations = Arc::new(Self { metadata, registry, router, records, positions, checkpoints, leases });
+        let registrations = Arc::new(Self { access, metadata, registry, router, records, positions, checkpoints, leases });
         scope.spawn_until_stop(Arc::clone(&registrations).rewrite_in_new_sessions());
         registrations
     }
 
     /// Registers an endpoint, and creates the subscriber if the name is new.
-    pub async fn subscribe(&self, _: RequestContext, args: rpc::SubscribeArgs) -> Result<TRegistered, Refusal> {
+    pub async fn subscribe(&self, context: RequestContext, args: rpc::SubscribeArgs) -> Result<TRegistered, Refusal> {
         let (queue, request, id) = (self.registry.find(&args.queue_name).await?, args.registration, fastrand::i64(1..));
         let name = check_name(request.subscriber.as_deref().unwrap_or_default())?;
         let address = AddressRecord::from_registration(&request, id).map_err(Refusal::invalid)?;
@@ -121,6 +127,7 @@ impl Registrations {
         self.create_or_extend(&queue, &name, &wanted, |p| overrides.get(&p).copied().unwrap_or(from)).await?;
         let registration = Arc::new(Registration {
             id,
+            holder: Holder::new(context, &args.queue_name, Some(name.as_bytes())),
             queue: queue.name.to_string(),
             queue_uid: queue.uid,
             subscriber: name.clone(),
@@ -141,12 +148,23 @@ impl Registrations {
 
     /// Extends a registration's lease, on whichever broker holds it.
     pub async fn renew(&self, context: RequestContext, args: rpc::RenewArgs) -> Result<(), Refusal> {
-        let local = self.renew_local(context, args.clone()).await;
-        if local.is_err() && self.router.broadcast_any::<rpc::Renew>(&args, RENEW_TIMEOUT).await { Ok(()) } else { local }
+        let args = RegistrationArgs { id: args.registration_id, principal: context.principal() };
+        let local = self.renew_local(context, args).await;
+        if !local.as_ref().is_err_and(Refusal::is_not_found) {
+            return local;
+        }
+        for (broker, result) in self.router.broadcast::<ForwardedRenew>(&args, RENEW_TIMEOUT).await {
+            match result {
+                Err(refusal) if refusal.is_not_found() => {}
+                Err(refusal) if refusal.code != TErrorCode::FORBIDDEN => tracing::warn!(broker, "{refusal}"),
+                result => return result,
+            }
+        }
+        local
     }
 
-    pub async fn renew_local(&self, _: RequestContext, args: rpc::RenewArgs) -> Result<(), Refusal> {
-        let id = args.registration_id;
+    pub async fn renew_local(&self, _: RequestContext, args: RegistrationArgs) -> Result<(), Refusal> {
+        let id = self.check_holder(args)?;
         if let Some(registration) = self.leases.renew(id).filter(|registration| self.has_queue(registration)) {
             // Deleting a checkpoint deletes the nodes under it. What is not restored now is retried at the next renewal.
             let missing = registration.writer.missing();
@@ -163,14 +181,22 @@ impl Registrations {
 
     /// Ends a registration. Returns once no broker has a call to its endpoint in flight.
     pub async fn unsubscribe(&self, context: RequestContext, args: rpc::UnsubscribeArgs) -> Result<(), Refusal> {
-        let remote = self.router.broadcast_any::<rpc::Unsubscribe>(&args, DRAIN_TIMEOUT + APPLY_TIMEOUT);
-        let (local, found_remotely) = tokio::join!(self.unsubscribe_local(context, args.clone()), remote);
+        let args = RegistrationArgs { id: args.registration_id, principal: context.principal() };
+        // Only one broker knows the holder. The others would wait for the endpoint to leave, and then report success.
+        if args.principal.is_some()
+            && let Err(refusal) = self.renew(context, rpc::RenewArgs { registration_id: args.id }).await
+            && refusal.code == TErrorCode::FORBIDDEN
+        {
+            return Err(refusal);
+        }
+        let remote = self.router.broadcast_any::<ForwardedUnsubscribe>(&args, DRAIN_TIMEOUT + APPLY_TIMEOUT);
+        let (local, found_remotely) = tokio::join!(self.unsubscribe_local(context, args), remote);
         if found_remotely { Ok(()) } else { local }
     }
 
     /// Also serves a client that has written and removed its own znodes, and only waits for the calls to end.
-    pub async fn unsubscribe_local(&self, _: RequestContext, args: rpc::UnsubscribeArgs) -> Result<(), Refusal> {
-        let id = args.registration_id;
+    pub async fn unsubscribe_local(&self, _: RequestContext, args: RegistrationArgs) -> Result<(), Refusal> {
+        let id = self.check_holder(args)?;
         let mut result = Err(no_registration(id));
         if let Some(registration) = self.leases.remove(id) {
             registration.remove_nodes().await;
@@ -192,6 +218,12 @@ impl Registrations {
     /// Drops the leases of a subscriber that is being deleted.
     pub(super) fn forget(&self, queue: &Queue, subscriber: &str) {
         self.leases.remove_if(|registration| registration.belongs_to(queue, subscriber));
+    }
+
+    /// Returns the id unless the principal may not use it. A revoked holder cannot renew, so its registration expires.
+    fn check_holder(&self, RegistrationArgs { id, principal }: RegistrationArgs) -> Result<i64, Refusal> {
+        self.leases.get(id).map_or(Ok(()), |registration| self.access.check_holder(principal, &registration.holder))?;
+        Ok(id)
     }
 
     /// Creates the subscriber, or adds the wanted partitions to it and stores the wanted topics.

@@ -8,6 +8,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc;
 use hqueue_protocol::stored::StoredSlice;
 
+use super::access::{AccessControl, Holder};
 use super::leases::Leases;
 use super::{Messages, RequestContext};
 use crate::catalog::QueueRegistry;
@@ -31,15 +32,22 @@ enum Scanner {
 
 #[derive(Debug)]
 pub struct Scanners {
+    access: Arc<AccessControl>,
     registry: Arc<QueueRegistry>,
     router: Arc<Router>,
     budget: Arc<ReplyBudget>,
-    open: Arc<Leases<i32, Scanner>>,
+    open: Arc<Leases<i32, (Scanner, Arc<Holder>)>>,
 }
 
 impl Scanners {
-    pub(super) fn new(registry: Arc<QueueRegistry>, router: Arc<Router>, budget: Arc<ReplyBudget>, scope: &TaskScope) -> Self {
-        Self { registry, router, budget, open: Leases::start(IDLE_TIMEOUT, scope, |_| async {}) }
+    pub(super) fn new(
+        access: Arc<AccessControl>,
+        registry: Arc<QueueRegistry>,
+        router: Arc<Router>,
+        budget: Arc<ReplyBudget>,
+        scope: &TaskScope,
+    ) -> Self {
+        Self { access, registry, router, budget, open: Leases::start(IDLE_TIMEOUT, scope, |_| async {}) }
     }
 
     pub async fn open(&self, context: RequestContext, args: rpc::MessageScannerOpenArgs) -> Result<i32, Refusal> {
@@ -60,17 +68,18 @@ impl Scanners {
                 format!("the broker has reached its limit of {MAX_SCANNERS} open scanners"),
             ));
         }
+        let entry = (scanner, Arc::new(Holder::new(context, &args.queue_name, None)));
         loop {
             let id = fastrand::i32(1..);
-            if self.open.insert(id, scanner.clone()) {
+            if self.open.insert(id, entry.clone()) {
                 return Ok(id);
             }
         }
     }
 
     /// Returns the next message, if there is one.
-    pub async fn next(&self, _: RequestContext, args: rpc::MessageScannerGetArgs) -> Result<Messages, Refusal> {
-        Ok(match self.get(args.id)? {
+    pub async fn next(&self, context: RequestContext, args: rpc::MessageScannerGetArgs) -> Result<Messages, Refusal> {
+        Ok(match self.get(context, args.id)? {
             Scanner::Local(scanner) => Messages::Local(scanner.lock().await.read(&self.budget, 1).await?),
             Scanner::Remote(owner, id) => {
                 Messages::Relayed(owner.relay::<rpc::MessageScannerGet>(&rpc::MessageScannerGetArgs { id }).await?)
@@ -79,8 +88,12 @@ impl Scanners {
     }
 
     /// Returns the next messages. An empty list means that the scanner has reached the current end.
-    pub async fn next_batch(&self, _: RequestContext, mut args: rpc::MessageScannerGetListArgs) -> Result<Messages, Refusal> {
-        Ok(match self.get(args.id)? {
+    pub async fn next_batch(
+        &self,
+        context: RequestContext,
+        mut args: rpc::MessageScannerGetListArgs,
+    ) -> Result<Messages, Refusal> {
+        Ok(match self.get(context, args.id)? {
             Scanner::Local(scanner) => Messages::Local(scanner.lock().await.read(&self.budget, args.nb_messages).await?),
             Scanner::Remote(owner, id) => {
                 args.id = id;
@@ -90,8 +103,8 @@ impl Scanners {
     }
 
     /// Counts the messages that the scanner has skipped because they were expired or damaged.
-    pub async fn report(&self, _: RequestContext, args: rpc::MessageScannerReportArgs) -> Result<TScanReport, Refusal> {
-        Ok(match self.get(args.id)? {
+    pub async fn report(&self, context: RequestContext, args: rpc::MessageScannerReportArgs) -> Result<TScanReport, Refusal> {
+        Ok(match self.get(context, args.id)? {
             Scanner::Local(scanner) => {
                 let missing = scanner.lock().await.scanner.missing();
                 TScanReport { expired: Some(to_i64(missing.expired)), damaged: Some(to_i64(missing.damaged)) }
@@ -100,16 +113,20 @@ impl Scanners {
         })
     }
 
-    pub async fn close(&self, _: RequestContext, args: rpc::MessageScannerCloseArgs) -> Result<(), Refusal> {
-        if let Scanner::Remote(owner, id) = self.open.remove(args.id).ok_or_else(|| no_scanner(args.id))? {
+    pub async fn close(&self, context: RequestContext, args: rpc::MessageScannerCloseArgs) -> Result<(), Refusal> {
+        self.get(context, args.id)?;
+        if let Some((Scanner::Remote(owner, id), _)) = self.open.remove(args.id) {
             // If this fails, the remote scanner times out.
             let _ = owner.call::<rpc::MessageScannerClose>(&rpc::MessageScannerCloseArgs { id }).await;
         }
         Ok(())
     }
 
-    fn get(&self, id: i32) -> Result<Scanner, Refusal> {
-        self.open.renew(id).ok_or_else(|| no_scanner(id))
+    fn get(&self, context: RequestContext, id: i32) -> Result<Scanner, Refusal> {
+        let (scanner, holder) = self.open.get(id).ok_or_else(|| no_scanner(id))?;
+        self.access.check_holder(context.principal(), &holder)?;
+        self.open.renew(id);
+        Ok(scanner)
     }
 }
 

@@ -51,7 +51,7 @@ impl SubscriberEndpoints {
         if !self.metadata.coordinator().is_private() {
             return Err(Refusal::invalid(
                 "signing secrets, and URLs with credentials or a query, would be readable by every ZooKeeper client: start the \
-                 brokers with --zookeeper-auth",
+                 brokers with --zookeeper-auth, and without --allow-plaintext",
             ));
         }
         self.metadata.create(&paths::subscriber_secrets(queue, name, id), &secrets).await?;

@@ -14,7 +14,6 @@ use super::grace::Presence;
 use super::lease::Lease;
 use super::pace::Pace;
 use crate::data_folder::SessionBook;
-use crate::time::Moment;
 
 /// A broker that is there.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +22,7 @@ pub struct BrokerInfo {
     /// The session that holds its node.
     pub session: Option<i64>,
     pub presence: Presence,
+    pub tls: bool,
 }
 
 /// The brokers that are there, by name.
@@ -45,9 +45,9 @@ pub struct Members {
 
 impl Members {
     #[must_use]
-    pub fn new(coordinator: SharedCoordinator, book: Arc<SessionBook>, name: String, address: String, starting: bool) -> Self {
+    pub fn new(coordinator: SharedCoordinator, book: Arc<SessionBook>, name: String, record: BrokerRecord) -> Self {
         let lease = Lease::new(&*coordinator);
-        let record = Mutex::new(BrokerRecord { starting, ..BrokerRecord::new(address, Moment::now().0) });
+        let record = Mutex::new(record);
         let (brokers, registered) = (watch::Sender::new(Arc::default()), watch::Sender::new(None));
         Self { coordinator, lease, book, name, record, nudge: Notify::new(), brokers, registered }
     }
@@ -140,7 +140,7 @@ impl Members {
             match BrokerRecord::from_payload(&node.payload) {
                 Ok(record) => {
                     let presence = if record.starting { Presence::Starting } else { Presence::Serving };
-                    let info = BrokerInfo { address: record.address, session: node.owner_session, presence };
+                    let info = BrokerInfo { address: record.address, session: node.owner_session, presence, tls: record.tls };
                     brokers.insert(name, info);
                 }
                 Err(error) => tracing::warn!(broker = name, "the broker's znode cannot be read: {error}"),

@@ -16,3 +16,4 @@ mod words;
 pub use collect::Explainer;
 #[cfg(test)]
 pub use collect::state_of;
+pub use words::hide_key;

@@ -254,6 +254,16 @@ fn soon(wait: Option<Duration>, what: &str) -> String {
     format!("{what} in {}", duration::format(Duration::from_millis(u64::try_from(rounded.as_millis()).unwrap_or(u64::MAX))))
 }
 
+const BEFORE_KEY: &str = " (key ";
+const AFTER_KEY: &str = " is blocked)";
+
+/// Removes the message key from an explanation, which may have come from another broker.
+pub fn hide_key(text: &mut String) {
+    if let Some((start, end)) = text.find(BEFORE_KEY).zip(text.rfind(AFTER_KEY)).filter(|(start, end)| start < end) {
+        text.replace_range(start..end, " (its key");
+    }
+}
+
 fn waiting(facts: &Facts, wait: &Wait) -> String {
     let tries = attempts(wait.attempts.unwrap_or_default());
     let again = soon(wait.wait, "retrying");
@@ -293,7 +303,7 @@ fn waiting(facts: &Facts, wait: &Wait) -> String {
     match wait.key.as_deref() {
         None => {}
         Some([]) => text.push_str(" (messages without a key are blocked)"),
-        Some(key) => text.push_str(&format!(" (key {:?} is blocked)", String::from_utf8_lossy(key))),
+        Some(key) => text.push_str(&format!("{BEFORE_KEY}{:?}{AFTER_KEY}", String::from_utf8_lossy(key))),
     }
     if let Some(error) = error_of(facts, wait) {
         text.push_str(": ");

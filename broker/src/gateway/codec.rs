@@ -9,7 +9,7 @@ use hqueue_protocol::server::{Call, Reply, ReplyFuture};
 use hqueue_protocol::stored::{PutShape, queue_of_put, read_put};
 use hqueue_protocol::wire::{Protocol, WireError};
 
-use crate::api::{EncodedPut, Messages, Producer, RequestContext};
+use crate::api::{Caller, EncodedPut, Messages, Producer};
 use crate::refusal::Refusal;
 
 /// The result of a successful void method in either protocol: an empty struct.
@@ -57,7 +57,7 @@ where
 /// Handles all five put methods. The messages are copied once, from the request into the batch.
 pub(super) fn put(
     producer: &Producer,
-    context: RequestContext,
+    caller: &Caller,
     method: &[u8],
     call: &Call,
     shape: PutShape,
@@ -68,9 +68,14 @@ pub(super) fn put(
         Ok(request) => request,
         Err(error) if error.is_malformed() => return Box::pin(ready(Reply::BadArguments(error.to_string()))),
         Err(error) => {
-            producer.count_rejected(context, queue_of_put(protocol, &call.args).unwrap_or_default());
-            return Box::pin(ready(failure(protocol, Refusal::new(error.code(), error.to_string()))));
+            let queue = queue_of_put(protocol, &call.args).unwrap_or_default();
+            let denial = caller.authorize_put(queue).map(|context| producer.count_rejected(context, queue)).err();
+            return Box::pin(ready(failure(protocol, denial.unwrap_or_else(|| Refusal::new(error.code(), error.to_string())))));
         }
+    };
+    let context = match caller.authorize_put(request.queue) {
+        Ok(context) => context,
+        Err(refusal) => return Box::pin(ready(failure(protocol, refusal))),
     };
     let wants_ids = method == rpc::PutMessagesForIds::NAME.as_bytes();
     // Only `putMessagesForIds` reads a negative partition as "any".
@@ -95,6 +100,6 @@ pub(super) fn success<M: Method>(protocol: Protocol, value: M::Success) -> Reply
 }
 
 /// Every method declares the same exception in the same field, so one encoding serves all.
-fn failure(protocol: Protocol, refusal: Refusal) -> Reply {
+pub(super) fn failure(protocol: Protocol, refusal: Refusal) -> Reply {
     Reply::Result(vec![rpc::PutMessage::encode_result(protocol, &Err(refusal.into())).into()])
 }

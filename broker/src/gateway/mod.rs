@@ -1,19 +1,29 @@
 //! The Thrift front end: decodes a call, passes it to [`Api`] and encodes the result.
 
 mod codec;
+mod connection;
 
 use std::future::ready;
 use std::sync::Arc;
 
 use hqueue_protocol::rpc::{self, Method};
-use hqueue_protocol::server::{Call, Reply, ReplyFuture, Service};
+use hqueue_protocol::server::{Call, Reply, ReplyFuture, Service, Session};
 use hqueue_protocol::stored::{self, PutShape};
 
-use crate::api::{Api, FindLeftover, RequestContext};
+use self::connection::Connection;
+use crate::api::{Api, Caller, FindLeftover, ForwardedRenew, ForwardedUnsubscribe, RequestContext};
 use crate::routing::Origin;
 
 /// Maps methods to `api` handlers. Returns from the enclosing function if one of them matches.
 macro_rules! dispatch {
+    // Each call is checked against its method's rule.
+    ($api:ident, as $caller:ident, $method:ident, $call:ident; $($name:ident => $service:ident.$handler:ident,)*) => {
+        $(if is::<rpc::$name>($method) {
+            let handler = move |args| async move { $caller.run(args, |context, args| $api.$service().$handler(context, args)).await };
+            return codec::handle::<rpc::$name, _, _>($call, handler, codec::success::<rpc::$name>);
+        })*
+    };
+    // The caller is known to be a broker.
     ($api:ident, $context:ident, $method:ident, $call:ident; $($name:ident => $service:ident.$handler:ident,)*) => {
         $(if is::<rpc::$name>($method) {
             let handler = move |args| async move { $api.$service().$handler($context, args).await };
@@ -32,6 +42,13 @@ impl ThriftGateway {
     pub const fn new(api: Arc<Api>, max_message_bytes: usize) -> Self {
         Self { api, max_message_bytes }
     }
+
+    fn dispatch(&self, caller: &Caller, method: &[u8], call: &Call) -> ReplyFuture {
+        match PutShape::of_method(method) {
+            Some(shape) => codec::put(self.api.producer(), caller, method, call, shape, self.max_message_bytes),
+            None => routed_call(Arc::clone(&self.api), caller.clone(), method, call),
+        }
+    }
 }
 
 impl Service for ThriftGateway {
@@ -44,32 +61,33 @@ impl Service for ThriftGateway {
         is::<rpc::Fetch>(split_origin(method).1)
     }
 
-    fn call(&self, call: Call) -> ReplyFuture {
-        let (origin, method) = split_origin(&call.method);
-        let context = RequestContext { origin, peer: call.peer };
-        match PutShape::of_method(method) {
-            Some(shape) => codec::put(self.api.producer(), context, method, &call, shape, self.max_message_bytes),
-            None => routed_call(Arc::clone(&self.api), context, method, &call),
-        }
+    fn open(self: Arc<Self>, session: &Session) -> Option<Arc<dyn Service>> {
+        Some(Arc::new(Connection::new(self, session)))
+    }
+
+    /// Calls go to the [`Connection`], which knows the caller.
+    fn call(&self, _: Call) -> ReplyFuture {
+        Box::pin(ready(Reply::UnknownMethod))
     }
 }
 
 /// Methods that a partition's owner answers, whether a client calls it directly or another broker forwards the call.
-fn routed_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call) -> ReplyFuture {
+fn routed_call(api: Arc<Api>, caller: Caller, method: &[u8], call: &Call) -> ReplyFuture {
     if is::<rpc::Fetch>(method) {
         let interrupt = call.hurry.clone();
-        let handler = move |args| async move { api.reader().fetch(context, args, &interrupt).await };
+        let handler =
+            move |args| async move { caller.run(args, |context, args| api.reader().fetch(context, args, &interrupt)).await };
         return codec::messages::<rpc::Fetch, _, _>(call, handler, |p, found| stored::fetch_result(p, &found.slices, found.next));
     }
     if is::<rpc::MessageScannerGet>(method) {
-        let handler = move |args| async move { api.scanners().next(context, args).await };
+        let handler = move |args| async move { caller.run(args, |context, args| api.scanners().next(context, args)).await };
         return codec::messages::<rpc::MessageScannerGet, _, _>(call, handler, |p, s| stored::scanner_get_result(p, s.first()));
     }
     if is::<rpc::MessageScannerGetList>(method) {
-        let handler = move |args| async move { api.scanners().next_batch(context, args).await };
+        let handler = move |args| async move { caller.run(args, |context, args| api.scanners().next_batch(context, args)).await };
         return codec::messages::<rpc::MessageScannerGetList, _, _>(call, handler, |p, s| stored::scanner_list_result(p, &s));
     }
-    dispatch! { api, context, method, call;
+    dispatch! { api, as caller, method, call;
         Commit => reader.commit,
         MessageScannerOpen => scanners.open,
         MessageScannerClose => scanners.close,
@@ -80,15 +98,18 @@ fn routed_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Cal
         ListDelayed => delayed.list,
         CancelDelayed => delayed.cancel,
     }
-    match context.origin {
-        Origin::Client => client_call(api, context, method, call),
-        Origin::Broker => owner_call(api, context, method, call),
+    match caller.origin() {
+        Origin::Client => client_call(api, caller, method, call),
+        Origin::Broker => match caller.authorize_broker(method) {
+            Ok(context) => owner_call(api, context, method, call),
+            Err(refusal) => Box::pin(ready(codec::failure(call.protocol, refusal))),
+        },
     }
 }
 
 /// Commands from clients.
-fn client_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call) -> ReplyFuture {
-    dispatch! { api, context, method, call;
+fn client_call(api: Arc<Api>, caller: Caller, method: &[u8], call: &Call) -> ReplyFuture {
+    dispatch! { api, as caller, method, call;
         CreateQueue => queues.create,
         ListQueues => queues.list,
         DescribeQueue => queues.describe,
@@ -123,6 +144,14 @@ fn client_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Cal
 
 /// The `owner:` methods: this broker's part of a command that another broker is running.
 fn owner_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call) -> ReplyFuture {
+    if is::<ForwardedRenew>(method) {
+        let handler = move |args| async move { api.registrations().renew_local(context, args).await };
+        return codec::handle::<ForwardedRenew, _, _>(call, handler, codec::success::<ForwardedRenew>);
+    }
+    if is::<ForwardedUnsubscribe>(method) {
+        let handler = move |args| async move { api.registrations().unsubscribe_local(context, args).await };
+        return codec::handle::<ForwardedUnsubscribe, _, _>(call, handler, codec::success::<ForwardedUnsubscribe>);
+    }
     if is::<FindLeftover>(method) {
         let handler = move |args| async move { api.leftovers().find_local(context, args).await };
         return codec::handle::<FindLeftover, _, _>(call, handler, codec::success::<FindLeftover>);
@@ -136,8 +165,6 @@ fn owner_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call
         DeleteSubscriber => subscriptions.delete_local,
         ResumeSubscriber => subscriptions.resume_local,
         UpdateSubscriber => subscriptions.update_local,
-        Renew => registrations.renew_local,
-        Unsubscribe => registrations.unsubscribe_local,
         QueueStatus => status.queue_local,
         ClusterStatus => status.cluster_local,
         AddDeadLetter => messages.add_dead_letter,

@@ -16,13 +16,12 @@ use serde_json::{Value, json};
 use crate::api::{Api, BrokerIdentity, Messages, RequestContext};
 use crate::memory::MemoryBudgets;
 use crate::placement::Placement;
-use crate::routing::Origin;
 use crate::services::Services;
 use crate::tasks::TaskScope;
 use crate::wire::wire_id;
 
 fn client() -> RequestContext {
-    RequestContext { origin: Origin::Client, peer: ([127, 0, 0, 1], 1).into() }
+    RequestContext::for_tests()
 }
 
 /// Starts a broker's services and creates queue `q`.
@@ -34,6 +33,7 @@ async fn start() -> (tempfile::TempDir, Arc<Api>, MetadataStore) {
     let memory = MemoryBudgets::new(None, &crate::Options::default());
     let api = Services::start(
         identity,
+        Arc::default(),
         metadata.clone(),
         store,
         Placement::Standalone,

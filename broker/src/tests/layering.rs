@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 const LAYERS: &[&str] = &[
     "lib",
     "broker",
-    "services stores",
+    "secure_start services stores",
     "start_error",
     "identity store_kind",
     "gateway http",

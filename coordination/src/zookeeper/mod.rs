@@ -73,7 +73,7 @@ impl Default for Tuning {
 #[derive(Debug)]
 pub struct ZooKeeperCoordinator {
     hosts: String,
-    has_auth: bool,
+    is_private: bool,
     quota: EphemeralQuota,
     shared: Arc<Shared>,
     closing: watch::Sender<bool>,
@@ -117,7 +117,7 @@ impl ZooKeeperCoordinator {
         let (closing, is_closing) = watch::channel(false);
         let (ending, ended) = watch::channel(());
         let hosts = options.hosts.join(", ");
-        let has_auth = options.auth.is_some();
+        let is_private = options.auth.is_some() && rights == Rights::Creator;
         let quota = EphemeralQuota::under(&options.root);
         let thread = match options.check() {
             Ok(()) => {
@@ -128,7 +128,7 @@ impl ZooKeeperCoordinator {
             Err(error) => Err(error.to_string()),
         };
         let thread = thread.map_err(|why| shared.failed(Failure::lasting(why))).ok();
-        Self { hosts, has_auth, quota, shared, closing, ended, thread: Mutex::new(thread) }
+        Self { hosts, is_private, quota, shared, closing, ended, thread: Mutex::new(thread) }
     }
 
     /// Waits for the first session.
@@ -258,7 +258,7 @@ impl Coordinator for ZooKeeperCoordinator {
     }
 
     fn is_private(&self) -> bool {
-        self.has_auth
+        self.is_private
     }
 
     fn ephemeral_quota(&self) -> EphemeralQuota {

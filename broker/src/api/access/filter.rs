@@ -1,0 +1,60 @@
+//! Removes from a result the queues and message keys that its caller may not see.
+
+use hqueue_protocol::generated::{TClusterStatus, TExplanation, TQueueDescription, TQueueStatus, TSubscriptionStatus};
+use hqueue_protocol::rpc;
+use hqueue_security::{Action, Principal};
+
+use crate::explain::hide_key;
+
+/// Implemented on a method's arguments. A filtered method implements it only for its Thrift result, so a front end cannot convert
+/// the result before it is filtered.
+pub trait Filter<T> {
+    fn filter(&self, _: &Principal, _: &mut T) {}
+}
+
+impl Filter<Vec<TQueueDescription>> for rpc::ListQueuesArgs {
+    fn filter(&self, principal: &Principal, queues: &mut Vec<TQueueDescription>) {
+        queues.retain(|queue| queue.name.as_ref().is_some_and(|name| principal.has_grant_on(name)));
+    }
+}
+
+impl Filter<TClusterStatus> for rpc::ClusterStatusArgs {
+    fn filter(&self, principal: &Principal, status: &mut TClusterStatus) {
+        status.queues.get_or_insert_default().retain_mut(|queue| {
+            let name = queue.name.as_deref().unwrap_or_default();
+            hide_keys(principal, name, queue.unhealthy.as_deref_mut().unwrap_or_default());
+            principal.may(Action::Monitor, name, None)
+        });
+        if !principal.may_everywhere(Action::Monitor) {
+            // They name other queues. A queue's own warnings are also in its status.
+            status.warnings = Some(Vec::new());
+        }
+    }
+}
+
+impl Filter<TQueueStatus> for rpc::QueueStatusArgs {
+    fn filter(&self, principal: &Principal, status: &mut TQueueStatus) {
+        hide_keys(principal, &self.queue_name, status.subscriptions.as_deref_mut().unwrap_or_default());
+    }
+}
+
+impl Filter<Vec<TSubscriptionStatus>> for rpc::ListSubscribersArgs {
+    fn filter(&self, principal: &Principal, subscriptions: &mut Vec<TSubscriptionStatus>) {
+        hide_keys(principal, &self.queue_name, subscriptions);
+    }
+}
+
+impl Filter<TExplanation> for rpc::ExplainMessageArgs {
+    fn filter(&self, principal: &Principal, explanation: &mut TExplanation) {
+        if !principal.may(Action::Consume, &self.queue_name, None) {
+            explanation.subscriptions.iter_mut().flatten().filter_map(|status| status.text.as_mut()).for_each(hide_key);
+        }
+    }
+}
+
+/// Keeps the number of blocked keys.
+fn hide_keys(principal: &Principal, queue: &[u8], subscriptions: &mut [TSubscriptionStatus]) {
+    if !principal.may(Action::Consume, queue, None) {
+        subscriptions.iter_mut().filter_map(|status| status.blocked_keys.as_mut()).for_each(|keys| keys.fill("(hidden)".into()));
+    }
+}

@@ -1,0 +1,66 @@
+//! One client connection and its authentication.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use hqueue_protocol::rpc;
+use hqueue_protocol::server::{Call, ReplyFuture, Service, Session};
+
+use super::{ThriftGateway, codec, is, split_origin};
+use crate::api::Caller;
+use crate::routing::Origin;
+
+/// A connection is closed after this many calls without valid credentials.
+const MAX_FAILURES: u32 = 3;
+
+#[derive(Debug)]
+pub(super) struct Connection {
+    gateway: Arc<ThriftGateway>,
+    session: Session,
+    client: Caller,
+    broker: Caller,
+    failures: AtomicU32,
+}
+
+impl Connection {
+    pub(super) fn new(gateway: Arc<ThriftGateway>, session: &Session) -> Self {
+        let client = gateway.api.access().connect(session);
+        if client.is_authenticated() {
+            session.set_authenticated();
+        }
+        Self { gateway, session: session.clone(), broker: client.forwarding(), client, failures: AtomicU32::new(0) }
+    }
+
+    /// A wrong token closes the connection, so each guess costs a handshake.
+    fn authenticate(&self, call: &Call) -> ReplyFuture {
+        let (api, caller, session) = (Arc::clone(&self.gateway.api), self.client.clone(), self.session.clone());
+        let handler = move |args: rpc::AuthenticateArgs| async move {
+            let result = api.access().authenticate(&caller, &args.token).await;
+            result.inspect(|()| session.set_authenticated()).inspect_err(|_| session.close())
+        };
+        codec::handle::<rpc::Authenticate, _, _>(call, handler, codec::success::<rpc::Authenticate>)
+    }
+}
+
+impl Service for Connection {
+    fn overlaps(&self, method: &[u8]) -> bool {
+        self.gateway.overlaps(method)
+    }
+
+    fn waits(&self, method: &[u8]) -> bool {
+        self.gateway.waits(method)
+    }
+
+    fn call(&self, call: Call) -> ReplyFuture {
+        if is::<rpc::Authenticate>(&call.method) {
+            return self.authenticate(&call);
+        }
+        if !self.client.is_authenticated() && self.failures.fetch_add(1, Ordering::Relaxed) + 1 >= MAX_FAILURES {
+            self.session.close();
+        }
+        match split_origin(&call.method) {
+            (Origin::Client, method) => self.gateway.dispatch(&self.client, method, &call),
+            (Origin::Broker, method) => self.gateway.dispatch(&self.broker, method, &call),
+        }
+    }
+}

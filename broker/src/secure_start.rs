@@ -1,0 +1,79 @@
+//! The steps that `--security` adds to a broker's start.
+
+use std::io;
+use std::net::SocketAddr;
+
+use hqueue_coordination::zookeeper::ZooKeeperCoordinator;
+use hqueue_coordination::{CoordinationError, Coordinator};
+use hqueue_metadata::{BrokerRecord, Record, paths};
+use hqueue_protocol::server::{Plaintext, Server, ServerSecurity};
+
+use crate::api::AccessControl;
+use crate::cluster::retry_startup;
+use crate::options::{Coordination, Options};
+use crate::start_error::StartError;
+
+/// Rejects or warns about settings that leave the broker open.
+pub fn check_options(access: &AccessControl, options: &Options) -> Result<(), CoordinationError> {
+    let Some(security) = access.security() else {
+        if !options.listen.ip().to_canonical().is_loopback() {
+            tracing::warn!(
+                "listening on {} without --security: anyone who can connect can read, change or drop any queue",
+                options.listen
+            );
+        }
+        return Ok(());
+    };
+    if matches!(&options.coordination, Coordination::ZooKeeper(zookeeper) if zookeeper.auth.is_none()) {
+        let reason =
+            "--security requires --zookeeper-auth (or HQUEUE_ZOOKEEPER_AUTH), because writing a znode bypasses all grants";
+        return Err(CoordinationError::Failed(reason.to_owned()));
+    }
+    access.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
+    security.exposed_files().iter().for_each(|path| tracing::warn!("{} is accessible to every local user", path.display()));
+    Ok(())
+}
+
+/// Checks that this broker and the others will accept each other, and then closes the znodes to everyone else.
+pub async fn secure_cluster(
+    access: &AccessControl,
+    zookeeper: &ZooKeeperCoordinator,
+    name: &str,
+    address: SocketAddr,
+    advertised: &str,
+) -> Result<(), StartError> {
+    let Some(security) = access.security() else { return Ok(()) };
+    security
+        .require_cluster_identity(advertised)
+        .map_err(|error| StartError::Listen { address, error: io::Error::other(error) })?;
+    if access.accepts_plaintext() {
+        return Ok(());
+    }
+    retry_startup(|| check_peers(zookeeper, name)).await?;
+    let restricted = retry_startup(|| zookeeper.restrict_access(paths::TOP_LEVEL)).await?;
+    if restricted > 0 {
+        tracing::warn!("removed world access from {restricted} znodes");
+    }
+    Ok(())
+}
+
+async fn check_peers(zookeeper: &ZooKeeperCoordinator, own_name: &str) -> Result<(), CoordinationError> {
+    for name in zookeeper.children(paths::BROKERS).await?.unwrap_or_default() {
+        let record = zookeeper.get(&paths::broker(&name)).await?.and_then(|node| BrokerRecord::from_payload(&node.payload).ok());
+        if name != own_name && record.is_some_and(|record| !record.tls) {
+            return Err(CoordinationError::Failed(format!(
+                "{name} is running without --security and would be locked out: use --allow-plaintext until every broker is secured"
+            )));
+        }
+    }
+    Ok(())
+}
+
+pub fn secure_server(access: &AccessControl, server: Server) -> Server {
+    let Some(security) = access.security() else { return server };
+    let mut settings = ServerSecurity::new(security.thrift_acceptor().clone());
+    if access.accepts_plaintext() {
+        settings.plaintext = Plaintext::Accept;
+    }
+    server.secured(settings)
+}
