@@ -13,8 +13,7 @@ pub const DECOMMISSIONED: &str = "/decommissioned";
 pub const STORE: &str = "/store";
 pub const FORMAT: &str = "/format";
 /// Every child that the root can have.
-pub const TOP_LEVEL: &[&str] =
-    &[BROKERS, QUEUES, BALANCER, MARKS, EMPTYING, DECOMMISSIONED, STORE, FORMAT, "/dropped", "/secrets"];
+pub const TOP_LEVEL: &[&str] = &[BROKERS, QUEUES, BALANCER, MARKS, EMPTYING, DECOMMISSIONED, STORE, FORMAT, "/dropped"];
 
 pub fn broker(name: &str) -> String {
     format!("{BROKERS}/{name}")

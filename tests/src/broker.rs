@@ -254,6 +254,11 @@ impl Broker {
         signal(self.pid(), Signal::TERM);
     }
 
+    /// Replaces the extra flags for the next start.
+    pub fn set_flags(&mut self, flags: Vec<String>) {
+        self.setup.flags = flags;
+    }
+
     /// Sends SIGINT.
     ///
     /// # Panics

@@ -30,6 +30,7 @@ pub mod order;
 mod port;
 pub mod raw;
 pub mod rising;
+pub mod security;
 mod seed;
 pub mod silent;
 pub mod small_disk;

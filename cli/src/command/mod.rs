@@ -2,6 +2,7 @@
 
 mod add_subscriber;
 mod alter;
+mod auth;
 mod balancer;
 mod broker;
 mod check;
@@ -28,6 +29,7 @@ mod poll;
 mod put;
 mod resume;
 mod scan;
+mod security_flags;
 mod seek;
 mod serving;
 mod set_subscriber;
@@ -100,6 +102,7 @@ pub(crate) enum Command {
     Move(move_partition::Move),
     Balancer(balancer::Balancer),
     Decommission(decommission::Decommission),
+    Auth(auth::Auth),
     Verify(verify::Verify),
     Shell(Shell),
     Completions(completions::Completions),
@@ -159,6 +162,7 @@ impl Command {
             Self::Move(command) => command.run().await,
             Self::Balancer(command) => command.run().await,
             Self::Decommission(command) => command.run().await,
+            Self::Auth(command) => command.run(),
             Self::Verify(command) => command.run(),
             Self::Shell(command) => command.run().await,
             Self::Completions(command) => command.run(),

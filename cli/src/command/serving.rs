@@ -11,6 +11,7 @@ use hqueue_broker::{
 use hqueue_protocol::dial::AllowRule;
 use hqueue_protocol::size;
 
+use super::security_flags::SecurityFlags;
 use crate::failure::Failure;
 use crate::output::say;
 use crate::signals::Signals;
@@ -56,6 +57,8 @@ pub(crate) struct Serving {
     /// comma-separated [default: any address]
     #[arg(long, value_name = "RULE", value_delimiter = ',')]
     push_allow: Vec<AllowRule>,
+    #[command(flatten)]
+    security: SecurityFlags,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -119,7 +122,8 @@ impl Serving {
 
     /// Runs a broker until a signal ends it.
     pub(crate) async fn run(self, coordination: Coordination, advertise: Option<String>) -> Result<(), Failure> {
-        let (store, process) = (self.kept()?, self.process_options()?);
+        let (store, mut process) = (self.kept()?, self.process_options()?);
+        let _reloads = self.security.apply(&mut process)?;
         let options = Options {
             coordination,
             store,

@@ -16,6 +16,7 @@ pub(crate) use self::ranges::partitions;
 pub(crate) use self::status::{
     OldestLetter, Subscribers, print_cluster_text, print_description, print_queue_status, print_queues, print_subscribers,
 };
+pub(crate) use self::table::Table;
 pub(crate) use self::trouble::whose;
 pub(crate) use self::verification::print_verification;
 

@@ -78,6 +78,10 @@ fn section(text: &mut String, clap: &Command, entry: &Entry) {
         text.push('\n');
     }
     own.into_iter().for_each(|arg| option(text, arg));
+    for action in command.get_subcommands().filter(|action| action.get_name() != "help") {
+        let _ = write!(text, "\n`{} {}`: {}.\n\n", entry.name, action.get_name(), action.get_about().unwrap_or_default());
+        action.get_arguments().filter(|arg| arg.get_id() != "help").for_each(|arg| option(text, arg));
+    }
 }
 
 fn is_common(arg: &Arg) -> bool {
