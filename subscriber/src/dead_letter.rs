@@ -8,8 +8,8 @@ use crate::message::Message;
 use crate::queue::Queue;
 use crate::scan::{PartitionScanner, Scan};
 
-/// What the broker has put before the names of its own headers.
-const PREFIX: &str = "hq-";
+/// The headers that the broker adds to a dead letter.
+const FAILURE_HEADERS: [&str; 5] = ["hq-partition", "hq-id", "hq-topic", "hq-attempts", "hq-error"];
 
 /// A message that a subscriber could not consume, with details of the failure.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ impl DeadLetter {
             id: text("hq-id")?.parse().ok()?,
             topic: header("hq-topic").unwrap_or_else(Bytes::new),
             value: message.value.clone(),
-            headers: message.headers.iter().filter(|(name, _)| !name.starts_with(PREFIX)).cloned().collect(),
+            headers: message.headers.iter().filter(|(name, _)| !FAILURE_HEADERS.contains(&name.as_str())).cloned().collect(),
         };
         Some(Self {
             message: original,
