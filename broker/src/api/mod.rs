@@ -5,6 +5,7 @@
 
 mod access;
 mod alter;
+mod browse;
 mod cluster;
 mod delayed;
 mod diagnostics;
@@ -37,6 +38,8 @@ use hqueue_storage::admin::StoreAdmin;
 
 pub use self::access::{AccessControl, Caller, RequestContext};
 use self::alter::QueueAlter;
+use self::browse::Browser;
+pub use self::browse::{BrowseQuery, Browsed, SearchMessages};
 use self::cluster::ClusterAdmin;
 use self::delayed::DelayedAdmin;
 pub use self::leftovers::FindLeftover;
@@ -80,6 +83,7 @@ pub struct Api {
     producer: Producer,
     reader: Reader,
     scanners: Scanners,
+    browser: Browser,
     queues: QueueAdmin,
     alter: QueueAlter,
     leftovers: Arc<Leftovers>,
@@ -126,6 +130,7 @@ impl Api {
         Self {
             producer: Producer::new(registry(), router(), scope.stop.clone()),
             reader: Reader::new(metadata(), registry(), router(), checkpoints(), Arc::clone(replies)),
+            browser: Browser::new(registry(), router(), Arc::clone(replies)),
             scanners: Scanners::new(Arc::clone(&access), registry(), router(), Arc::clone(replies), scope),
             queues: QueueAdmin::new(metadata(), registry(), router(), store(), Arc::clone(&leftovers)),
             alter: QueueAlter::new(metadata(), registry(), router(), store(), records()),
@@ -159,6 +164,10 @@ impl Api {
 
     pub fn reader(&self) -> &Reader {
         &self.reader
+    }
+
+    pub fn browser(&self) -> &Browser {
+        &self.browser
     }
 
     pub fn scanners(&self) -> &Scanners {

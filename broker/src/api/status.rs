@@ -50,6 +50,10 @@ impl Status {
         Self { identity, registry, router, store }
     }
 
+    pub fn broker_name(&self) -> &str {
+        &self.identity.name
+    }
+
     pub async fn subscribers(
         &self,
         context: RequestContext,

@@ -11,7 +11,7 @@ use hqueue_protocol::server::{Call, Reply, ReplyFuture, Service, Session};
 use hqueue_protocol::stored::{self, PutShape};
 
 use self::connection::Connection;
-use crate::api::{Api, Caller, FindLeftover, ForwardedRenew, ForwardedUnsubscribe, RequestContext};
+use crate::api::{Api, Caller, FindLeftover, ForwardedRenew, ForwardedUnsubscribe, RequestContext, SearchMessages};
 use crate::routing::Origin;
 
 /// Maps methods to `api` handlers. Returns from the enclosing function if one of them matches.
@@ -151,6 +151,10 @@ fn owner_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call
     if is::<ForwardedUnsubscribe>(method) {
         let handler = move |args| async move { api.registrations().unsubscribe_local(context, args).await };
         return codec::handle::<ForwardedUnsubscribe, _, _>(call, handler, codec::success::<ForwardedUnsubscribe>);
+    }
+    if is::<SearchMessages>(method) {
+        let handler = move |args| async move { api.browser().search_local(context, args).await };
+        return codec::handle::<SearchMessages, _, _>(call, handler, codec::success::<SearchMessages>);
     }
     if is::<FindLeftover>(method) {
         let handler = move |args| async move { api.leftovers().find_local(context, args).await };
