@@ -24,7 +24,7 @@ use crate::api::{AccessControl, BrokerIdentity};
 use crate::cluster::{Balancer, Claims, Cluster, Lease, Members, Peers};
 use crate::data_folder::{DataFolder, SessionBook};
 use crate::gateway::ThriftGateway;
-use crate::http::{self, MetricsSource};
+use crate::http::{self, Guard, MetricsSource};
 use crate::identity;
 use crate::memory::MemoryBudgets;
 use crate::options::{Coordination, Options, ProcessOptions};
@@ -46,6 +46,7 @@ const LISTEN_DELAY: Duration = Duration::from_secs(1);
 pub struct Broker {
     address: SocketAddr,
     http_address: Option<SocketAddr>,
+    console_url: Option<String>,
     coordinator: SharedCoordinator,
     store: Arc<dyn MessageStore>,
     services: Services,
@@ -119,7 +120,9 @@ impl Broker {
         // Both ports are opened before any client is served, so that a port in use fails the start.
         let listener = socket.listen(BACKLOG).map_err(|error| StartError::Listen { address, error })?;
         let close_listeners = CancellationToken::new();
-        let http = serve_http(http_socket.zip(http_address), Arc::clone(&source), &close_listeners)?;
+        let serve = |socket| serve_http(socket, &options, &process, &services, &source, &close_listeners);
+        let (http, console_url) = http_socket.zip(http_address).map(serve).transpose()?.unzip();
+        let console_url = console_url.flatten();
         let closed = close_listeners.clone().cancelled_owned();
         let server = tokio::spawn(async move {
             server.run(listener, closed).await;
@@ -133,7 +136,19 @@ impl Broker {
             cluster.members.serve();
         }
         tracing::info!(broker = name, %address, data = %folder.path().display(), "serving");
-        Ok(Self { address, http_address, coordinator, store, services, scope, close_listeners, server, http, _folder: folder })
+        Ok(Self {
+            address,
+            http_address,
+            console_url,
+            coordinator,
+            store,
+            services,
+            scope,
+            close_listeners,
+            server,
+            http,
+            _folder: folder,
+        })
     }
 
     /// Where clients reach it.
@@ -146,6 +161,12 @@ impl Broker {
     #[must_use]
     pub fn http_address(&self) -> Option<SocketAddr> {
         self.http_address
+    }
+
+    /// The URL of the web console, if it is served. The HTTP API is at `api/v1` below it.
+    #[must_use]
+    pub fn console_url(&self) -> Option<&str> {
+        self.console_url.as_deref()
     }
 
     /// Shuts down gracefully: closes the ports, gives calls in flight 8 seconds, writes the checkpoints and closes the store.
@@ -262,12 +283,19 @@ fn push_dial(process: &ProcessOptions, own: [Option<SocketAddr>; 3]) -> DialOpti
     dial
 }
 
+/// Returns the server's task and the URL of the console.
 fn serve_http(
-    bound: Option<(TcpSocket, SocketAddr)>,
-    source: Arc<MetricsSource>,
+    (socket, address): (TcpSocket, SocketAddr),
+    options: &Options,
+    process: &ProcessOptions,
+    services: &Services,
+    source: &Arc<MetricsSource>,
     stop: &CancellationToken,
-) -> Result<Option<JoinHandle<()>>, StartError> {
-    let Some((socket, address)) = bound else { return Ok(None) };
+) -> Result<(JoinHandle<()>, Option<String>), StartError> {
     let listener = socket.listen(BACKLOG).map_err(|error| StartError::Listen { address, error })?;
-    Ok(Some(tokio::spawn(http::serve(listener, source, stop.clone()))))
+    let is_secured = services.api.access().is_secured();
+    let guard = Guard::new(process.http_api, address.ip(), is_secured);
+    let server =
+        http::serve(listener, guard, Arc::clone(&services.api), Arc::clone(source), options.max_message_bytes, stop.clone());
+    Ok((tokio::spawn(server), guard.serves_api().then(|| format!("{}://{address}/", if is_secured { "https" } else { "http" }))))
 }

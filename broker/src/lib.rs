@@ -43,5 +43,7 @@ pub use hqueue_metadata::{OptionError, SubscriptionConfig, SubscriptionOptions};
 pub use hqueue_security::Security;
 pub use hqueue_storage::store::Durability;
 pub use memory::{MIN_MEMORY_LIMIT, memory_limit};
-pub use options::{Coordination, MESSAGE_BYTES_LIMIT, Options, OptionsError, ProcessOptions, SMALLEST_TAIL_CACHE, Store};
+pub use options::{
+    Coordination, HttpApi, MESSAGE_BYTES_LIMIT, Options, OptionsError, ProcessOptions, SMALLEST_TAIL_CACHE, Store,
+};
 pub use start_error::StartError;

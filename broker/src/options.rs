@@ -84,10 +84,22 @@ pub struct ProcessOptions {
     pub dropped_log_lines: Option<fn() -> u64>,
     /// The destinations that the broker may push to. Empty allows all.
     pub push_allow: Vec<AllowRule>,
+    pub http_api: HttpApi,
     /// Turns on TLS, authentication and grants. Call [`Security::reload`] to apply changes.
     pub security: Option<Arc<Security>>,
     /// With `security`: also accept plaintext connections, with full access, while a cluster is being secured.
     pub allow_plaintext: bool,
+}
+
+/// Whether the HTTP port serves the API and the console, in addition to metrics and health checks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum HttpApi {
+    /// If the port is on a loopback address or the broker is secured.
+    #[default]
+    Auto,
+    On,
+    Off,
 }
 
 pub const DEFAULT_TAIL_CACHE: usize = 192 << 20;

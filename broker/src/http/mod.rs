@@ -1,58 +1,42 @@
-//! The monitoring endpoints: `/healthz`, `/readyz` and `/metrics`.
+//! The HTTP port: monitoring, the API and the console.
 
+mod body;
 mod cluster_figures;
+mod console;
 mod dead_letter_metrics;
 mod delayed_metrics;
 mod figures;
+mod guard;
 mod metrics;
+mod monitoring;
+mod problem;
 mod readiness;
+mod server;
 mod sync_time;
+mod v1;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
-use axum::Router;
-use axum::extract::State;
-use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use axum::middleware::from_fn_with_state;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-pub use metrics::MetricsSource;
+use self::body::BodyBudget;
+pub use self::guard::Guard;
+pub use self::metrics::MetricsSource;
+use crate::api::Api;
 
-/// Serves until `stop`.
-pub async fn serve(listener: TcpListener, source: Arc<MetricsSource>, stop: CancellationToken) {
-    let routes = Router::new()
-        .route("/healthz", get(healthz))
-        .route("/readyz", get(readyz))
-        .route("/metrics", get(metrics_text))
-        .with_state(source);
-    let served = axum::serve(listener, routes).with_graceful_shutdown(stop.cancelled_owned());
-    if let Err(error) = served.await {
-        tracing::error!("the HTTP server failed: {error}");
-    }
-}
-
-async fn healthz() -> &'static str {
-    "ok\n"
-}
-
-async fn readyz(State(source): State<Arc<MetricsSource>>) -> (StatusCode, String) {
-    let mut problems = readiness::problems(&source.registry, &source.router);
-    if !source.started.load(Ordering::Relaxed) {
-        problems.push("the broker is opening its queues".to_owned());
-    }
-    if problems.is_empty() {
-        (StatusCode::OK, "ok\n".to_owned())
-    } else {
-        (StatusCode::SERVICE_UNAVAILABLE, problems.join("\n") + "\n")
-    }
-}
-
-async fn metrics_text(State(source): State<Arc<MetricsSource>>) -> Response {
-    match source.encode().await {
-        Ok(text) => ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response(),
-        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
-    }
+/// Serves until `stop`, then finishes the requests in flight.
+pub async fn serve(
+    listener: TcpListener,
+    guard: Guard,
+    api: Arc<Api>,
+    metrics: Arc<MetricsSource>,
+    max_message_bytes: usize,
+    stop: CancellationToken,
+) {
+    let (bodies, tls) = (BodyBudget::new(metrics.memory.plan.http_bodies()), api.access().http_tls());
+    let backend = v1::Backend { api: Arc::clone(&api), bodies, max_message_bytes, stop: stop.clone() };
+    let guarded = v1::routes(backend).merge(console::routes()).layer(from_fn_with_state(guard, guard::protect));
+    server::serve(listener, monitoring::routes(metrics, api).fallback_service(guarded), tls, stop).await;
 }

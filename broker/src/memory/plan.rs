@@ -50,6 +50,11 @@ impl MemoryPlan {
         }
     }
 
+    /// For HTTP request bodies, and again for response bodies.
+    pub const fn http_bodies(&self) -> usize {
+        self.limit / 32
+    }
+
     /// The buffered bytes at which the server closes connections. This is the last resort for data that cannot be delayed, such as
     /// replies relayed from other brokers.
     pub fn connection_buffers(&self) -> usize {

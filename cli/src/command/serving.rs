@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use hqueue_broker::{
-    Broker, Coordination, Durability, HBaseOptions, MESSAGE_BYTES_LIMIT, MIN_MEMORY_LIMIT, Options, ProcessOptions,
+    Broker, Coordination, Durability, HBaseOptions, HttpApi, MESSAGE_BYTES_LIMIT, MIN_MEMORY_LIMIT, Options, ProcessOptions,
     SMALLEST_TAIL_CACHE, Store,
 };
 use hqueue_protocol::dial::AllowRule;
@@ -26,9 +26,12 @@ pub(crate) struct Serving {
     /// Address for client connections. Port 0 picks a free port.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9190", value_parser = values::listen)]
     listen: SocketAddr,
-    /// Address for /metrics, /healthz and /readyz.
+    /// Address for the console, the HTTP API, /metrics, /healthz and /readyz.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9191", value_parser = values::listen)]
     http: SocketAddr,
+    /// Whether the --http port serves the console and the HTTP API.
+    #[arg(long, value_name = "WHEN", value_enum, default_value_t = ServeApi::Auto)]
+    http_api: ServeApi,
     /// Where messages are stored. All brokers of a cluster must use the same store.
     #[arg(long, value_enum, default_value_t = Kept::Log, requires_if("hbase", "hbase"))]
     store: Kept,
@@ -77,6 +80,16 @@ enum Kept {
     Hbase,
 }
 
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum ServeApi {
+    /// On a loopback address, or with --security.
+    Auto,
+    /// Always. Without --security, anyone who can reach the port has full access.
+    On,
+    /// Never.
+    Off,
+}
+
 #[derive(Clone, Debug)]
 struct Gateways(Vec<String>);
 
@@ -117,6 +130,11 @@ impl Serving {
         process.memory_limit = self.memory_limit;
         process.dropped_log_lines = Some(crate::logging::dropped_lines);
         process.push_allow.clone_from(&self.push_allow);
+        process.http_api = match self.http_api {
+            ServeApi::Auto => HttpApi::Auto,
+            ServeApi::On => HttpApi::On,
+            ServeApi::Off => HttpApi::Off,
+        };
         Ok(process)
     }
 
@@ -152,6 +170,9 @@ impl Serving {
         say(format_args!("hqueue: serving on {}, data in {}; stop with ^C", broker.address(), self.data.display()));
         if let Some(http) = broker.http_address() {
             say(format_args!("hqueue: metrics on http://{http}/metrics"));
+        }
+        if let Some(url) = broker.console_url() {
+            say(format_args!("hqueue: console on {url}"));
         }
         let name = signals.next().await;
         say(format_args!("hqueue: {name}, stopping"));

@@ -68,6 +68,9 @@ async fn show(broker: &Broker, file: Option<File>, signals: &mut Signals) -> Res
     let mut stage = Stage { queue, watched, times: Times::default(), number: 0 };
     let typing = io::stdin().is_terminal();
     say(guide::place(&url, broker.http_address()));
+    if let Some(console) = broker.console_url() {
+        say(format_args!("The web console is on {console}\n"));
+    }
     if typing {
         // Otherwise it is over as soon as the lines are.
         say(guide::attach(&url));

@@ -1,0 +1,145 @@
+//! Reading messages without consuming them.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::Path;
+use axum::response::{IntoResponse, Response};
+use hqueue_json::{Explanation, Message};
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::position::Position;
+use hqueue_protocol::rpc;
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::extract::{Backend, Client, NoQuery, Query, QueuePath, Result, call, page_size, parse};
+use crate::api::{BrowseQuery, Browsed};
+use crate::refusal::Refusal;
+use crate::wire::wire_id;
+
+pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
+    OpenApiRouter::default().routes(routes!(browse_messages)).routes(routes!(get_message)).routes(routes!(explain))
+}
+
+#[derive(Default, PartialEq, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Order {
+    #[default]
+    Oldest,
+    Newest,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+struct MessageQuery {
+    /// Inclusive: an id, milliseconds since 1970, an RFC 3339 time, `-10m`, `earliest` or `latest`.
+    from: Option<String>,
+    /// Exclusive, in the same forms.
+    to: Option<String>,
+    #[serde(default)]
+    partition: Vec<i16>,
+    #[serde(default)]
+    topic: Vec<String>,
+    /// The value of the `hq-key` header.
+    key: Option<String>,
+    #[serde(default)]
+    #[param(inline)]
+    order: Order,
+    #[param(minimum = 1, maximum = 1000, default = 100)]
+    limit: Option<u16>,
+    /// From the previous page. Keep the other parameters the same.
+    cursor: Option<String>,
+}
+
+#[derive(Serialize, ToSchema)]
+struct MessagePage<'a> {
+    messages: Vec<Message<'a>>,
+    cursor: String,
+    /// The search has not reached the end. This can be true for an empty page.
+    more: bool,
+    /// A cursor for `order=oldest` that returns only messages stored after this request.
+    tail_cursor: String,
+    /// Why some partitions were skipped.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
+}
+
+/// Read a page of messages, merged over partitions by id
+#[utoipa::path(
+    get,
+    path = "/queues/{queue}/messages",
+    params(QueuePath, MessageQuery),
+    responses((status = 200, body = MessagePage))
+)]
+async fn browse_messages(client: Client, Path(path): Path<QueuePath>, Query(query): Query<MessageQuery>) -> Result<Response> {
+    let query = BrowseQuery {
+        queue: path.queue,
+        partitions: query.partition,
+        topics: query.topic.into_iter().map(String::into_bytes).collect(),
+        key: query.key.map(String::into_bytes),
+        from: query.from.as_deref().map(parse).transpose()?,
+        to: query.to.as_deref().map(parse).transpose()?,
+        newest_first: query.order == Order::Newest,
+        limit: page_size(query.limit)?.into(),
+        cursor: query.cursor,
+    };
+    let Browsed { messages, cursor, more, tail_cursor, warnings } = browse(&client, query).await?;
+    Ok(Json(MessagePage { messages: messages.iter().map(Message::from).collect(), cursor, more, tail_cursor, warnings })
+        .into_response())
+}
+
+/// Needs the same grant as a scan.
+pub(super) async fn browse(client: &Client, query: BrowseQuery) -> Result<Browsed, Refusal> {
+    let scan = rpc::MessageScannerOpenArgs { queue_name: query.queue.clone().into(), partition: 0, scan: Default::default() };
+    client.caller.run(scan, |context, _| client.backend.api.browser().browse(context, query)).await
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+struct MessagePath {
+    queue: String,
+    partition: i16,
+    #[param(pattern = "^[0-9]{1,19}:[0-9]{1,5}$")]
+    id: String,
+}
+
+/// Read one message
+#[utoipa::path(
+    get,
+    path = "/queues/{queue}/partitions/{partition}/messages/{id}",
+    params(MessagePath),
+    responses((status = 200, body = Message))
+)]
+async fn get_message(client: Client, Path(path): Path<MessagePath>, _: NoQuery) -> Result<Response> {
+    let (id, partition) = (parse::<MessageId>(&path.id)?, path.partition);
+    let (from, to) = (Some(Position::Id(id)), Some(Position::Id(id.successor())));
+    let query = BrowseQuery { queue: path.queue, partitions: vec![partition], from, to, limit: 1, ..BrowseQuery::default() };
+    match browse(&client, query).await?.messages.first() {
+        Some(message) => Ok(Json(Message::from(message)).into_response()),
+        None => Err(Refusal::not_found(format!("partition {partition} has no message {id}")).into()),
+    }
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+struct ExplainQuery {
+    /// The default is all subscribers.
+    subscriber: Option<String>,
+}
+
+/// Show a message's delivery status for each subscriber
+#[utoipa::path(
+    get,
+    path = "/queues/{queue}/partitions/{partition}/messages/{id}/explain",
+    params(MessagePath, ExplainQuery),
+    responses((status = 200, body = Explanation))
+)]
+async fn explain(client: Client, Path(path): Path<MessagePath>, Query(query): Query<ExplainQuery>) -> Result<Json<Explanation>> {
+    let (id, subscriber) = (wire_id(parse(&path.id)?), query.subscriber.unwrap_or_default().into());
+    let args = rpc::ExplainMessageArgs { queue_name: path.queue.into(), partition: path.partition, id, subscriber };
+    Ok(Json(call!(client.messages.explain(args))?.into()))
+}

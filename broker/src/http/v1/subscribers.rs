@@ -1,0 +1,182 @@
+//! Adding, changing and inspecting subscribers.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::Path;
+use axum::http::StatusCode;
+use hqueue_json::{NewSubscriber, SeekPreview, SubscriberChanges, SubscriberDetails, SubscriberList};
+use hqueue_protocol::rpc;
+use serde::Deserialize;
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::extract::{Backend, Client, JsonBody, NoQuery, Query, QueuePath, Result, SubscriberPath, call};
+use crate::refusal::Refusal;
+
+pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
+    OpenApiRouter::default()
+        .routes(routes!(list_subscribers, add_subscriber))
+        .routes(routes!(describe_subscriber, update_subscriber, delete_subscriber))
+        .routes(routes!(pause))
+        .routes(routes!(resume))
+        .routes(routes!(preview_seek, seek))
+}
+
+/// List a queue's subscribers
+#[utoipa::path(get, path = "/queues/{queue}/subscribers", params(QueuePath), responses((status = 200, body = SubscriberList)))]
+async fn list_subscribers(client: Client, Path(path): Path<QueuePath>, _: NoQuery) -> Result<Json<SubscriberList>> {
+    let args = rpc::ListSubscribersArgs { queue_name: path.queue.into() };
+    Ok(Json(call!(client.status.subscribers(args))?.into()))
+}
+
+/// Add a subscriber
+#[utoipa::path(
+    post,
+    path = "/queues/{queue}/subscribers",
+    params(QueuePath),
+    request_body = NewSubscriber,
+    responses((status = 201))
+)]
+async fn add_subscriber(
+    client: Client,
+    Path(path): Path<QueuePath>,
+    _: NoQuery,
+    JsonBody(body): JsonBody<NewSubscriber>,
+) -> Result<StatusCode> {
+    let args = rpc::AddSubscriberArgs { queue_name: path.queue.into(), spec: body.into() };
+    call!(client.subscriptions.add(args))?;
+    Ok(StatusCode::CREATED)
+}
+
+/// Show a subscriber's status and settings
+#[utoipa::path(
+    get,
+    path = "/queues/{queue}/subscribers/{subscriber}",
+    params(SubscriberPath),
+    responses((status = 200, body = SubscriberDetails))
+)]
+async fn describe_subscriber(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery) -> Result<Json<SubscriberDetails>> {
+    Ok(Json(details(&client, &path).await?))
+}
+
+pub(super) async fn details(client: &Client, SubscriberPath { queue, subscriber }: &SubscriberPath) -> Result<SubscriberDetails> {
+    let status = call!(client.status.queue(rpc::QueueStatusArgs { queue_name: queue.clone().into() }))?;
+    let found = status.subscriptions.into_iter().flatten().find(|found| found.name.as_deref() == Some(subscriber.as_bytes()));
+    let Some(found) = found else {
+        // Fails with the reason if the queue is not open, in which case its subscribers are unknown.
+        call!(client.status.locations(rpc::GetQueueLocationsArgs { queue_name: queue.clone().into() }))?;
+        return Err(Refusal::no_subscriber(queue, subscriber).into());
+    };
+    Ok(SubscriberDetails::new(found, status.dead_letters.unwrap_or_default().remove(subscriber).unwrap_or_default()))
+}
+
+/// Change a subscriber's settings, keeping its checkpoints
+#[utoipa::path(
+    patch,
+    path = "/queues/{queue}/subscribers/{subscriber}",
+    params(SubscriberPath),
+    request_body = SubscriberChanges,
+    responses((status = 204))
+)]
+async fn update_subscriber(
+    client: Client,
+    Path(path): Path<SubscriberPath>,
+    _: NoQuery,
+    JsonBody(body): JsonBody<SubscriberChanges>,
+) -> Result<StatusCode> {
+    let args =
+        rpc::UpdateSubscriberArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into(), changes: body.into() };
+    call!(client.subscriptions.update(args))?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Delete a subscriber and its checkpoints
+#[utoipa::path(delete, path = "/queues/{queue}/subscribers/{subscriber}", params(SubscriberPath), responses((status = 204)))]
+async fn delete_subscriber(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery) -> Result<StatusCode> {
+    let args = rpc::DeleteSubscriberArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into() };
+    call!(client.subscriptions.delete(args))?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Suspend delivery
+#[utoipa::path(post, path = "/queues/{queue}/subscribers/{subscriber}/pause", params(SubscriberPath), responses((status = 204)))]
+async fn pause(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery) -> Result<StatusCode> {
+    let args = rpc::PauseSubscriberArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into() };
+    call!(client.subscriptions.pause(args))?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Resume delivery, and retry a message that blocks it
+#[utoipa::path(post, path = "/queues/{queue}/subscribers/{subscriber}/resume", params(SubscriberPath), responses((status = 204)))]
+async fn resume(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery) -> Result<StatusCode> {
+    let args = rpc::ResumeSubscriberArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into() };
+    call!(client.subscriptions.resume(args))?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+struct SeekQuery {
+    #[param(example = "-10m")]
+    position: String,
+    #[serde(default)]
+    partition: Vec<i16>,
+}
+
+/// Count the messages that a seek would replay and skip
+#[utoipa::path(
+    get,
+    path = "/queues/{queue}/subscribers/{subscriber}/seek",
+    params(SubscriberPath, SeekQuery),
+    responses((status = 200, body = SeekPreview))
+)]
+async fn preview_seek(
+    client: Client,
+    Path(path): Path<SubscriberPath>,
+    Query(query): Query<SeekQuery>,
+) -> Result<Json<SeekPreview>> {
+    let args = rpc::PreviewSeekArgs {
+        queue_name: path.queue.into(),
+        subscriber: path.subscriber.into(),
+        position: query.position,
+        partitions: query.partition,
+    };
+    Ok(Json(call!(client.positions.preview_seek(args))?.into()))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct Seek {
+    #[schema(example = "-10m")]
+    position: String,
+    /// The default is all.
+    #[serde(default)]
+    partitions: Vec<i16>,
+}
+
+/// Move a subscriber to the first message at or after a position
+#[utoipa::path(
+    post,
+    path = "/queues/{queue}/subscribers/{subscriber}/seek",
+    params(SubscriberPath),
+    request_body = Seek,
+    responses((status = 204))
+)]
+async fn seek(
+    client: Client,
+    Path(path): Path<SubscriberPath>,
+    _: NoQuery,
+    JsonBody(body): JsonBody<Seek>,
+) -> Result<StatusCode> {
+    let args = rpc::SeekSubscriberArgs {
+        queue_name: path.queue.into(),
+        subscriber: path.subscriber.into(),
+        position: body.position,
+        partitions: body.partitions,
+    };
+    call!(client.positions.seek(args))?;
+    Ok(StatusCode::NO_CONTENT)
+}
