@@ -47,6 +47,7 @@ mod set_subscriber;
 mod shell;
 mod slow_and_dead_subscribers;
 mod stalled_log;
+mod tls;
 mod topics;
 mod ttl;
 mod update_subscriber;
