@@ -113,19 +113,27 @@ struct TPutResult {
   2: list<TMessageID> ids
 }
 
-/** Messages to store together in one partition. */
+/** Messages to store together in one partition. From field 3 on, an empty or zero value counts as absent. */
 struct TPublishRequest {
   1: list<TMessage> messages,
-  /** Absent: chosen by key, then by idempotencyKey, otherwise at random. */
+  /** Absent or negative: chosen by key, then by idempotencyKey, otherwise at random. */
   2: optional i16 partitionID,
   /** Selects the partition, and is stored in each message's hq-key header. */
   3: optional binary key,
-  /** A repeat within the queue's deduplication window stores nothing and returns the original result. */
+  /** Up to 255 bytes. A repeat within the queue's deduplication window stores nothing and returns the original result. */
   4: optional binary idempotencyKey,
   /** Hold the messages until this time, in milliseconds since 1970 UTC. At most a year ahead. */
   5: optional i64 deliverAtMs,
   /** Hold the messages for this many milliseconds, by the broker's clock. Excludes deliverAtMs. */
-  6: optional i64 delayMs
+  6: optional i64 delayMs,
+  /** Up to 255 random bytes that identify a retrying producer. Requires partitionID and sequenceNumber; excludes fields 4 to 6. */
+  7: optional binary producerID,
+  /** Numbers the producer's requests to this partition from 1. A repeat of one of the last 5 within 10 minutes is a duplicate. */
+  8: optional i64 sequenceNumber,
+  /** The previous sequence number is still unacknowledged: fail with BUSY unless it is stored. */
+  9: optional bool pipelined,
+  /** Store nothing: only report, in duplicate, whether this request was stored before. Requires idempotencyKey. */
+  10: optional bool lookupOnly
 }
 
 struct TPublishResult {
@@ -137,7 +145,11 @@ struct TPublishResult {
   /** Identifies a delayed put in cancelDelayed. */
   4: optional string handle,
   /** When a delayed put is due, in milliseconds since 1970 UTC. */
-  5: optional i64 deliverAtMs
+  5: optional i64 deliverAtMs,
+  /** The queue's current number of partitions. */
+  6: optional i32 partitions,
+  /** Another broker owns the partition. Sending there saves a hop: see getQueueLocations. */
+  7: optional bool forwarded
 }
 
 /** A delayed put that has not entered its partition yet. */

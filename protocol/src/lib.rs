@@ -7,6 +7,7 @@ pub mod duration;
 pub mod endpoint;
 pub mod generated;
 pub mod id;
+pub mod key;
 pub mod limits;
 pub mod names;
 mod pieces;

@@ -31,3 +31,12 @@ pub const MAX_TOPIC_BYTES: usize = 255;
 
 /// A queue has 1 to so many partitions.
 pub const MAX_PARTITIONS: i16 = i16::MAX;
+
+/// The longest idempotency key or producer id.
+pub const MAX_IDEMPOTENCY_KEY_BYTES: usize = 255;
+
+/// How many of a producer's latest batches a partition recognizes when they are sent again.
+pub const PRODUCER_BATCHES: usize = 5;
+
+/// How long a partition remembers a producer's batch, whatever the queue's deduplication window.
+pub const PRODUCER_EXPIRY_MS: i64 = 600_000;

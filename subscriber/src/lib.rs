@@ -166,7 +166,6 @@ mod consume_error;
 mod dead_letter;
 mod error;
 mod hqueue;
-mod key;
 mod listener;
 mod message;
 mod pull;
@@ -178,6 +177,7 @@ mod url;
 
 pub use hqueue_protocol::client::Credentials;
 pub use hqueue_protocol::id::{BadMessageId, MessageId};
+pub use hqueue_protocol::key::{KEY_HEADER, key_hash, partition_of_key};
 pub use hqueue_protocol::position::{BadPosition, Position};
 pub use hqueue_protocol::tls;
 
@@ -190,7 +190,6 @@ pub use self::consume_error::{BatchError, ConsumeError};
 pub use self::dead_letter::{DeadLetter, DeadLetters};
 pub use self::error::{Error, ErrorCode};
 pub use self::hqueue::{ConnectOptions, HQueue};
-pub use self::key::{KEY_HEADER, key_hash, partition_of_key};
 pub use self::listener::{BatchListener, Listeners, MessageListener};
 pub use self::message::Message;
 pub use self::pull::{Fetched, Polled, PullConsumer};

@@ -3,10 +3,9 @@
 use bytes::Bytes;
 use hqueue_protocol::generated::TMessage;
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::key::KEY_HEADER;
 use hqueue_protocol::wire::binary::{self, Binary};
 use hqueue_protocol::wire::{Encoding, Kind, WireError, skip};
-
-use crate::key::KEY_HEADER;
 
 /// A message of a queue.
 ///

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use hqueue_protocol::key;
 use hqueue_protocol::names::QueueName;
 use tokio::sync::OnceCell;
 
 use crate::dead_letter::DeadLetters;
 use crate::error::Error;
 use crate::hqueue::HQueue;
-use crate::key;
 use crate::listener::Listeners;
 use crate::pull::PullConsumer;
 use crate::put::{NewMessage, Placed, PlacedBatch, Producer, ProducerOptions, PutArgs, Target, read_put_result};

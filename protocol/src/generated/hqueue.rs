@@ -637,24 +637,32 @@ impl Default for TPutResult {
 // TPublishRequest
 //
 
-/// Messages to store together in one partition.
+/// Messages to store together in one partition. From field 3 on, an empty or zero value counts as absent.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TPublishRequest {
   pub messages: Option<Vec<TMessage>>,
-  /// Absent: chosen by key, then by idempotencyKey, otherwise at random.
+  /// Absent or negative: chosen by key, then by idempotencyKey, otherwise at random.
   pub partition_i_d: Option<i16>,
   /// Selects the partition, and is stored in each message's hq-key header.
   pub key: Option<Vec<u8>>,
-  /// A repeat within the queue's deduplication window stores nothing and returns the original result.
+  /// Up to 255 bytes. A repeat within the queue's deduplication window stores nothing and returns the original result.
   pub idempotency_key: Option<Vec<u8>>,
   /// Hold the messages until this time, in milliseconds since 1970 UTC. At most a year ahead.
   pub deliver_at_ms: Option<i64>,
   /// Hold the messages for this many milliseconds, by the broker's clock. Excludes deliverAtMs.
   pub delay_ms: Option<i64>,
+  /// Up to 255 random bytes that identify a retrying producer. Requires partitionID and sequenceNumber; excludes fields 4 to 6.
+  pub producer_i_d: Option<Vec<u8>>,
+  /// Numbers the producer's requests to this partition from 1. A repeat of one of the last 5 within 10 minutes is a duplicate.
+  pub sequence_number: Option<i64>,
+  /// The previous sequence number is still unacknowledged: fail with BUSY unless it is stored.
+  pub pipelined: Option<bool>,
+  /// Store nothing: only report, in duplicate, whether this request was stored before. Requires idempotencyKey.
+  pub lookup_only: Option<bool>,
 }
 
 impl TPublishRequest {
-  pub fn new<F1, F2, F3, F4, F5, F6>(messages: F1, partition_i_d: F2, key: F3, idempotency_key: F4, deliver_at_ms: F5, delay_ms: F6) -> TPublishRequest where F1: Into<Option<Vec<TMessage>>>, F2: Into<Option<i16>>, F3: Into<Option<Vec<u8>>>, F4: Into<Option<Vec<u8>>>, F5: Into<Option<i64>>, F6: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10>(messages: F1, partition_i_d: F2, key: F3, idempotency_key: F4, deliver_at_ms: F5, delay_ms: F6, producer_i_d: F7, sequence_number: F8, pipelined: F9, lookup_only: F10) -> TPublishRequest where F1: Into<Option<Vec<TMessage>>>, F2: Into<Option<i16>>, F3: Into<Option<Vec<u8>>>, F4: Into<Option<Vec<u8>>>, F5: Into<Option<i64>>, F6: Into<Option<i64>>, F7: Into<Option<Vec<u8>>>, F8: Into<Option<i64>>, F9: Into<Option<bool>>, F10: Into<Option<bool>> {
     TPublishRequest {
       messages: messages.into(),
       partition_i_d: partition_i_d.into(),
@@ -662,6 +670,10 @@ impl TPublishRequest {
       idempotency_key: idempotency_key.into(),
       deliver_at_ms: deliver_at_ms.into(),
       delay_ms: delay_ms.into(),
+      producer_i_d: producer_i_d.into(),
+      sequence_number: sequence_number.into(),
+      pipelined: pipelined.into(),
+      lookup_only: lookup_only.into(),
     }
   }
 }
@@ -675,6 +687,10 @@ impl TSerializable for TPublishRequest {
     let mut f_4: Option<Vec<u8>> = None;
     let mut f_5: Option<i64> = None;
     let mut f_6: Option<i64> = None;
+    let mut f_7: Option<Vec<u8>> = None;
+    let mut f_8: Option<i64> = None;
+    let mut f_9: Option<bool> = None;
+    let mut f_10: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -712,6 +728,22 @@ impl TSerializable for TPublishRequest {
           let val = i_prot.read_i64()?;
           f_6 = Some(val);
         },
+        7 => {
+          let val = i_prot.read_bytes()?;
+          f_7 = Some(val);
+        },
+        8 => {
+          let val = i_prot.read_i64()?;
+          f_8 = Some(val);
+        },
+        9 => {
+          let val = i_prot.read_bool()?;
+          f_9 = Some(val);
+        },
+        10 => {
+          let val = i_prot.read_bool()?;
+          f_10 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -726,6 +758,10 @@ impl TSerializable for TPublishRequest {
       idempotency_key: f_4,
       deliver_at_ms: f_5,
       delay_ms: f_6,
+      producer_i_d: f_7,
+      sequence_number: f_8,
+      pipelined: f_9,
+      lookup_only: f_10,
     };
     Ok(ret)
   }
@@ -766,6 +802,26 @@ impl TSerializable for TPublishRequest {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.producer_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("producerID", TType::String, 7))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.sequence_number {
+      o_prot.write_field_begin(&TFieldIdentifier::new("sequenceNumber", TType::I64, 8))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.pipelined {
+      o_prot.write_field_begin(&TFieldIdentifier::new("pipelined", TType::Bool, 9))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.lookup_only {
+      o_prot.write_field_begin(&TFieldIdentifier::new("lookupOnly", TType::Bool, 10))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -780,6 +836,10 @@ impl Default for TPublishRequest {
       idempotency_key: Some(Vec::new()),
       deliver_at_ms: Some(0),
       delay_ms: Some(0),
+      producer_i_d: Some(Vec::new()),
+      sequence_number: Some(0),
+      pipelined: Some(false),
+      lookup_only: Some(false),
     }
   }
 }
@@ -799,16 +859,22 @@ pub struct TPublishResult {
   pub handle: Option<String>,
   /// When a delayed put is due, in milliseconds since 1970 UTC.
   pub deliver_at_ms: Option<i64>,
+  /// The queue's current number of partitions.
+  pub partitions: Option<i32>,
+  /// Another broker owns the partition. Sending there saves a hop: see getQueueLocations.
+  pub forwarded: Option<bool>,
 }
 
 impl TPublishResult {
-  pub fn new<F1, F2, F3, F4, F5>(partition_i_d: F1, ids: F2, duplicate: F3, handle: F4, deliver_at_ms: F5) -> TPublishResult where F1: Into<Option<i16>>, F2: Into<Option<Vec<TMessageID>>>, F3: Into<Option<bool>>, F4: Into<Option<String>>, F5: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7>(partition_i_d: F1, ids: F2, duplicate: F3, handle: F4, deliver_at_ms: F5, partitions: F6, forwarded: F7) -> TPublishResult where F1: Into<Option<i16>>, F2: Into<Option<Vec<TMessageID>>>, F3: Into<Option<bool>>, F4: Into<Option<String>>, F5: Into<Option<i64>>, F6: Into<Option<i32>>, F7: Into<Option<bool>> {
     TPublishResult {
       partition_i_d: partition_i_d.into(),
       ids: ids.into(),
       duplicate: duplicate.into(),
       handle: handle.into(),
       deliver_at_ms: deliver_at_ms.into(),
+      partitions: partitions.into(),
+      forwarded: forwarded.into(),
     }
   }
 }
@@ -821,6 +887,8 @@ impl TSerializable for TPublishResult {
     let mut f_3: Option<bool> = Some(false);
     let mut f_4: Option<String> = None;
     let mut f_5: Option<i64> = None;
+    let mut f_6: Option<i32> = None;
+    let mut f_7: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -854,6 +922,14 @@ impl TSerializable for TPublishResult {
           let val = i_prot.read_i64()?;
           f_5 = Some(val);
         },
+        6 => {
+          let val = i_prot.read_i32()?;
+          f_6 = Some(val);
+        },
+        7 => {
+          let val = i_prot.read_bool()?;
+          f_7 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -867,6 +943,8 @@ impl TSerializable for TPublishResult {
       duplicate: f_3,
       handle: f_4,
       deliver_at_ms: f_5,
+      partitions: f_6,
+      forwarded: f_7,
     };
     Ok(ret)
   }
@@ -902,6 +980,16 @@ impl TSerializable for TPublishResult {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.partitions {
+      o_prot.write_field_begin(&TFieldIdentifier::new("partitions", TType::I32, 6))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.forwarded {
+      o_prot.write_field_begin(&TFieldIdentifier::new("forwarded", TType::Bool, 7))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -915,6 +1003,8 @@ impl Default for TPublishResult {
       duplicate: Some(false),
       handle: Some("".to_owned()),
       deliver_at_ms: Some(0),
+      partitions: Some(0),
+      forwarded: Some(false),
     }
   }
 }

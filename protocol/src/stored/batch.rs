@@ -14,7 +14,7 @@ pub type Headers<'a> = &'a [(&'a str, &'a [u8])];
 /// The messages of one put in stored form, ids and partition still blank.
 ///
 /// What is added here is not checked: [`read_put`](super::read_put) has checked what came from a client.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct PutBatch {
     bytes: Vec<u8>,
     /// How many bytes each message has.

@@ -5,6 +5,7 @@
 //! putMessages          1: queue  2: list of messages
 //! putMessageWithPid    1: queue  2: partition  3: message
 //! putMessagesWithPid   1: queue  2: partition  3: list of messages      putMessagesForIds likewise
+//! publish              1: queue  2: request { 1: list of messages  2: partition  3...: options }
 //! ```
 //!
 //! In the binary protocol a message is taken over with one copy, unless its fields stand in an unusual order; from the compact
@@ -12,6 +13,7 @@
 
 use super::batch::PutBatch;
 use super::message::FIELD_DEPTH;
+use super::publish::PublishOptions;
 use super::put_error::PutError;
 use crate::limits::{MAX_STORED_MESSAGE_BYTES, MAX_STORED_PUT_BYTES, MAX_TOPIC_BYTES};
 use crate::stored::PREFIX_LEN;
@@ -78,6 +80,18 @@ pub fn read_put(protocol: Protocol, args: &[u8], shape: PutShape, max_message_by
     match protocol {
         Protocol::Binary => Reader::<Binary>::new(args, max_message_bytes).request(shape),
         Protocol::Compact => Reader::<Compact>::new(args, max_message_bytes).request(shape),
+    }
+}
+
+/// Like [`read_put`], for `publish`. A negative partition counts as absent.
+pub fn read_publish(
+    protocol: Protocol,
+    args: &[u8],
+    max_message_bytes: usize,
+) -> Result<(PutRequest<'_>, PublishOptions), PutError> {
+    match protocol {
+        Protocol::Binary => Reader::<Binary>::new(args, max_message_bytes).publish(),
+        Protocol::Compact => Reader::<Compact>::new(args, max_message_bytes).publish(),
     }
 }
 
@@ -154,9 +168,48 @@ impl<'a, E: Source> Reader<'a, E> {
         if !has_messages {
             return Err(missing(name));
         }
+        Ok(self.finish(queue, partition.or(own_partition)))
+    }
+
+    fn publish(mut self) -> Result<(PutRequest<'a>, PublishOptions), PutError> {
+        let (mut queue, mut request, mut last) = (None, None, 0);
+        while let Some(field) = E::field(self.args, &mut self.at, last)? {
+            last = field.id;
+            match (field.id, field.kind) {
+                (1, Kind::String) => queue = Some(E::string(self.args, &mut self.at)?),
+                (2, _) if request.is_some() => return Err(PutError::ArgumentTwice { name: "request" }),
+                (2, Kind::Struct) => request = Some(self.publish_request()?),
+                (1 | 2, _) => return Err(PutError::ArgumentKind { field: field.id }),
+                _ if field.inline.is_some() => {}
+                (_, kind) => skip::<E>(self.args, &mut self.at, kind, 1)?,
+            }
+        }
+        let queue = queue.ok_or(PutError::ArgumentMissing { name: "queueName" })?;
+        let (partition, options) = request.ok_or(PutError::ArgumentMissing { name: "request" })?;
+        Ok((self.finish(queue, partition), options))
+    }
+
+    fn publish_request(&mut self) -> Result<(Option<i16>, PublishOptions), PutError> {
+        let (mut partition, mut options, mut has_messages, mut last) = (None, PublishOptions::default(), false, 0);
+        while let Some(field) = E::field(self.args, &mut self.at, last)? {
+            last = field.id;
+            match (field.id, field.kind) {
+                (1, _) if has_messages => return Err(PutError::ArgumentTwice { name: "messages" }),
+                (1, Kind::List) => {
+                    self.messages(Kind::List)?;
+                    has_messages = true;
+                }
+                (2, Kind::I16) => partition = Some(E::i16(self.args, &mut self.at)?).filter(|partition| *partition >= 0),
+                _ => options.read_field::<E>(field, self.args, &mut self.at)?,
+            }
+        }
+        if has_messages { Ok((partition, options)) } else { Err(PutError::ArgumentMissing { name: "messages" }) }
+    }
+
+    fn finish(mut self, queue: &'a [u8], partition: Option<i16>) -> PutRequest<'a> {
         self.batch.note_topic(self.topic_run.0, self.topic_run.1);
         self.batch.trim();
-        Ok(PutRequest { queue, partition: partition.or(own_partition), batch: self.batch })
+        PutRequest { queue, partition, batch: self.batch }
     }
 
     /// One message or a list. Returns the partition that a single one names.

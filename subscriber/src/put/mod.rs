@@ -14,7 +14,7 @@ pub(crate) use self::result::read_put_result;
 use bytes::Bytes;
 use hqueue_protocol::id::MessageId;
 
-use crate::key::KEY_HEADER;
+use hqueue_protocol::key::KEY_HEADER;
 
 /// A message to be put.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
