@@ -12,6 +12,7 @@ pub mod clock;
 pub mod conformance;
 pub mod data_format;
 pub mod delayed;
+pub mod dedup;
 pub mod disk;
 pub mod expiry;
 pub mod file_queue;

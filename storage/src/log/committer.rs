@@ -1,5 +1,6 @@
 //! Group commit. Appends queue up while one thread writes and syncs the previous group, and are then written together.
 
+use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{AcqRel, Relaxed, Release};
@@ -12,10 +13,13 @@ use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 
 use super::intake::{Intake, Waiting, WaitingPart};
+use super::receipts::Receipts;
 use super::recovery::Recovered;
 use super::retention::{Admission, Command, Eviction, Retention, due_command, split_for_limit};
+use super::screen;
 use super::state::LogState;
 use super::writer::{LogWriter, contributions};
+use crate::dedup::{Receipt, Skipped, Tag};
 use crate::store::{Append, CommitListener, Durability, IdRuns, SizeLimit, StoreError};
 
 /// The largest group that is committed inline, and an upper bound for its size with block headers.
@@ -48,14 +52,14 @@ struct Pipeline {
 }
 
 impl Committer {
-    pub(super) fn new(log: Arc<LogState>, listener: Arc<dyn CommitListener>, recovered: &Recovered) -> Self {
+    pub(super) fn new(log: Arc<LogState>, listener: Arc<dyn CommitListener>, recovered: &Recovered, receipts: Receipts) -> Self {
         let mut last_ids: Vec<_> = recovered.marks.iter().map(|mark| mark.committed.last).collect();
         if !recovered.damages.is_empty() {
             // Damage may hide the last ids of a partition, so new ids start above all known ones.
             let highest = last_ids.iter().max().copied().flatten();
             last_ids.fill(highest);
         }
-        let mut writer = LogWriter::new(Arc::clone(&log), listener, recovered);
+        let mut writer = LogWriter::new(Arc::clone(&log), listener, recovered, receipts);
         Self {
             intake: Mutex::new(Intake::new(last_ids)),
             idle: Condvar::new(),
@@ -67,7 +71,12 @@ impl Committer {
         }
     }
 
-    pub(super) fn append(self: &Arc<Self>, partition: i16, batch: PutBatch) -> Result<Append, StoreError> {
+    pub(super) fn append(
+        self: &Arc<Self>,
+        partition: i16,
+        batch: PutBatch,
+        tag: Option<(Tag, oneshot::Sender<Skipped>)>,
+    ) -> Result<Append, StoreError> {
         let shared = &self.log.shared;
         let (answer, done) = oneshot::channel();
         let mut intake = self.intake.lock();
@@ -86,7 +95,7 @@ impl Committer {
         // Read under the lock, so that times and ids rise together.
         let now_ms = shared.clock.now_ms();
         let behind_ms = intake.clock_behind(partition, now_ms, shared.clock.monotonic_ms());
-        let Some(ids) = intake.take(partition, batch, now_ms, answer) else {
+        let Some(ids) = intake.take(partition, batch, now_ms, answer, tag) else {
             let reason = format!("partition {partition} has no ids left: its last id has the maximum timestamp");
             return Err(StoreError::Io { what: "append to", path: self.log.dir.clone(), reason });
         };
@@ -133,6 +142,9 @@ impl Committer {
 
     /// Starts the retention work that is due. If it fails, the next sweep retries.
     pub(super) fn sweep(self: &Arc<Self>) {
+        if let Some(mut pipeline) = self.pipeline.try_lock() {
+            pipeline.writer.receipts().table().sweep(self.log.shared.clock.now_ms());
+        }
         if let Some(command) = due_command(&self.log).or_else(|| self.has_retired.load(Relaxed).then_some(Command::Reclaim)) {
             drop(self.submit(command));
         }
@@ -249,11 +261,13 @@ impl Committer {
         let pipeline = &mut *self.pipeline.lock();
         let health = &self.log.health;
         match self.log.spec.limit() {
-            None => self.commit_group(pipeline, parts, None),
+            None => self.commit_screened(pipeline, parts, None),
             Some(limit) => {
                 let (here, all) = *self.share.lock();
                 let limit = SizeLimit { max_bytes: limit.share(here, all), ..limit };
-                split_for_limit(parts, size, &limit).into_iter().for_each(|parts| self.commit_limited(pipeline, parts, &limit));
+                split_for_limit(parts, size, &limit)
+                    .into_iter()
+                    .for_each(|parts| self.commit_screened(pipeline, parts, Some(&limit)));
             }
         }
         let Pipeline { writer, retention } = pipeline;
@@ -275,16 +289,34 @@ impl Committer {
         }
     }
 
+    fn commit_screened(&self, pipeline: &mut Pipeline, parts: Vec<WaitingPart>, limit: Option<&SizeLimit>) {
+        let mut waiting = VecDeque::from(parts);
+        while !waiting.is_empty() {
+            let (parts, skipped) =
+                screen::next_group(&mut waiting, pipeline.writer.receipts().table(), self.log.shared.clock.now_ms());
+            self.skip(skipped);
+            match limit {
+                Some(limit) if !parts.is_empty() => self.commit_limited(pipeline, parts, limit),
+                _ => self.commit_group(pipeline, parts, None),
+            }
+        }
+    }
+
     fn commit_limited(&self, pipeline: &mut Pipeline, parts: Vec<WaitingPart>, limit: &SizeLimit) {
         let log = &self.log;
         let sizes: Vec<_> = parts.iter().map(size).collect();
         let admit = |()| pipeline.retention.admit(&sizes, limit).map_err(|error| log.shared.error("read", &log.dir, &error));
         let Admission { fits, eviction, keeps_unread } = match log.health.check().and_then(admit) {
             Ok(admission) => admission,
-            Err(error) => return self.reject(parts, |_| error.clone()),
+            Err(error) => {
+                screen::withdraw(&parts, Vec::new(), pipeline.writer.receipts().table());
+                return self.reject(parts, |_| error.clone());
+            }
         };
         let mut fits = fits.into_iter();
-        let (admitted, rejected) = parts.into_iter().partition(|_| fits.next() == Some(true));
+        let (admitted, rejected): (Vec<_>, Vec<_>) = parts.into_iter().partition(|_| fits.next() == Some(true));
+        let (admitted, skipped) = screen::withdraw(&rejected, admitted, pipeline.writer.receipts().table());
+        self.skip(skipped);
         self.reject(rejected, |put_bytes| StoreError::QueueFull {
             queue: log.spec.name.clone(),
             put_bytes,
@@ -300,6 +332,7 @@ impl Committer {
             return;
         }
         let bytes: usize = parts.iter().map(|part| part.slice.bytes.len()).sum();
+        let receipts = screen::receipts_of(&parts);
         let (blocks, answers) = contributions(parts);
         let outcome = self.log.health.check().and_then(|()| {
             let control = eviction.as_ref().map(|eviction| eviction.control(writer.floor_epoch()));
@@ -310,8 +343,25 @@ impl Committer {
             writer.publish(written);
             Ok(())
         });
+        let (epoch, table) = (writer.epoch(), writer.receipts().table());
+        for receipt in receipts {
+            match outcome {
+                Ok(()) => table.insert(Receipt { epoch, ..receipt }),
+                Err(_) => table.remove(&receipt),
+            }
+        }
         self.intake.lock().waiting_bytes -= bytes;
         answers.into_iter().for_each(|answer| drop(answer.send(outcome.clone())));
+    }
+
+    fn skip(&self, parts: Vec<(WaitingPart, Skipped)>) {
+        for (part, why) in parts {
+            self.intake.lock().waiting_bytes -= part.slice.bytes.len();
+            if let Some(tagged) = part.tagged {
+                let _ = tagged.skipped.send(why);
+            }
+            let _ = part.answer.send(Ok(()));
+        }
     }
 
     fn reject(&self, parts: Vec<WaitingPart>, error_for_size: impl Fn(u64) -> StoreError) {

@@ -119,6 +119,7 @@ mod tests {
         BlockHeader {
             kind: Kind::Messages,
             header_len: 90,
+            receipts: Vec::new(),
             body_len: 10,
             body_crc: 0,
             in_group: 0,

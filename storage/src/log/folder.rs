@@ -5,6 +5,7 @@
 //! <data>/queues/<name>/<epoch, 16 hex digits>.segment
 //! <data>/queues/<name>/<epoch, 16 hex digits>.spare    has been a segment, or is about to become one
 //! <data>/queues/<name>/delayed/                  delayed messages
+//! <data>/queues/<name>/<epoch, 16 hex digits>.receipts  the idempotency keys of a sealed segment
 //! <data>/queues/.removed-<number>/               what is being removed
 //! ```
 
@@ -20,6 +21,7 @@ use crate::disk::{Disk, create_dir_durably, read_exact_at, read_file, write_file
 const UID_FILE: &str = "uid";
 const SEGMENT: &str = ".segment";
 const SPARE: &str = ".spare";
+const RECEIPTS: &str = ".receipts";
 const REMOVED: &str = ".removed-";
 
 /// What a folder of a queue has.
@@ -28,6 +30,8 @@ pub(super) struct Listing {
     /// Epochs of segments, rising.
     pub(super) epochs: Vec<u64>,
     pub(super) spares: Vec<PathBuf>,
+    /// Epochs of receipt files.
+    pub(super) receipts: Vec<u64>,
 }
 
 /// Which queues the files of a directory belong to.
@@ -75,6 +79,10 @@ pub(super) fn segment_name(epoch: u64) -> String {
     format!("{epoch:016x}{SEGMENT}")
 }
 
+pub(super) fn receipts_path(dir: &Path, epoch: u64) -> PathBuf {
+    dir.join(format!("{epoch:016x}{RECEIPTS}"))
+}
+
 pub(super) fn spare_path(dir: &Path, epoch: u64) -> PathBuf {
     dir.join(format!("{epoch:016x}{SPARE}"))
 }
@@ -91,6 +99,8 @@ pub(super) fn list(disk: &dyn Disk, dir: &Path) -> io::Result<Listing> {
         let Some(name) = entry.name.to_str() else { continue };
         if let Some(epoch) = epoch_of(name, SEGMENT) {
             found.epochs.push(epoch);
+        } else if let Some(epoch) = epoch_of(name, RECEIPTS) {
+            found.receipts.push(epoch);
         } else if epoch_of(name, SPARE).is_some() {
             found.spares.push(dir.join(name));
         }

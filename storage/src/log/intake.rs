@@ -7,6 +7,7 @@ use hqueue_protocol::stored::{PutBatch, StoredSlice, TopicTable};
 use tokio::sync::oneshot;
 
 use super::retention::Command;
+use crate::dedup::{Receipt, Skipped, Tag};
 use crate::store::{IdRun, IdRuns, StoreError};
 
 /// A clock that is further behind the last id is reported. Milliseconds.
@@ -46,6 +47,15 @@ pub(super) struct WaitingPart {
     pub(super) slice: StoredSlice,
     pub(super) topics: TopicTable,
     pub(super) answer: Answer,
+    pub(super) tagged: Option<Box<Tagged>>,
+}
+
+#[derive(Debug)]
+pub(super) struct Tagged {
+    pub(super) tag: Tag,
+    pub(super) receipt: Receipt,
+    /// Told before the answer, if the batch is not stored.
+    pub(super) skipped: oneshot::Sender<Skipped>,
 }
 
 impl Waiting {
@@ -83,7 +93,14 @@ impl Intake {
     }
 
     /// Gives the ids of a batch and lets it wait. `None` if the partition has no ids left, which takes a floor at the end of time.
-    pub(super) fn take(&mut self, partition: i16, batch: PutBatch, now_ms: i64, answer: Answer) -> Option<IdRuns> {
+    pub(super) fn take(
+        &mut self,
+        partition: i16,
+        batch: PutBatch,
+        now_ms: i64,
+        answer: Answer,
+        tag: Option<(Tag, oneshot::Sender<Skipped>)>,
+    ) -> Option<IdRuns> {
         let last = self.last_ids.get_mut(partition.unsigned_abs() as usize)?;
         let runs = id_runs(*last, now_ms, batch.count())?;
         let topics = batch.topics().clone();
@@ -95,7 +112,10 @@ impl Intake {
         })?;
         *last = next;
         self.waiting_bytes += slice.bytes.len();
-        self.waiting.parts.push(WaitingPart { partition, slice, topics, answer });
+        let tagged = tag.map(|(tag, skipped)| {
+            Box::new(Tagged { tag, receipt: tag.receipt(partition, slice.first, slice.count, now_ms), skipped })
+        });
+        self.waiting.parts.push(WaitingPart { partition, slice, topics, answer, tagged });
         Some(runs)
     }
 

@@ -15,12 +15,14 @@ use super::delayed::LocalTable;
 use super::manifest::Expected;
 use super::queue_dirs::QueueDirs;
 use super::reader::{Counter, LogReader};
+use super::receipts::Receipts;
 use super::recovery::{Ending, Scan};
 use super::retention::Command;
 use super::shared::Shared;
 use super::state::LogState;
 use super::{health, indexing};
 use crate::delayed::DelayTable;
+use crate::dedup::{Tag, TaggedAppend};
 use crate::live_spec::{FormerTtl, LiveSpec};
 use crate::store::{
     Append, Backlog, CommitListener, Committed, Count, Cursor, PartitionStatistics, QueueSpec, QueueStore, ReadBatch, StoreError,
@@ -47,9 +49,10 @@ impl QueueLog {
         shared.manifest.record(&spec.name, spec.uid, Expected { newest: recovered.newest_epoch, ..Expected::default() });
         shared.index.opened(spec.uid);
         let state = Arc::new(LogState::new(spec, shared.logs_opened.fetch_add(1, Relaxed), dir, Arc::clone(shared), &recovered));
+        let receipts = Receipts::recover(Arc::clone(&state), &recovered)?;
         indexing::index_sealed(&state);
         Ok(Self {
-            committer: Arc::new(Committer::new(Arc::clone(&state), listener, &recovered)),
+            committer: Arc::new(Committer::new(Arc::clone(&state), listener, &recovered, receipts)),
             reader: LogReader::new(Arc::clone(&state)),
             counter: Arc::new(Counter::new(Arc::clone(&state))),
             state,
@@ -169,7 +172,15 @@ impl QueueHandle {
 
 impl QueueStore for QueueHandle {
     fn append(&self, partition: i16, batch: PutBatch) -> Result<Append, StoreError> {
-        self.log_of(partition)?.committer.append(partition, batch)
+        self.log_of(partition)?.committer.append(partition, batch, None)
+    }
+
+    fn append_tagged(&self, partition: i16, batch: PutBatch, tag: Tag) -> Result<TaggedAppend, StoreError> {
+        let (sender, mut skipped) = tokio::sync::oneshot::channel();
+        let Append { ids, done } = self.log_of(partition)?.committer.append(partition, batch, Some((tag, sender)))?;
+        Ok(Box::pin(
+            async move { done.await.unwrap_or(Err(StoreError::Closed)).map(|()| skipped.try_recv().map_or(Ok(ids), Err)) },
+        ))
     }
 
     fn committed(&self, partition: i16) -> Result<Committed, StoreError> {

@@ -54,6 +54,8 @@ pub(super) struct Recovered {
     pub(super) last_step: LogPosition,
     pub(super) spares: Vec<PathBuf>,
     pub(super) damages: Vec<LogPosition>,
+    /// The encoded receipts of the replayed segments, by epoch.
+    pub(super) receipts: BTreeMap<u64, Vec<u8>>,
 }
 
 /// The read-only first phase of recovery. Nothing is written until the whole log is known to be usable.
@@ -182,6 +184,7 @@ impl<'a> Scan<'a> {
                 tracing::warn!(path = %segment.path.display(), %error, "cannot delete the file of a removed segment");
             }
         }
+        self.log.receipts = self.log.receipts.split_off(&self.log.floor_epoch);
         self.report(&spec.name);
         Ok(self.log)
     }
@@ -273,7 +276,7 @@ impl<'a> Scan<'a> {
         let mut source = Source::plain(Arc::clone(&known.file), limit);
         let used_len = known.header.as_ref().map_or(0, |header| header.used_len);
         let mut last_arrival_ms = if changes_marks { self.log.last_arrival_ms } else { i64::MIN };
-        let mut controls = Vec::new();
+        let (mut controls, mut receipts) = (Vec::new(), Vec::new());
         let found = replay(&mut source, &segment.place, segment.data_start, used_len, ending, |offset, header| {
             if header.kind == Kind::Control {
                 controls.push((offset, header.clone()));
@@ -288,6 +291,7 @@ impl<'a> Scan<'a> {
                 && let Some(index) = &mut *segment.index_mut()
             {
                 index.note(header, at);
+                receipts.extend((!header.receipts.is_empty()).then(|| (offset, header.receipts.clone())));
             }
         })?;
         if changes_marks {
@@ -295,6 +299,9 @@ impl<'a> Scan<'a> {
         }
         segment.set_last_arrival_ms(last_arrival_ms);
         segment.set_end(found.end);
+        // A header in a hole has lost its messages.
+        receipts.retain(|(offset, _)| !found.holes.iter().any(|(start, len)| (*start..start + len).contains(offset)));
+        self.log.receipts.insert(segment.epoch, receipts.into_iter().flat_map(|(_, bytes)| bytes).collect());
         if changes_marks {
             self.take_controls(&mut source, &controls)?;
         }

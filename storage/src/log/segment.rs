@@ -176,6 +176,7 @@ mod tests {
         BlockHeader {
             kind: Kind::Messages,
             header_len: FIXED_LEN,
+            receipts: Vec::new(),
             body_len,
             body_crc: 0,
             in_group: 0,

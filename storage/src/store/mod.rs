@@ -24,6 +24,7 @@ use uuid::Uuid;
 
 pub use self::error::StoreError;
 use crate::delayed::DelayTable;
+use crate::dedup::{Tag, TaggedAppend};
 use crate::live_spec::FormerTtl;
 
 /// What a store has to know of a queue.
@@ -110,6 +111,16 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
     /// Assigns ids and queues the batch for the next commit. All of the batch becomes visible at once, or none of it. What is only
     /// written may be committed when this returns.
     fn append(&self, partition: i16, batch: PutBatch) -> Result<Append, StoreError>;
+
+    /// Like [`append`](Self::append), unless the partition already has a put with this tag. The tag is remembered exactly if the
+    /// messages are stored, across restarts and owners, until it expires or the queue is truncated.
+    fn append_tagged(&self, _partition: i16, _batch: PutBatch, _tag: Tag) -> Result<TaggedAppend, StoreError> {
+        Err(StoreError::Remote {
+            what: "deduplicating a put",
+            reason: "not supported by this store".to_owned(),
+            retryable: false,
+        })
+    }
 
     /// What is committed in a partition.
     fn committed(&self, partition: i16) -> Result<Committed, StoreError>;

@@ -20,6 +20,7 @@
 //!     72    10  last id
 //!     82     8  arrival, ms since 1970 UTC
 //!     90     …  topics, if they are noted: how many (1), then for each its length (2), its bytes, its messages (4)
+//!      …     …  to the end of the header: the receipts of tagged puts (`crate::dedup`). The first release skips them
 //!      …     …  body: the messages in stored form, or the control record
 //! ```
 //! The place is part of the first CRC, so that the bytes of a block pass for one nowhere else: not in another epoch of the file, and
@@ -34,6 +35,7 @@ use uuid::Uuid;
 
 use super::bytes::{Taker, put_id};
 use super::table::Trim;
+use crate::dedup::Receipt;
 use crate::store::MissingReason;
 
 pub(in crate::log) const MAGIC: [u8; 4] = *b"HQB1";
@@ -43,6 +45,9 @@ pub(in crate::log) const FIXED_LEN: usize = 90;
 
 /// No header is longer. Topics that would make it longer are not noted.
 pub(in crate::log) const MAX_HEADER_LEN: usize = 8192;
+
+/// The part of a header that is reserved for receipts.
+pub(in crate::log) const MAX_RECEIPT_BYTES: usize = 64 * Receipt::LEN;
 
 /// Control records belong to no partition.
 pub(in crate::log) const NO_PARTITION: i16 = -1;
@@ -72,6 +77,8 @@ pub(in crate::log) struct BlockHeader {
     pub(in crate::log) last: MessageId,
     pub(in crate::log) arrival_ms: i64,
     pub(in crate::log) topics: TopicTable,
+    /// Encoded, because only recovery reads them.
+    pub(in crate::log) receipts: Vec<u8>,
 }
 
 impl BlockHeader {
@@ -128,7 +135,7 @@ impl Place {
     pub(in crate::log) fn encode(&self, header: &BlockHeader, offset: u64, out: &mut Vec<u8>) {
         let start = out.len();
         let topics = encode_topics(&header.topics);
-        let header_len = FIXED_LEN + topics.as_ref().map_or(0, Vec::len);
+        let header_len = FIXED_LEN + topics.as_ref().map_or(0, Vec::len) + header.receipts.len();
         out.extend_from_slice(&MAGIC);
         out.extend_from_slice(&[0; 4]);
         out.extend_from_slice(&self.epoch.to_be_bytes());
@@ -150,6 +157,7 @@ impl Place {
         put_id(out, header.last);
         out.extend_from_slice(&header.arrival_ms.to_be_bytes());
         out.extend_from_slice(&topics.unwrap_or_default());
+        out.extend_from_slice(&header.receipts);
         let crc = self.crc(offset, out.get(start + 8..).unwrap_or_default());
         if let Some(place) = out.get_mut(start + 4..start + 8) {
             place.copy_from_slice(&crc.to_be_bytes());
@@ -241,11 +249,12 @@ fn decode_all(all: &[u8], crc_fits: impl FnOnce(u32, &[u8]) -> bool) -> Option<D
         last: taker.id()?,
         arrival_ms: taker.i64()?,
         topics: if flags & TOPICS_NOTED == 0 { TopicTable::Many } else { decode_topics(&mut taker)? },
+        receipts: taker.0.to_vec(),
     };
     Some(Decoded::Block(header))
 }
 
-/// Bytes of the header of a block with these topics.
+/// Bytes of the header of a block with these topics and no receipts.
 pub(in crate::log) fn header_len(topics: &TopicTable) -> usize {
     FIXED_LEN + topics_len(topics).unwrap_or(0)
 }
@@ -254,7 +263,7 @@ pub(in crate::log) fn header_len(topics: &TopicTable) -> usize {
 fn topics_len(topics: &TopicTable) -> Option<usize> {
     let TopicTable::Few(known) = topics else { return None };
     let len = 1 + known.iter().map(|(topic, _)| 2 + topic.len() + 4).sum::<usize>();
-    (FIXED_LEN + len <= MAX_HEADER_LEN && known.len() <= MAX_TOPICS).then_some(len)
+    (FIXED_LEN + len + MAX_RECEIPT_BYTES <= MAX_HEADER_LEN && known.len() <= MAX_TOPICS).then_some(len)
 }
 
 /// `None` if they are not noted.
@@ -305,21 +314,24 @@ mod tests {
         let lens = (any::<u32>(), any::<u32>(), any::<u32>(), any::<u64>());
         let run = (any::<i16>(), any::<u32>(), any::<u64>(), any::<u64>());
         let ids = (any::<i64>(), any::<i16>(), any::<i64>(), any::<i16>(), any::<i64>());
-        (kind, lens, run, ids, topic_tables()).prop_map(|(kind, lens, run, ids, topics)| BlockHeader {
-            kind,
-            header_len: header_len(&topics),
-            body_len: lens.0,
-            body_crc: lens.1,
-            in_group: lens.2,
-            group: lens.3,
-            partition: run.0,
-            count: run.1,
-            number: run.2,
-            bytes_before: run.3,
-            first: MessageId::new(ids.0, ids.1),
-            last: MessageId::new(ids.2, ids.3),
-            arrival_ms: ids.4,
-            topics,
+        (kind, lens, run, ids, topic_tables(), any::<Vec<u8>>()).prop_map(|(kind, lens, run, ids, topics, receipts)| {
+            BlockHeader {
+                kind,
+                header_len: header_len(&topics) + receipts.len(),
+                receipts,
+                body_len: lens.0,
+                body_crc: lens.1,
+                in_group: lens.2,
+                group: lens.3,
+                partition: run.0,
+                count: run.1,
+                number: run.2,
+                bytes_before: run.3,
+                first: MessageId::new(ids.0, ids.1),
+                last: MessageId::new(ids.2, ids.3),
+                arrival_ms: ids.4,
+                topics,
+            }
         })
     }
 

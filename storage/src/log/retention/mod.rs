@@ -49,7 +49,10 @@ impl Retention {
 
     pub(super) fn run(&self, writer: &mut LogWriter, command: &Command) -> Result<(), Failure> {
         match command {
-            Command::Truncate => self.truncate(writer),
+            Command::Truncate => {
+                self.truncate(writer)?;
+                writer.receipts().clear().map_err(|error| self.log.rejected("remove idempotency keys in", &self.log.dir, &error))
+            }
             Command::SaveTrims => self.save_trims(writer, writer.floor_epoch()),
             Command::ExpireBelow(epoch) => self.expire_below(writer, *epoch),
             Command::ExpireAll => self.expire_all(writer),

@@ -2,6 +2,7 @@
 
 mod behind;
 mod delayed;
+mod dedup;
 mod faults;
 mod index;
 mod missing_data;

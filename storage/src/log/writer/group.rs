@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use hqueue_protocol::stored::{StoredSlice, TopicTable};
 
 use crate::disk::zeros;
-use crate::log::format::block::{BlockHeader, FIXED_LEN, Kind, NO_PARTITION, Place, header_len};
+use crate::log::format::block::{BlockHeader, FIXED_LEN, Kind, MAX_RECEIPT_BYTES, NO_PARTITION, Place, header_len};
 use crate::log::format::header::LogPosition;
 use crate::log::intake::{Answer, WaitingPart};
 use crate::log::segment::SegmentIndex;
@@ -45,6 +45,7 @@ pub(in crate::log) struct Contribution {
     bytes: usize,
     topics: TopicTable,
     parts: Vec<StoredSlice>,
+    receipts: Vec<u8>,
     /// Small batches that follow one another.
     joining: Option<(StoredSlice, BytesMut)>,
 }
@@ -65,12 +66,19 @@ pub(in crate::log) fn contributions(mut waiting: Vec<WaitingPart>) -> (Vec<Contr
     for part in waiting {
         answers.push(part.answer);
         match made.last_mut() {
-            Some(open) if open.partition == part.partition && open.bytes < BLOCK_BYTES => open.add(part.slice, &part.topics),
+            Some(open)
+                if open.partition == part.partition && open.bytes < BLOCK_BYTES && open.receipts.len() < MAX_RECEIPT_BYTES =>
+            {
+                open.add(part.slice, &part.topics)
+            }
             _ => {
                 let mut open = Contribution::new(part.partition);
                 open.add(part.slice, &part.topics);
                 made.push(open);
             }
+        }
+        if let (Some(tagged), Some(block)) = (part.tagged, made.last_mut()) {
+            tagged.receipt.encode(&mut block.receipts);
         }
     }
     made.iter_mut().for_each(Contribution::end_joining);
@@ -79,7 +87,15 @@ pub(in crate::log) fn contributions(mut waiting: Vec<WaitingPart>) -> (Vec<Contr
 
 impl Contribution {
     fn new(partition: i16) -> Self {
-        Self { partition, count: 0, bytes: 0, topics: TopicTable::default(), parts: Vec::new(), joining: None }
+        Self {
+            partition,
+            count: 0,
+            bytes: 0,
+            topics: TopicTable::default(),
+            parts: Vec::new(),
+            receipts: Vec::new(),
+            joining: None,
+        }
     }
 
     fn add(&mut self, slice: StoredSlice, topics: &TopicTable) {
@@ -112,7 +128,7 @@ impl Contribution {
 
     /// Bytes on the disk.
     pub(super) fn disk_len(&self) -> u64 {
-        (header_len(&self.topics) + self.bytes) as u64
+        (header_len(&self.topics) + self.receipts.len() + self.bytes) as u64
     }
 
     pub(super) fn count(&self) -> u32 {
@@ -139,7 +155,7 @@ impl Group {
         let body_crc = made.parts.iter().fold(0, |crc, part| crc32c::crc32c_append(crc, &part.bytes));
         let header = BlockHeader {
             kind: Kind::Messages,
-            header_len: header_len(&made.topics),
+            header_len: header_len(&made.topics) + made.receipts.len(),
             body_len: u32::try_from(made.bytes).unwrap_or(u32::MAX),
             body_crc,
             in_group: 0,
@@ -152,6 +168,7 @@ impl Group {
             last,
             arrival_ms,
             topics: made.topics.clone(),
+            receipts: made.receipts,
         };
         let block = Block {
             partition: made.partition,
@@ -184,6 +201,7 @@ impl Group {
             last: id,
             arrival_ms,
             topics: TopicTable::Many,
+            receipts: Vec::new(),
         };
         self.push(place, start, header, None, body);
     }

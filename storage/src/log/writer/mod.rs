@@ -19,6 +19,7 @@ use super::format::header::{LogPosition, Previous, SegmentHeader};
 use super::format::table::PartitionMark;
 use super::health::Failure;
 use super::indexing;
+use super::receipts::Receipts;
 use super::recovery::Recovered;
 use super::state::LogState;
 use crate::store::{CommitListener, StoreError};
@@ -33,6 +34,7 @@ pub(super) struct LogWriter {
     listener: Arc<dyn CommitListener>,
     syncer: Arc<Syncer>,
     recycler: Recycler,
+    receipts: Receipts,
     /// `None` until the first write: a recovered segment is never appended to.
     active: Option<ActiveSegment>,
     next_epoch: u64,
@@ -48,10 +50,11 @@ pub(super) struct LogWriter {
 pub(super) struct Written(Group);
 
 impl LogWriter {
-    pub(super) fn new(log: Arc<LogState>, listener: Arc<dyn CommitListener>, recovered: &Recovered) -> Self {
+    pub(super) fn new(log: Arc<LogState>, listener: Arc<dyn CommitListener>, recovered: &Recovered, receipts: Receipts) -> Self {
         Self {
             syncer: Arc::new(Syncer::new(Arc::clone(&log))),
             recycler: Recycler::new(Arc::clone(&log), &recovered.spares),
+            receipts,
             active: None,
             next_epoch: recovered.newest_epoch + 1,
             floor_epoch: recovered.floor_epoch,
@@ -72,6 +75,15 @@ impl LogWriter {
 
     pub(super) fn recycler(&mut self) -> &mut Recycler {
         &mut self.recycler
+    }
+
+    pub(super) fn receipts(&mut self) -> &mut Receipts {
+        &mut self.receipts
+    }
+
+    /// The epoch of the newest segment.
+    pub(super) fn epoch(&self) -> u64 {
+        self.next_epoch - 1
     }
 
     /// Segments below this epoch are removed.
@@ -156,6 +168,9 @@ impl LogWriter {
         }
         let (log, epoch, last_arrival_ms) = (&self.log, self.next_epoch, self.last_arrival_ms);
         let previous = log.segments.newest().map(|last| Previous { epoch: last.epoch, end: last.end(), last_arrival_ms });
+        if let Some(sealed) = previous {
+            self.receipts.seal(sealed.epoch).map_err(|error| log.rejected("save idempotency keys in", &log.dir, &error))?;
+        }
         let mut header = SegmentHeader::new(log.spec.uid, epoch, log.shared.clock.now_ms(), previous, floor_epoch.min(epoch));
         header.last_step = log.last_step();
         let active = self.active.insert(ActiveSegment::create(log, &mut self.recycler, header, marks)?);

@@ -1,0 +1,182 @@
+//! The receipts of one queue, and the decision whether to store a tagged put.
+
+use std::collections::BTreeMap;
+
+use hqueue_protocol::limits::PRODUCER_BATCHES;
+
+use super::receipt::{Identity, Receipt, Tag};
+
+/// Further idempotency keys are rejected: forgetting one early would break its guarantee silently.
+pub const MAX_KEYS: usize = 500_000;
+/// Pairs of producer and partition. Most are finished producers, so the least recently used are forgotten.
+const MAX_PRODUCERS: usize = 50_000;
+/// The time between two passes that free expired receipts, normally and at the key limit.
+const SWEEP_MS: u64 = 10_000;
+const FULL_SWEEP_MS: u64 = 1_000;
+
+/// Why a tagged put was not stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Skipped {
+    Duplicate(Receipt),
+    /// This earlier put has the same identity and other content.
+    Conflict(Receipt),
+    /// The producer's previous batch is not stored.
+    OutOfOrder,
+    /// The producer has moved past this sequence number.
+    Stale,
+    TooManyKeys,
+    /// A lookup found nothing.
+    Unknown,
+}
+
+/// A partition and a hash.
+type Slot = (i16, [u8; 16]);
+
+#[derive(Debug, Default)]
+pub struct ReceiptTable {
+    keys: BTreeMap<Slot, Receipt>,
+    /// The latest batches, oldest first.
+    producers: BTreeMap<Slot, Vec<Receipt>>,
+    swept_ms: i64,
+}
+
+impl ReceiptTable {
+    /// Decides whether a put of `count` messages is to be stored.
+    pub fn admit(&mut self, partition: i16, tag: &Tag, count: u32, now_ms: i64) -> Result<(), Skipped> {
+        self.sweep(now_ms);
+        let repeats = |earlier: &Receipt| {
+            let is_same = earlier.identity == tag.identity && earlier.count == count;
+            Err(if is_same { Skipped::Duplicate(*earlier) } else { Skipped::Conflict(*earlier) })
+        };
+        match tag.identity {
+            Identity::Key { hash, .. } => match self.keys.get(&(partition, hash)) {
+                Some(earlier) if earlier.expires_ms > now_ms => repeats(earlier),
+                _ if tag.lookup_only => Err(Skipped::Unknown),
+                None if self.keys.len() >= MAX_KEYS => Err(Skipped::TooManyKeys),
+                _ => Ok(()),
+            },
+            Identity::Producer { hash, sequence } => {
+                let batches = self.producers.get(&(partition, hash)).map_or(&[][..], Vec::as_slice);
+                if let Some(earlier) = batches.iter().find(|batch| batch.identity == tag.identity) {
+                    return repeats(earlier);
+                }
+                match batches.last().map(|last| last.identity) {
+                    Some(Identity::Producer { sequence: last, .. }) if last > sequence => Err(Skipped::Stale),
+                    Some(Identity::Producer { sequence: last, .. }) if last + 1 == sequence => Ok(()),
+                    _ if tag.pipelined => Err(Skipped::OutOfOrder),
+                    _ => Ok(()),
+                }
+            }
+        }
+    }
+
+    /// Adds or updates a receipt. Those of a partition must be added in id order.
+    pub fn insert(&mut self, receipt: Receipt) {
+        match receipt.identity {
+            Identity::Key { hash, .. } => {
+                self.keys.insert((receipt.partition, hash), receipt);
+            }
+            Identity::Producer { hash, .. } => {
+                let batches = self.producers.entry((receipt.partition, hash)).or_default();
+                if let Some(known) = batches.iter_mut().find(|known| known.first == receipt.first) {
+                    *known = receipt;
+                } else if batches.last().is_none_or(|last| last.first < receipt.first) {
+                    if batches.len() == PRODUCER_BATCHES {
+                        batches.remove(0);
+                    }
+                    batches.reserve_exact(1);
+                    batches.push(receipt);
+                }
+                if self.producers.len() > MAX_PRODUCERS {
+                    self.evict_producers();
+                }
+            }
+        }
+    }
+
+    /// Forgets a put that has failed.
+    pub fn remove(&mut self, receipt: &Receipt) {
+        match receipt.identity {
+            Identity::Key { hash, .. } => {
+                if self.keys.get(&(receipt.partition, hash)).is_some_and(|known| known.first == receipt.first) {
+                    self.keys.remove(&(receipt.partition, hash));
+                }
+            }
+            Identity::Producer { hash, .. } => {
+                if let Some(batches) = self.producers.get_mut(&(receipt.partition, hash)) {
+                    batches.retain(|known| known.first != receipt.first);
+                }
+            }
+        }
+    }
+
+    /// Replaces the receipts of a partition.
+    pub fn reset(&mut self, partition: i16, receipts: impl IntoIterator<Item = Receipt>) {
+        fn clear<T>(map: &mut BTreeMap<Slot, T>, partition: i16) {
+            while let Some((&slot, _)) = map.range((partition, [0; 16])..=(partition, [u8::MAX; 16])).next() {
+                map.remove(&slot);
+            }
+        }
+        clear(&mut self.keys, partition);
+        clear(&mut self.producers, partition);
+        receipts.into_iter().for_each(|receipt| self.insert(receipt));
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Receipt> {
+        self.keys.values().chain(self.producers.values().flatten())
+    }
+
+    /// Frees expired receipts, unless that was done recently.
+    pub fn sweep(&mut self, now_ms: i64) {
+        if now_ms.abs_diff(self.swept_ms) >= if self.keys.len() < MAX_KEYS { SWEEP_MS } else { FULL_SWEEP_MS } {
+            self.swept_ms = now_ms;
+            self.keys.retain(|_, receipt| receipt.expires_ms > now_ms);
+            self.producers.retain(|_, batches| batches.last().is_some_and(|last| last.expires_ms > now_ms));
+        }
+    }
+
+    fn evict_producers(&mut self) {
+        let mut by_age: Vec<_> =
+            self.producers.iter().map(|(slot, batches)| (batches.last().map(|b| b.expires_ms), *slot)).collect();
+        for (_, slot) in by_age.select_nth_unstable(MAX_PRODUCERS / 5).0.iter() {
+            self.producers.remove(slot);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use hqueue_protocol::id::MessageId;
+
+    use super::*;
+
+    fn put(table: &mut ReceiptTable, tag: Tag, now_ms: i64) -> Result<(), Skipped> {
+        table.admit(0, &tag, 1, now_ms).map(|()| table.insert(tag.receipt(0, MessageId::new(now_ms, 0), 1, now_ms)))
+    }
+
+    #[test]
+    fn a_producer_takes_constant_space_and_keeps_its_order() {
+        let table = &mut ReceiptTable::default();
+        (1..=100).for_each(|n| put(table, Tag::producer(1, n, n > 1), n as i64).unwrap());
+        assert_eq!(table.iter().count(), PRODUCER_BATCHES);
+        assert!(matches!(put(table, Tag::producer(1, 96, false), 200), Err(Skipped::Duplicate(_))));
+        assert_eq!(put(table, Tag::producer(1, 102, true), 200), Err(Skipped::OutOfOrder));
+        assert_eq!(put(table, Tag::producer(1, 102, false), 200), Ok(()));
+        assert_eq!(put(table, Tag::producer(1, 101, true), 201), Err(Skipped::Stale));
+    }
+
+    #[test]
+    fn keys_and_producers_have_separate_limits() {
+        let table = &mut ReceiptTable::default();
+        let key = |n: usize| Tag::key(n as u128, 0, 1000);
+        (1..=MAX_KEYS).for_each(|n| table.insert(key(n).receipt(0, MessageId::MIN, 1, 0)));
+        assert_eq!(put(table, key(0), 0), Err(Skipped::TooManyKeys));
+        put(table, Tag::producer(0, 1, false), 2).unwrap();
+        (1..=MAX_PRODUCERS).for_each(|n| put(table, Tag::producer(n as u128, 1, false), 1).unwrap());
+        assert!(table.producers.len() < MAX_PRODUCERS);
+        for repeat in [key(1), Tag::producer(0, 1, false)] {
+            assert!(matches!(put(table, repeat, 999), Err(Skipped::Duplicate(_))));
+        }
+        assert_eq!((put(table, key(0), 1000), table.keys.len()), (Ok(()), 1));
+    }
+}
