@@ -5,6 +5,7 @@
 //! message     qualifier: the topic    value: the value                    every row has exactly one
 //! headers     qualifier: the topic    value: a Thrift struct (binary protocol) of the message's fields from 5 on; only if it has any
 //! index       qualifier: n            value: an anchor, every thousand rows or so (below)
+//! index       qualifier: k or p       value: the intent of a deduplicated put, in its first row (`store::intent`)
 //! ```
 //!
 //! Cells carry the time at which the broker took the message, so that HBase's TTL goes by it, and so that a row that is put twice is

@@ -411,7 +411,18 @@ pub async fn truncate(
 
 /// Removes rows of a table, whole.
 pub async fn delete_rows(gateways: &Gateways, table: &[u8], keys: &[Vec<u8>], deadline: Instant) -> Result<(), GatewayError> {
-    let deletes: Vec<TDelete> = keys.iter().map(|key| TDelete::new(key.clone(), None, None, None, None, None)).collect();
+    delete_cells(gateways, table, keys, None, deadline).await
+}
+
+/// Deletes the cells of these rows up to a timestamp (default: now), including cells that are written afterwards.
+pub(crate) async fn delete_cells(
+    gateways: &Gateways,
+    table: &[u8],
+    keys: &[Vec<u8>],
+    up_to_ms: Option<i64>,
+    deadline: Instant,
+) -> Result<(), GatewayError> {
+    let deletes: Vec<TDelete> = keys.iter().map(|key| TDelete::new(key.clone(), None, up_to_ms, None, None, None)).collect();
     let call = args().bytes(1, table).structures(2, &deletes).end();
     gateways.repeat("deleteMultiple", call, deadline).await.map(nothing)
 }

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use uuid::Uuid;
 
 use super::ids::{floor_of, reserve_to};
+use super::intent_log::IntentLog;
 use super::page::{KEYS_PER_CALL, Range, Which};
 use super::partition::Partition;
 use super::queue::HBaseQueue;
@@ -74,9 +75,12 @@ impl HBaseQueue {
     async fn take_over(&self, partition: i16, mark: Mark, highest_ms: i64, kept: Option<Kept>) -> Result<(), StoreError> {
         // Without a record nothing was written, or it is lost, or HBase's own tools have made the table: rows are looked for.
         let (mut record, version) = kept.unwrap_or_default();
+        let receipts = IntentLog(self).recover(partition, &record, mark.session).await?;
         if !record.clean {
             self.recount(partition, &mut record).await?;
         }
+        self.hold(partition, None);
+        self.receipts.lock().reset(partition, receipts);
         self.hold(partition, Some(Partition::new(partition, mark.session, record, floor_of(highest_ms), version)));
         Ok(())
     }

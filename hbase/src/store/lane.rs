@@ -10,6 +10,7 @@ use std::time::Instant;
 use hqueue_storage::store::StoreError;
 
 use super::ids::{reserve_below, reserve_to};
+use super::intent_log::IntentLog;
 use super::partition::Partition;
 use super::pending::Chunk;
 use super::queue::{HBaseQueue, damaged};
@@ -139,6 +140,7 @@ impl HBaseQueue {
     async fn write(self: &Arc<Self>, chunks: &[Chunk], deadline: tokio::time::Instant) -> Result<(), StoreError> {
         let marked = self.mark_partitions(chunks.iter().map(|chunk| chunk.of.partition));
         tokio::time::timeout_at(deadline, marked).await.unwrap_or_else(|_| Err(too_late()))?;
+        tokio::time::timeout_at(deadline, IntentLog(self).prepare(chunks)).await.unwrap_or_else(|_| Err(too_late()))?;
         let call = put_call(&self.rows_table, self.policy.durability(), chunks).map_err(|error| damaged(&error))?;
         let begin = Instant::now();
         let shared = &self.shared;

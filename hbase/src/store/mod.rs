@@ -6,6 +6,8 @@ mod delayed;
 mod gone;
 mod hold;
 mod ids;
+mod intent;
+mod intent_log;
 mod known;
 mod lane;
 mod leftover;

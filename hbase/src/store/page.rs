@@ -139,7 +139,7 @@ impl HBaseQueue {
         Ok(id.zip(row.cells.first().and_then(|cell| Anchor::decode(&cell.value))))
     }
 
-    async fn run(&self, scan: &Scan<'_>) -> Result<Vec<Row>, StoreError> {
+    pub(super) async fn run(&self, scan: &Scan<'_>) -> Result<Vec<Row>, StoreError> {
         let what = "reading from HBase";
         let shared = &self.shared;
         let body = shared

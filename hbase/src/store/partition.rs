@@ -7,9 +7,11 @@ use std::time::Duration;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{PutBatch, StoredSlice};
 use hqueue_protocol::wire::WireError;
+use hqueue_storage::dedup::Receipt;
 use hqueue_storage::store::{Append, Block, Committed, IdRun, IdRuns, StoreError, TailRead};
 
 use super::gone::Gone;
+use super::intent::Intents;
 use super::known::Known;
 use super::pending::{Chunk, Pending};
 use super::record::Record;
@@ -58,6 +60,7 @@ pub(super) struct Partition {
     /// The tail has every message from here on.
     tail_from: MessageId,
     pub(super) known: Known,
+    pub(super) intents: Intents,
     /// Its record, which is ours, says that rows may follow which it does not know of. A former owner's that says so does not count: his last
     /// word may still be on its way, and has to find a later one.
     pub(super) is_marked: bool,
@@ -75,6 +78,7 @@ pub(super) struct Partition {
 #[derive(Debug, Default)]
 pub(super) struct Settled {
     pub(super) published: Vec<Arc<Block>>,
+    pub(super) withdrawn: Vec<Receipt>,
     pub(super) answers: Vec<(Arc<Pending>, Result<(), StoreError>)>,
 }
 
@@ -112,6 +116,7 @@ impl Partition {
             tail: VecDeque::new(),
             tail_from: record.last.map_or(MessageId::MIN, MessageId::successor),
             known: Known::default(),
+            intents: Intents::new(record.key_window_ms),
             is_marked: false,
             was_behind: !record.clean,
             is_uncertain: false,
@@ -197,6 +202,7 @@ impl Partition {
         while let Some(outcome) = self.pending.front().and_then(|pending| pending.outcome())
             && let Some(pending) = self.pending.pop_front()
         {
+            settled.withdrawn.extend(self.intents.settle(pending.slice.first, outcome.is_ok()));
             match &outcome {
                 Ok(()) => settled.published.push(self.publish(&pending)),
                 Err(_) => self.is_uncertain = true,
@@ -333,6 +339,7 @@ impl Partition {
             latest_arrival_ms: self.latest_arrival_ms,
             disordered_to: self.disordered_to,
             gone: self.gone.clone(),
+            key_window_ms: self.intents.key_window_ms(),
         };
         (record, self.record_version)
     }

@@ -26,7 +26,9 @@ struct Progress {
     chunks_left: usize,
     may_have_rows: bool,
     failure: Option<StoreError>,
-    answer: Option<Answer>,
+    /// Its rows must not be sent: its intent is not stored, or it has failed.
+    is_blocked: bool,
+    answers: Vec<Answer>,
 }
 
 impl Pending {
@@ -39,7 +41,13 @@ impl Pending {
         chunks: usize,
     ) -> (Self, oneshot::Receiver<Result<(), StoreError>>) {
         let (answer, done) = oneshot::channel();
-        let progress = Mutex::new(Progress { chunks_left: chunks, may_have_rows: false, failure: None, answer: Some(answer) });
+        let progress = Mutex::new(Progress {
+            chunks_left: chunks,
+            may_have_rows: false,
+            failure: None,
+            is_blocked: false,
+            answers: vec![answer],
+        });
         (Self { partition, slice, topics, number, arrival_ms, progress }, done)
     }
 
@@ -58,6 +66,28 @@ impl Pending {
         progress.chunks_left == 0
     }
 
+    pub(super) fn is_blocked(&self) -> bool {
+        self.lock().is_blocked
+    }
+
+    pub(super) fn set_blocked(&self, is_blocked: bool) {
+        self.lock().is_blocked = is_blocked;
+    }
+
+    /// Fails it, whatever becomes of the chunks in flight.
+    pub(super) fn fail(&self, error: StoreError) {
+        let mut progress = self.lock();
+        progress.is_blocked = true;
+        progress.failure.get_or_insert(error);
+    }
+
+    /// Lets a repeat of this unsettled append wait for its outcome.
+    pub(super) fn subscribe(&self) -> oneshot::Receiver<Result<(), StoreError>> {
+        let (answer, done) = oneshot::channel();
+        self.lock().answers.push(answer);
+        done
+    }
+
     /// How it ended; `None` while it has not.
     pub(super) fn outcome(&self) -> Option<Result<(), StoreError>> {
         let progress = self.lock();
@@ -71,9 +101,9 @@ impl Pending {
 
     /// Tells whoever waits; only the first word counts.
     pub(super) fn answer(&self, result: Result<(), StoreError>) {
-        if let Some(answer) = self.lock().answer.take() {
+        for answer in self.lock().answers.drain(..) {
             // Nobody may be waiting any more.
-            let _ = answer.send(result);
+            let _ = answer.send(result.clone());
         }
     }
 }

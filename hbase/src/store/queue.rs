@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::PutBatch;
 use hqueue_storage::delayed::DelayTable;
+use hqueue_storage::dedup::{ReceiptTable, Skipped, Tag, TaggedAppend};
 use hqueue_storage::live_spec::{FormerTtl, LiveSpec};
 use hqueue_storage::per_partition::PerPartition;
 use hqueue_storage::store::{
@@ -29,7 +30,7 @@ use super::policy::TablePolicy;
 use super::shared::Shared;
 use crate::table::{Identity, TableName};
 
-/// Locks are taken in this order: a partition, its lane. None is held across an await.
+/// Locks are taken in this order: a partition, then its lane or the receipts. None is held across an await.
 #[derive(Debug)]
 pub(super) struct HBaseQueue {
     pub(super) spec: LiveSpec,
@@ -44,6 +45,8 @@ pub(super) struct HBaseQueue {
     pub(super) partitions_per_region: i16,
     listener: RwLock<Arc<dyn CommitListener>>,
     closed: AtomicBool,
+    /// Includes the appends in flight.
+    pub(super) receipts: parking_lot::Mutex<ReceiptTable>,
     /// Told when a lane has nothing to do any more, or a partition that is given up has nothing on its way.
     pub(super) idle: Notify,
     /// Records are written by one task at a time, so that each has the latest.
@@ -81,6 +84,7 @@ impl HBaseQueue {
             listener: RwLock::new(listener),
             closed: AtomicBool::new(false),
             idle: Notify::new(),
+            receipts: parking_lot::Mutex::default(),
             recording: tokio::sync::Mutex::default(),
         })
     }
@@ -99,7 +103,11 @@ impl HBaseQueue {
 
     /// Puts what was acquired in the place of what was held before.
     pub(super) fn hold(&self, partition: i16, held: Option<Partition>) {
+        let is_released = held.is_none();
         let before = self.slot(partition).and_then(|mut slot| std::mem::replace(&mut *slot, held.map(Box::new)));
+        if is_released {
+            self.receipts.lock().reset(partition, []);
+        }
         for pending in before.into_iter().flat_map(|mut before| before.abandon()) {
             self.shared.waiting_bytes.fetch_sub(pending.slice.bytes.len(), Relaxed);
             pending.answer(Err(StoreError::NotHeld { partition, reason: "it was released during the request to HBase" }));
@@ -149,7 +157,13 @@ impl HBaseQueue {
         self.closed.load(Acquire)
     }
 
-    fn append(self: &Arc<Self>, partition: i16, batch: PutBatch) -> Result<Append, StoreError> {
+    /// The [`Append`] of a skipped batch has no ids, and waits for the put that it repeats.
+    fn append(
+        self: &Arc<Self>,
+        partition: i16,
+        batch: PutBatch,
+        tag: Option<Tag>,
+    ) -> Result<(Append, Option<Skipped>), StoreError> {
         self.check(partition)?;
         let (messages, bytes) = (batch.count(), batch.byte_len());
         let options = &self.shared.options;
@@ -159,6 +173,7 @@ impl HBaseQueue {
             return Err(StoreError::Busy { waiting_bytes: waiting_bytes as u64, limit_bytes });
         }
         let size = CallSize { rows: options.rows_per_call, bytes: options.bytes_per_call, patience: options.write_patience };
+        let (mut skipped, mut original) = (None, None);
         let appended = self.with(partition, |held| {
             if messages == 0 {
                 return Ok(None);
@@ -168,19 +183,30 @@ impl HBaseQueue {
             }
             let now_ms = self.shared.clock.now_ms();
             self.check_mark(held, partition, held.would_reach(messages, now_ms))?;
+            let count = u32::try_from(messages).unwrap_or(u32::MAX);
+            skipped = tag.and_then(|tag| self.receipts.lock().admit(partition, &tag, count, now_ms).err());
+            if let Some(Skipped::Duplicate(earlier) | Skipped::Conflict(earlier)) = skipped {
+                original = held.intents.pending(earlier.first).map(Pending::subscribe);
+            }
+            if skipped.is_some() {
+                return Ok(None);
+            }
             let appended = held.append(batch, now_ms, size).map_err(|error| damaged(&error))?;
+            if let (Some(tag), Some(chunk)) = (tag, appended.as_ref().and_then(|(_, chunks)| chunks.first())) {
+                self.receipts.lock().insert(held.intents.begin(&tag, Arc::clone(&chunk.of), now_ms));
+            }
             Ok(appended.map(|(append, chunks)| (append, self.send(held, partition, chunks))))
         })??;
         let Some((append, starts)) = appended else {
             let (answer, done) = oneshot::channel();
             let _ = answer.send(Ok(()));
-            return Ok(Append { ids: IdRuns::default(), done });
+            return Ok((Append { ids: IdRuns::default(), done: original.unwrap_or(done) }, skipped));
         };
         self.shared.waiting_bytes.fetch_add(bytes, Relaxed);
         if starts {
             self.start_lane(self.lane_of(partition));
         }
-        Ok(append)
+        Ok((append, None))
     }
 
     /// May ids up to this millisecond be given? More are reserved in good time.
@@ -214,7 +240,12 @@ pub(super) struct OpenQueue(pub(super) Arc<HBaseQueue>);
 
 impl QueueStore for OpenQueue {
     fn append(&self, partition: i16, batch: PutBatch) -> Result<Append, StoreError> {
-        self.0.append(partition, batch)
+        self.0.append(partition, batch, None).map(|(append, _)| append)
+    }
+
+    fn append_tagged(&self, partition: i16, batch: PutBatch, tag: Tag) -> Result<TaggedAppend, StoreError> {
+        let (Append { ids, done }, skipped) = self.0.append(partition, batch, Some(tag))?;
+        Ok(Box::pin(async move { done.await.unwrap_or(Err(StoreError::Closed)).map(|()| skipped.map_or(Ok(ids), Err)) }))
     }
 
     fn committed(&self, partition: i16) -> Result<Committed, StoreError> {
@@ -336,8 +367,11 @@ impl QueueStore for OpenQueue {
 impl HBaseQueue {
     /// Settles what is due in a partition, makes it visible and tells everybody.
     pub(super) fn settle(self: &Arc<Self>, partition: i16) {
-        let Ok((settled, is_waited_for)) = self.with(partition, |held| (held.settle(), held.is_leaving && !held.has_pending()))
-        else {
+        let Ok((settled, is_waited_for)) = self.with(partition, |held| {
+            let settled = held.settle();
+            settled.withdrawn.iter().for_each(|receipt| self.receipts.lock().remove(receipt));
+            (settled, held.is_leaving && !held.has_pending())
+        }) else {
             return;
         };
         let (mut messages, mut bytes) = (0, 0);

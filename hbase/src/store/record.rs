@@ -8,6 +8,7 @@
 //!             4  largest message          8  latest arrival
 //!             8 + 2  out of order up to   8 + 2 + 8  truncated up to, number behind it
 //!             1  steps of expiry, each 8 + 2 + 8: up to which id, what arrived before when
+//!             8  key window; only if the partition has intents. The first release ignores it
 //! ```
 //! All numbers are big-endian. The cell's timestamp rises with every writing of a partition, over owners too (it is taken from ids). Each
 //! owner writes a record before its first row, with a far higher one, so that a record of a former owner that comes late changes nothing.
@@ -42,6 +43,8 @@ pub(super) struct Record {
     /// Below this id arrivals are not in order.
     pub(super) disordered_to: Option<MessageId>,
     pub(super) gone: Gone,
+    /// How far back a new owner looks for idempotency keys. `None` if there never was an intent.
+    pub(super) key_window_ms: Option<i64>,
 }
 
 /// The row of a partition.
@@ -112,6 +115,7 @@ impl Record {
             put_id(&mut out, step.to);
             out.extend_from_slice(&step.before_ms.to_be_bytes());
         }
+        out.extend(self.key_window_ms.into_iter().flat_map(i64::to_be_bytes));
         out
     }
 
@@ -141,6 +145,7 @@ impl Record {
             latest_arrival_ms,
             disordered_to: has(HAS_DISORDER).then_some(disordered_to),
             gone: Gone { truncated: has(HAS_TRUNCATED).then_some(truncated), expired },
+            key_window_ms: from.i64(),
         })
     }
 }
@@ -164,7 +169,10 @@ mod tests {
             latest_arrival_ms: 1_700_000_000_000,
             disordered_to: Some(id(5)),
             gone,
+            key_window_ms: None,
         };
+        let with_keys = Record { key_window_ms: Some(5), ..full.clone() };
+        assert_eq!(Record::decode(&with_keys.encode()), Some(with_keys));
         for record in [full, Record::default()] {
             let bytes = record.encode();
             assert_eq!(Record::decode(&bytes), Some(record));

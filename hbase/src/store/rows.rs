@@ -22,7 +22,7 @@ pub(super) fn put_call(table: &[u8], durability: Option<TDurability>, chunks: &[
     let size: usize = chunks.iter().map(|chunk| chunk.slice.bytes.len() + chunk.slice.count as usize * ROW_OVERHEAD).sum();
     let mut call = PutCall::new(table, durability, size + 100);
     let mut other_fields = Vec::new();
-    for chunk in chunks {
+    for chunk in chunks.iter().filter(|chunk| !chunk.of.is_blocked()) {
         let mut anchor = chunk.anchor.map(|anchor| anchor.encode());
         for message in chunk.slice.messages() {
             let message = message?;

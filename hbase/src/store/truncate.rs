@@ -25,7 +25,10 @@ impl HBaseQueue {
     async fn empty(self: &Arc<Self>) -> Result<(), StoreError> {
         let mut held = Vec::new();
         for partition in 0..self.spec.partitions() {
-            let truncated = self.with(partition, |p| p.truncation().inspect(|truncated| p.truncate(*truncated)));
+            let truncated = self.with(partition, |p| {
+                self.receipts.lock().reset(partition, p.intents.truncate());
+                p.truncation().inspect(|truncated| p.truncate(*truncated))
+            });
             if let Ok(Some(_)) = truncated {
                 held.push(partition);
             }

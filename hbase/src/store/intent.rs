@@ -1,0 +1,154 @@
+//! Intents: how a tagged append becomes atomic, although HBase writes a batch row by row and may apply a write late.
+//!
+//! No row of a tagged append is sent before its intent, and all earlier intents of the partition, are stored. A new owner therefore
+//! knows every row that can still arrive. An append whose rows are all there counts as stored. Any other is deleted, along with its
+//! producer's later batches, and the tombstones also hide rows that arrive late.
+//!
+//! An intent is a cell in the row of the first message: `index:k` for an idempotency key, `index:p` for a producer. Its value is the
+//! [`Receipt`], followed by the row keys of the start and end of [`Intent::resolved`].
+
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+
+use hqueue_protocol::id::MessageId;
+use hqueue_storage::dedup::{Identity, Receipt, Tag};
+use hqueue_storage::store::StoreError;
+
+use super::pending::Pending;
+use crate::gateway::{Cell, PutCall, Row};
+use crate::schema::{INDEX, KEY_LEN, parse_row_key, row_key};
+
+pub(super) const KEY_INTENT: &[u8] = b"k";
+pub(super) const PRODUCER_INTENT: &[u8] = b"p";
+
+#[derive(Clone, Debug)]
+pub(super) struct Intent {
+    pub(super) receipt: Receipt,
+    /// The timestamp of all its cells.
+    pub(super) arrival_ms: i64,
+    /// The appends in this range were complete or deleted when this one began. It starts at this owner's first intent.
+    pub(super) resolved: Range<MessageId>,
+}
+
+impl Intent {
+    pub(super) fn write(&self, call: &mut PutCall) {
+        let Receipt { identity, partition, first, .. } = self.receipt;
+        let mut value = Vec::new();
+        self.receipt.encode(&mut value);
+        value.extend([self.resolved.start, self.resolved.end].map(|id| row_key(partition, id)).as_flattened());
+        let qualifier = if matches!(identity, Identity::Key { .. }) { KEY_INTENT } else { PRODUCER_INTENT };
+        call.row(&row_key(partition, first), self.arrival_ms, std::iter::once(Cell { family: INDEX, qualifier, value: &value }));
+    }
+
+    pub(super) fn read(row: &Row) -> Option<Self> {
+        let cell = row.cells.first()?;
+        let receipt = Receipt::decode(&cell.value).filter(|r| parse_row_key(&row.key) == Some((r.partition, r.first)))?;
+        let mut ids = cell.value.get(Receipt::LEN..)?.chunks(KEY_LEN).map_while(parse_row_key).map(|(_, id)| id);
+        Some(Self { receipt, arrival_ms: cell.timestamp, resolved: ids.next()?..ids.next()? })
+    }
+}
+
+/// The unresolved tagged appends of a partition.
+#[derive(Debug, Default)]
+pub(super) struct Intents {
+    first: Option<MessageId>,
+    open: VecDeque<Open>,
+    /// Failed appends whose rows have to be deleted before the next write, in id order.
+    aborted: Vec<Intent>,
+    /// See `Record::key_window_ms`.
+    key_window_ms: Option<i64>,
+    recorded_window_ms: Option<i64>,
+}
+
+#[derive(Debug)]
+struct Open {
+    intent: Intent,
+    pending: Arc<Pending>,
+    was_sent: bool,
+}
+
+impl Intents {
+    pub(super) fn new(key_window_ms: Option<i64>) -> Self {
+        Self { key_window_ms, recorded_window_ms: key_window_ms, ..Self::default() }
+    }
+
+    pub(super) fn begin(&mut self, tag: &Tag, pending: Arc<Pending>, now_ms: i64) -> Receipt {
+        let receipt = tag.receipt(pending.partition, pending.slice.first, pending.slice.count, now_ms);
+        let oldest = self.open.front().map(|open| &open.intent).into_iter().chain(self.aborted.first());
+        let end = oldest.map(|intent| intent.receipt.first).min().unwrap_or(receipt.first);
+        let intent = Intent { receipt, arrival_ms: pending.arrival_ms, resolved: *self.first.get_or_insert(receipt.first)..end };
+        self.key_window_ms = Some(match tag.identity {
+            Identity::Key { .. } => tag.window_ms,
+            Identity::Producer { .. } => self.key_window_ms.unwrap_or(0),
+        });
+        pending.set_blocked(true);
+        self.open.push_back(Open { intent, pending, was_sent: false });
+        receipt
+    }
+
+    /// The append in flight that starts at `first`.
+    pub(super) fn pending(&self, first: MessageId) -> Option<&Pending> {
+        let index = self.open.binary_search_by_key(&first, |open| open.intent.receipt.first).ok()?;
+        self.open.get(index).map(|open| &*open.pending)
+    }
+
+    /// The intents that are not known to be stored. The caller is about to send them.
+    pub(super) fn send(&mut self) -> Vec<Intent> {
+        let unwritten = self.open.iter_mut().filter(|open| open.pending.is_blocked());
+        let mark = |open: &mut Open| {
+            open.was_sent = true;
+            open.intent.clone()
+        };
+        unwritten.map(mark).collect()
+    }
+
+    /// Ends the partition's oldest append, and returns the receipts that its failure invalidates.
+    pub(super) fn settle(&mut self, first: MessageId, is_stored: bool) -> Vec<Receipt> {
+        let Some(receipt) = self.open.front().map(|open| open.intent.receipt).filter(|receipt| receipt.first == first) else {
+            return Vec::new();
+        };
+        if is_stored {
+            self.open.pop_front();
+            return Vec::new();
+        }
+        let fails = |open: &Open| open.intent.receipt == receipt || open.intent.receipt.follows(&receipt);
+        let (failed, open): (VecDeque<_>, VecDeque<_>) = self.open.drain(..).partition(fails);
+        self.open = open;
+        for open in &failed {
+            let reason = "the producer's previous batch failed".to_owned();
+            open.pending.fail(StoreError::Remote { what: "writing to HBase", reason, retryable: true });
+            self.aborted.extend(open.was_sent.then(|| open.intent.clone()));
+        }
+        self.aborted.sort_by_key(|intent| intent.receipt.first);
+        failed.iter().map(|open| open.intent.receipt).collect()
+    }
+
+    pub(super) fn aborted(&self) -> &[Intent] {
+        &self.aborted
+    }
+
+    pub(super) fn deleted(&mut self, intents: &[Intent]) {
+        self.aborted
+            .retain(|aborted| intents.binary_search_by_key(&aborted.receipt.first, |intent| intent.receipt.first).is_err());
+    }
+
+    /// Returns the receipts that outlive a truncation. Their intents have to be written again.
+    pub(super) fn truncate(&self) -> Vec<Receipt> {
+        self.open.iter().for_each(|open| open.pending.set_blocked(true));
+        self.open.iter().map(|open| open.intent.receipt).collect()
+    }
+
+    pub(super) const fn key_window_ms(&self) -> Option<i64> {
+        self.key_window_ms
+    }
+
+    /// The key window, if the partition's record does not have it yet.
+    pub(super) fn unrecorded_window(&self) -> Option<i64> {
+        self.key_window_ms.filter(|_| self.key_window_ms != self.recorded_window_ms)
+    }
+
+    pub(super) const fn window_recorded(&mut self, window_ms: i64) {
+        self.recorded_window_ms = Some(window_ms);
+    }
+}

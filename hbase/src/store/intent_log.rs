@@ -1,0 +1,151 @@
+//! Writes, recovers and rolls back [intents](super::intent).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::limits::PRODUCER_EXPIRY_MS;
+use hqueue_storage::dedup::{MAX_KEYS, Receipt};
+use hqueue_storage::store::StoreError;
+
+use super::intent::{Intent, KEY_INTENT, PRODUCER_INTENT};
+use super::page::{KEYS_PER_CALL, MESSAGE_COLUMN};
+use super::pending::Chunk;
+use super::queue::HBaseQueue;
+use super::record::Record;
+use super::shared::failed;
+use crate::gateway::{Column, PutCall, Scan, Values};
+use crate::schema::{INDEX, parse_row_key, row_key};
+use crate::table;
+
+/// A new owner reads this many of a partition's latest producer batches. Only unacknowledged ones are retried.
+const RECOVERED_BATCHES: usize = 10_000;
+
+pub(super) struct IntentLog<'a>(pub(super) &'a HBaseQueue);
+
+impl IntentLog<'_> {
+    /// Does what has to precede the rows of `chunks`, and fails the appends whose rows must not be sent.
+    pub(super) async fn prepare(&self, chunks: &[Chunk]) -> Result<(), StoreError> {
+        let (queue, mut intents) = (self.0, Vec::new());
+        for partition in chunks.iter().map(|chunk| chunk.of.partition).collect::<BTreeSet<_>>() {
+            let due =
+                queue.with(partition, |held| (held.session, held.intents.aborted().to_vec(), held.intents.unrecorded_window()));
+            let Some((session, aborted, window)) = due.ok().filter(|(session, ..)| self.is_current(*session)) else { continue };
+            self.roll_back(&aborted, session).await?;
+            if let Some(window_ms) = window {
+                queue.keep([partition].into_iter(), false).await?;
+                let _ = queue.with(partition, |held| held.intents.window_recorded(window_ms));
+            }
+            let _ = queue.with(partition, |held| {
+                held.intents.deleted(&aborted);
+                intents.extend(held.intents.send());
+            });
+        }
+        for intents in intents.chunks(KEYS_PER_CALL as usize) {
+            self.write(intents).await?;
+        }
+        for chunk in chunks.iter().filter(|chunk| chunk.of.is_blocked()) {
+            chunk.of.fail(lost(chunk.of.partition));
+        }
+        Ok(())
+    }
+
+    async fn write(&self, intents: &[Intent]) -> Result<(), StoreError> {
+        let (queue, shared) = (self.0, &self.0.shared);
+        let mut call = PutCall::new(&queue.rows_table, queue.policy.durability(), 0);
+        intents.iter().for_each(|intent| intent.write(&mut call));
+        shared
+            .gateways
+            .repeat(PutCall::METHOD, call.finish(), shared.write_deadline())
+            .await
+            .map_err(failed("writing to HBase"))?;
+        for Intent { receipt, .. } in intents {
+            let _ = queue.with(receipt.partition, |held| {
+                // Still being the owner proves that any later owner will see the intent.
+                if let Some(pending) = held.intents.pending(receipt.first).filter(|_| self.is_current(held.session)) {
+                    pending.set_blocked(false);
+                }
+            });
+        }
+        Ok(())
+    }
+
+    /// Deletes what former owners left incomplete, and returns the receipts of the rest in id order.
+    pub(super) async fn recover(&self, partition: i16, record: &Record, session: u64) -> Result<Vec<Receipt>, StoreError> {
+        let Some(key_window_ms) = record.key_window_ms else { return Ok(Vec::new()) };
+        let now_ms = self.0.shared.clock.now_ms();
+        let since = |window_ms| record.gone.begin(MessageId::new(now_ms.saturating_sub(window_ms).max(0), 0));
+        let mut intents = self.latest(partition, PRODUCER_INTENT, since(PRODUCER_EXPIRY_MS), RECOVERED_BATCHES).await?;
+        if key_window_ms > 0 {
+            intents.extend(self.latest(partition, KEY_INTENT, since(key_window_ms), MAX_KEYS).await?);
+        }
+        intents.sort_by_key(|intent| intent.receipt.first);
+        let mut resolved = BTreeMap::new();
+        resolved.extend(intents.iter().map(|intent| (intent.resolved.start, intent.resolved.end)));
+        let (mut stored, mut incomplete) = (Vec::new(), Vec::<Intent>::new());
+        for intent in intents {
+            let (receipt, owner) = (intent.receipt, intent.resolved.start);
+            let is_orphan = incomplete.iter().any(|earlier| earlier.resolved.start == owner && receipt.follows(&earlier.receipt));
+            if resolved.get(&owner).is_some_and(|end| receipt.first < *end) || (!is_orphan && self.is_complete(&receipt).await?) {
+                stored.push(receipt);
+            } else if intent.arrival_ms >= self.0.cut_ms() {
+                // Rows that have expired may be missing although they were written.
+                incomplete.push(intent);
+            }
+        }
+        if !incomplete.is_empty() {
+            tracing::info!(queue = self.0.spec.name, partition, puts = incomplete.len(), "rolling back unacknowledged puts");
+            self.roll_back(&incomplete, session).await?;
+        }
+        Ok(stored)
+    }
+
+    /// Up to about `limit` intents at or after `from`, newest first.
+    async fn latest(&self, partition: i16, qualifier: &[u8], from: MessageId, limit: usize) -> Result<Vec<Intent>, StoreError> {
+        let columns = [Column { family: INDEX, qualifier: Some(qualifier) }];
+        let (mut found, mut to) = (Vec::new(), MessageId::MAX);
+        while found.len() < limit && to > from.predecessor() {
+            let (start, stop) = (row_key(partition, to), row_key(partition, from.predecessor()));
+            let (values, limit) = (Values::Whole, KEYS_PER_CALL);
+            let scan = Scan { start: &start, stop: &stop, columns: &columns, not_before_ms: None, values, limit, reversed: true };
+            let rows = self.0.run(&scan).await?;
+            found.extend(rows.iter().filter_map(Intent::read));
+            match rows.last().and_then(|row| parse_row_key(&row.key)) {
+                Some((_, oldest)) if rows.len() >= limit as usize => to = oldest.predecessor(),
+                _ => break,
+            }
+        }
+        Ok(found)
+    }
+
+    async fn is_complete(&self, receipt: &Receipt) -> Result<bool, StoreError> {
+        let end = receipt.ids().iter().last().unwrap_or(receipt.first).successor();
+        let rows = self.0.count_rows(receipt.partition, (receipt.first, end), None, &[MESSAGE_COLUMN], |_| true).await?;
+        Ok(rows >= u64::from(receipt.count))
+    }
+
+    /// Deletes the latest append first and each intent last, so that the next owner can finish an interrupted rollback.
+    async fn roll_back(&self, intents: &[Intent], session: u64) -> Result<(), StoreError> {
+        let shared = &self.0.shared;
+        for Intent { receipt, arrival_ms, .. } in intents.iter().rev() {
+            let keys: Vec<_> = receipt.ids().iter().map(|id| row_key(receipt.partition, id).to_vec()).collect();
+            let Some((first, rest)) = keys.split_at_checked(1) else { continue };
+            for keys in rest.chunks(KEYS_PER_CALL as usize).chain([first]) {
+                if !self.is_current(session) {
+                    return Err(lost(receipt.partition));
+                }
+                let deleted =
+                    table::delete_cells(&shared.gateways, &self.0.rows_table, keys, Some(*arrival_ms), shared.write_deadline());
+                deleted.await.map_err(failed("rolling back a put in HBase"))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn is_current(&self, session: u64) -> bool {
+        self.0.shared.marks.current().is_some_and(|mark| mark.session == session)
+    }
+}
+
+const fn lost(partition: i16) -> StoreError {
+    StoreError::NotHeld { partition, reason: "it was lost during a write" }
+}
