@@ -30,7 +30,7 @@ pub use cluster::{BrokerRecord, MarkRecord, OwnerRecord, StoreKind, is_balancer_
 pub use config::{Connections, SubscriptionConfig, WebhookFormat};
 pub use error::MetadataError;
 pub use options::{OPTION_NAMES, OnPoison, OptionError, Ordering, ProtocolChoice, SubscriptionOptions, TransportChoice};
-pub use queue::{FullPolicy, QueueRecord, QueueState, Retention};
+pub use queue::{FormerPartitions, FullPolicy, QueueRecord, QueueState, Retention, check_dedup_window};
 pub use record::{Record, Versioned};
 pub use registration::RegistrationWriter;
 pub use store::{FORMAT_VERSION, MetadataStore};

@@ -20,6 +20,10 @@ const KNOWN_KEYS: [&str; 7] = [
     "hbase.hstore.compaction.max",
     "hbase.hstore.blockingStoreFiles",
 ];
+const DEFAULT_DEDUP_WINDOW_MS: i64 = 120_000;
+const MAX_DEDUP_WINDOW_MS: i64 = 86_400_000;
+/// Covers brokers that see a change late, or whose clocks differ.
+const CHANGE_MARGIN_MS: i64 = 30_000;
 const CONFIGURATION_PREFIX: &str = "hbase.";
 const OUR_PREFIX: &str = "hbase.hqueue.";
 
@@ -61,6 +65,25 @@ pub struct QueueRecord {
     /// Partitions from this number on were added, and subscribers may not have checkpoints in them yet.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub growing_from: Option<i16>,
+    /// `None` means the default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dedup_window_ms: Option<i64>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_partitions: Vec<FormerPartitions>,
+}
+
+/// An earlier partition count, and until when idempotency keys that were placed by it may be unexpired.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FormerPartitions {
+    pub count: i16,
+    pub until_ms: i64,
+}
+
+pub fn check_dedup_window(ms: i64) -> Result<i64, String> {
+    (1000..=MAX_DEDUP_WINDOW_MS)
+        .contains(&ms)
+        .then_some(ms)
+        .ok_or_else(|| format!("the dedup window is {ms} ms; expected 1s to 24h"))
 }
 
 /// A queue's size limit, and what happens when it is reached.
@@ -143,6 +166,8 @@ impl QueueRecord {
             return Err(unknown_key(key));
         }
         let retention = Retention::from_spec(spec)?;
+        // Generated Rust code sends 0 for an unset field.
+        let dedup_window_ms = spec.dedup_window_ms.filter(|ms| *ms != 0).map(check_dedup_window).transpose()?;
         let record = Self {
             uid: Uuid::new_v4(),
             partitions,
@@ -153,8 +178,24 @@ impl QueueRecord {
             retention,
             former_ttl: None,
             growing_from: None,
+            dedup_window_ms,
+            former_partitions: Vec::new(),
         };
         Ok((name, record))
+    }
+
+    pub fn dedup_window_ms(&self) -> i64 {
+        self.dedup_window_ms.unwrap_or(DEFAULT_DEDUP_WINDOW_MS)
+    }
+
+    /// Raises the partition count. Keys then map to other partitions, so the former count is kept for one deduplication window.
+    pub fn grow(&mut self, partitions: i16, now_ms: i64) {
+        if partitions > self.partitions {
+            let until_ms = now_ms.saturating_add(self.dedup_window_ms()).saturating_add(CHANGE_MARGIN_MS);
+            self.former_partitions.retain(|former| former.until_ms > now_ms);
+            self.former_partitions.push(FormerPartitions { count: self.partitions, until_ms });
+            self.partitions = partitions;
+        }
     }
 
     /// The record of this queue's dead-letter queue.
@@ -170,6 +211,8 @@ impl QueueRecord {
             retention: Retention::default(),
             former_ttl: None,
             growing_from: None,
+            dedup_window_ms: None,
+            former_partitions: Vec::new(),
         }
     }
 

@@ -5,10 +5,12 @@
 
 mod access;
 mod alter;
+mod append;
 mod browse;
 mod cluster;
 mod delayed;
 mod diagnostics;
+mod forward;
 mod leases;
 mod leftovers;
 mod merge;
@@ -42,11 +44,12 @@ use self::browse::Browser;
 pub use self::browse::{BrowseQuery, Browsed, SearchMessages};
 use self::cluster::ClusterAdmin;
 use self::delayed::DelayedAdmin;
+pub use self::forward::{EncodedPut, owner_too_old};
 pub use self::leftovers::FindLeftover;
 use self::leftovers::Leftovers;
 use self::messages::MessageAdmin;
 use self::positions::Positions;
-pub use self::producer::{EncodedPut, Producer};
+pub use self::producer::Producer;
 use self::queues::QueueAdmin;
 use self::reader::Reader;
 pub use self::registration_calls::{ForwardedRenew, ForwardedUnsubscribe};

@@ -5,57 +5,28 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::FutureExt;
-use hqueue_protocol::generated::{TErrorCode, TMessage, TPutResult};
-use hqueue_protocol::rpc::{Method, PutMessage, PutMessagesForIds, PutMessagesForIdsArgs};
-use hqueue_protocol::stored::{PutBatch, PutRequest};
-use hqueue_protocol::wire::Protocol;
-use hqueue_storage::store::{IdRuns, StoreError};
-use thrift::protocol::{TBinaryInputProtocol, TSerializable};
+use futures_util::{FutureExt, TryFutureExt};
+use hqueue_protocol::generated::TPublishResult;
+use hqueue_protocol::key::partition_of_key;
+use hqueue_protocol::stored::{PublishOptions, PutBatch, PutRequest, with_key_header};
+use hqueue_storage::store::StoreError;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::RequestContext;
+use super::append::{PutReceipt, PutResult, rejected, store};
+use super::forward::{EncodedPut, needs_publish};
 use super::put_order::{PutOrder, Ticket};
 use crate::catalog::{Queue, QueueRegistry};
 use crate::cluster::Stay;
 use crate::refusal::Refusal;
 use crate::routing::{Access, CLAIM_TIMEOUT, Origin, PeerError, Route, Router, not_owner};
-use crate::trace::Parents;
-use crate::wire::wire_id;
 
 /// The longest pause before a waiting put tries an unchanged route again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// During a handover, a forwarded put is returned to its sender after this time. Waiting longer would delay every other reply on the
 /// connection between the two brokers.
 const RETURN_AFTER: Duration = Duration::from_millis(200);
-
-/// A put in Thrift's binary encoding, which can be forwarded as it is.
-#[derive(Clone, Debug)]
-pub struct EncodedPut {
-    pub owner_method: &'static str,
-    pub args: Bytes,
-}
-
-/// An acknowledged put.
-#[derive(Debug)]
-pub enum PutReceipt {
-    Local(i16, IdRuns),
-    /// The owner's result, which is empty if the [`EncodedPut`] did not ask for ids.
-    Forwarded(TPutResult),
-}
-
-impl From<PutReceipt> for TPutResult {
-    fn from(receipt: PutReceipt) -> Self {
-        match receipt {
-            PutReceipt::Local(p, ids) => Self { partition_i_d: Some(p), ids: Some(ids.iter().map(wire_id).collect()) },
-            PutReceipt::Forwarded(result) => result,
-        }
-    }
-}
-
-type PutResult = Result<PutReceipt, Refusal>;
 
 /// A put that could not be appended immediately.
 struct DeferredPut {
@@ -64,11 +35,19 @@ struct DeferredPut {
     /// The partition picked on arrival.
     picked: Option<i16>,
     batch: PutBatch,
+    options: PublishOptions,
     encoded: Option<EncodedPut>,
     ticket: Option<Ticket>,
 }
 
 impl DeferredPut {
+    /// A request that only asks whether `partition` has this put.
+    fn lookup(&self, partition: i16) -> Self {
+        let (batch, mut options) = (self.batch.clone(), self.options.clone());
+        options.lookup_only = true;
+        Self { origin: self.origin, requested: Some(partition), picked: None, batch, options, encoded: None, ticket: None }
+    }
+
     async fn turn(&mut self, address: Option<&str>) {
         if let Some(ticket) = &self.ticket {
             ticket.turn(address).await;
@@ -100,38 +79,86 @@ impl Producer {
         request: PutRequest<'_>,
         encoded: Option<EncodedPut>,
     ) -> impl Future<Output = PutResult> + Send + use<> {
+        self.submit(context, request, PublishOptions::default(), encoded)
+    }
+
+    /// Like [`put`](Self::put), with a key, deduplication or a delay.
+    pub fn publish(
+        &self,
+        context: RequestContext,
+        mut request: PutRequest<'_>,
+        options: PublishOptions,
+        encoded: Option<EncodedPut>,
+    ) -> impl Future<Output = Result<TPublishResult, Refusal>> + Send + use<> {
+        if let Err(refusal) = prepare(&mut request, &options) {
+            self.count_rejected(context, request.queue);
+            return ready(Err(refusal)).right_future();
+        }
+        let encoded = encoded.filter(|_| needs_publish(&options));
+        self.submit(context, request, options, encoded).map_ok(TPublishResult::from).left_future()
+    }
+
+    fn submit(
+        &self,
+        context: RequestContext,
+        request: PutRequest<'_>,
+        options: PublishOptions,
+        encoded: Option<EncodedPut>,
+    ) -> impl Future<Output = PutResult> + Send + use<> {
         let PutRequest { queue: name, partition: requested, batch } = request;
         let mut picked = None;
         if let Some(queue) = self.registry.get(name) {
-            let partition = match self.pick(context.origin, &queue, requested, &[]) {
+            let (selected, former) = select(&queue, requested, &options);
+            let partition = match self.pick(context.origin, &queue, selected, &[]) {
                 Ok(partition) => partition,
                 Err(refusal) => return ready(Err(rejected(&queue, refusal))).boxed().right_future(),
             };
-            if self.order.is_clear(context.peer, name, requested)
+            if former.is_empty()
+                && self.order.is_clear(context.peer, name, requested)
                 && let Some(guard) = self.enter(&queue, partition, &batch)
             {
-                return append(queue, partition, guard, batch).left_future();
+                return store(queue, partition, guard, batch, &options).left_future();
             }
             picked = Some(partition);
         }
         let ticket = Some(self.order.join(context.peer, name, requested));
-        let mut put = DeferredPut { origin: context.origin, requested, picked, batch, encoded, ticket };
+        let mut put = DeferredPut { origin: context.origin, requested, picked, batch, options, encoded, ticket };
         let (producer, name) = (self.clone(), name.to_vec());
         let deferred = async move {
             let queue = match put.origin {
                 Origin::Client => producer.registry.find(&name).await?,
                 Origin::Broker => producer.registry.find_within(&name, CLAIM_TIMEOUT).await?,
             };
-            match producer.place(&queue, &mut put).await.map_err(|refusal| rejected(&queue, refusal))? {
-                Placed::Forwarded(result) => Ok(PutReceipt::Forwarded(result)),
-                Placed::Local(partition, guard) => {
-                    let durable = append(queue, partition, guard, put.batch);
-                    drop(put.ticket);
-                    durable.await
+            let former;
+            (put.requested, former) = select(&queue, requested, &put.options);
+            if put.requested != requested {
+                // The owner is told the partition, because it may know another partition count.
+                (put.picked, put.encoded) = (None, None);
+            }
+            for partition in former {
+                let found = TPublishResult::from(producer.complete(Arc::clone(&queue), put.lookup(partition)).await?);
+                if found.duplicate == Some(true) {
+                    return Ok(PutReceipt::Complete(found));
                 }
             }
+            producer.complete(queue, put).await
         };
         deferred.boxed().right_future()
+    }
+
+    async fn complete(&self, queue: Arc<Queue>, mut put: DeferredPut) -> PutResult {
+        match self.place(&queue, &mut put).await.map_err(|refusal| rejected(&queue, refusal))? {
+            Placed::Forwarded(result) => Ok(PutReceipt::Complete(TPublishResult {
+                forwarded: Some(true),
+                partitions: Some(queue.partitions().into()),
+                ..result
+            })),
+            Placed::Local(partition, guard) => {
+                let durable = store(queue, partition, guard, put.batch, &put.options);
+                drop(put.ticket);
+                durable.await
+            }
+        }
     }
 
     /// Counts a put that the transport rejected while decoding it.
@@ -237,67 +264,36 @@ impl Producer {
         queue: &Queue,
         put: &mut DeferredPut,
         address: &str,
-    ) -> Result<Result<TPutResult, PeerError>, Refusal> {
-        let EncodedPut { owner_method, args } = put.encoded.clone().map_or_else(|| encode(queue, put), Ok)?;
+    ) -> Result<Result<TPublishResult, PeerError>, Refusal> {
+        let encode = || EncodedPut::new(&queue.wire_name(), put.requested, &put.batch, &put.options);
+        let encoded = put.encoded.clone().map_or_else(encode, Ok)?;
         put.turn(Some(address)).await;
-        let reply = match self.router.peer(address)?.call_encoded(owner_method, args).await {
-            Ok(reply) => reply,
-            Err(error) => return Ok(Err(error)),
-        };
-        let result = if owner_method == PutMessagesForIds::AT_OWNER {
-            PutMessagesForIds::decode_result(Protocol::Binary, &reply)
-        } else {
-            PutMessage::decode_result(Protocol::Binary, &reply).map(|result| result.map(|()| TPutResult::default()))
-        };
-        Ok(result.map_err(Refusal::failed)?.map_err(|error| {
-            let refusal = Refusal::new(error.code.map_or(TErrorCode::FAILED, TErrorCode), error.message.unwrap_or_default());
-            PeerError { refusal, unsent: false }
-        }))
+        encoded.send(self.router.peer(address)?).await
     }
 }
 
 enum Placed {
     Local(i16, Stay),
-    Forwarded(TPutResult),
+    Forwarded(TPublishResult),
 }
 
-/// Encodes a put that did not arrive in the binary protocol.
-fn encode(queue: &Queue, put: &DeferredPut) -> Result<EncodedPut, Refusal> {
-    let mut messages = Vec::with_capacity(put.batch.count());
-    for stored in put.batch.messages() {
-        let mut input = TBinaryInputProtocol::new(stored.map_err(Refusal::failed)?.raw, true);
-        let message = TMessage::read_from_in_protocol(&mut input).map_err(Refusal::failed)?;
-        messages.push(TMessage { id: None, partition_i_d: None, ..message });
+/// Validates the options and sets the key header.
+fn prepare(request: &mut PutRequest<'_>, options: &PublishOptions) -> Result<(), Refusal> {
+    options.check(request.partition).map_err(Refusal::invalid)?;
+    if let Some(key) = &options.key {
+        request.batch = with_key_header(&request.batch, key).map_err(|error| Refusal::new(error.code(), error))?;
     }
-    let args = PutMessagesForIdsArgs { queue_name: queue.wire_name(), partition: put.requested.unwrap_or(-1), messages };
-    let args = PutMessagesForIds::encode_args(Protocol::Binary, &args).into();
-    Ok(EncodedPut { owner_method: PutMessagesForIds::AT_OWNER, args })
+    Ok(())
 }
 
-/// Appends the batch before returning. The future waits for the commit.
-fn append(queue: Arc<Queue>, partition: i16, guard: Stay, batch: PutBatch) -> impl Future<Output = PutResult> {
-    let (messages, bytes, parents) = (batch.count() as u64, batch.byte_len() as u64, Parents::of(&batch));
-    let appended = (messages > 0).then(|| queue.store.append(partition, batch));
-    async move {
-        let committed = match appended {
-            Some(Ok(append)) => append.done.await.unwrap_or(Err(StoreError::Closed)).map(|()| append.ids),
-            Some(Err(error)) => Err(error),
-            None => Ok(IdRuns::default()),
-        };
-        let ids = committed.map_err(|error| rejected(&queue, error.into()))?;
-        if !guard.still() {
-            let outcome = "it is stored, but not acknowledged, and may be delivered";
-            let message = format!("partition {partition} of queue {} went offline during the put: {outcome}", queue.name);
-            return Err(rejected(&queue, Refusal::offline(message)));
-        }
-        queue.puts.messages.fetch_add(messages, Relaxed);
-        queue.puts.bytes.fetch_add(bytes, Relaxed);
-        parents.put(queue.name.as_str(), partition, &ids);
-        Ok(PutReceipt::Local(partition, ids))
-    }
-}
-
-fn rejected(queue: &Queue, refusal: Refusal) -> Refusal {
-    queue.puts.refused.fetch_add(1, Relaxed);
-    refusal
+/// The partition that a request selects, if any. If that follows from a key and partitions were added recently, also the other
+/// partitions that may have an earlier attempt.
+fn select(queue: &Queue, requested: Option<i16>, options: &PublishOptions) -> (Option<i16>, Vec<i16>) {
+    let Some(key) = options.key.as_ref().or(options.idempotency_key.as_ref()).filter(|_| requested.is_none()) else {
+        return (requested, Vec::new());
+    };
+    let among = |count: i16| partition_of_key(key, count.unsigned_abs());
+    let partition = among(queue.partitions());
+    let former = if options.idempotency_key.is_some() { queue.former_partitions() } else { Vec::new() };
+    (Some(partition), former.into_iter().map(among).filter(|other| *other != partition).collect())
 }

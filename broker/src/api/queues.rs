@@ -246,12 +246,12 @@ impl QueueAdmin {
             state: Some(record.state.name().to_owned()),
             notices: Some(record.notices(self.store.is_remote())),
             created_ms: Some(record.created),
+            dedup_window_ms: Some(record.dedup_window_ms()),
             configuration: Some(record.configuration),
             max_bytes: record.retention.max_bytes,
             when_full: record.retention.when_full.map(|policy| policy.name().to_owned()),
             keep_unread: record.retention.max_bytes.map(|_| record.retention.keep_unread),
             stored: None,
-            dedup_window_ms: None,
         }
     }
 }

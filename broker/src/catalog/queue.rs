@@ -59,6 +59,7 @@ pub struct PutCounters {
     pub messages: AtomicU64,
     pub bytes: AtomicU64,
     pub refused: AtomicU64,
+    pub duplicates: AtomicU64,
 }
 
 impl Queue {
@@ -141,6 +142,16 @@ impl Queue {
 
     pub fn set_assignment(&self, assignment: Assignment) {
         *self.assignment.write() = Some(Arc::new(assignment));
+    }
+
+    pub fn dedup_window_ms(&self) -> i64 {
+        self.record.lock().0.dedup_window_ms()
+    }
+
+    /// The earlier partition counts under which unexpired idempotency keys may have been stored.
+    pub fn former_partitions(&self) -> Vec<i16> {
+        let record = &self.record.lock().0;
+        record.former_partitions.iter().filter(|former| former.until_ms > Moment::now().0).map(|former| former.count).collect()
     }
 
     /// The record and the version of its znode.

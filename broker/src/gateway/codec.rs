@@ -6,10 +6,10 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use hqueue_protocol::rpc::{self, Method};
 use hqueue_protocol::server::{Call, Reply, ReplyFuture};
-use hqueue_protocol::stored::{PutShape, queue_of_put, read_put};
+use hqueue_protocol::stored::{PutError, PutShape, queue_of_put, read_publish, read_put};
 use hqueue_protocol::wire::{Protocol, WireError};
 
-use crate::api::{Caller, EncodedPut, Messages, Producer};
+use crate::api::{Caller, EncodedPut, Messages, Producer, owner_too_old};
 use crate::refusal::Refusal;
 
 /// The result of a successful void method in either protocol: an empty struct.
@@ -66,12 +66,7 @@ pub(super) fn put(
     let protocol = call.protocol;
     let mut request = match read_put(protocol, &call.args, shape, max_message_bytes) {
         Ok(request) => request,
-        Err(error) if error.is_malformed() => return Box::pin(ready(Reply::BadArguments(error.to_string()))),
-        Err(error) => {
-            let queue = queue_of_put(protocol, &call.args).unwrap_or_default();
-            let denial = caller.authorize_put(queue).map(|context| producer.count_rejected(context, queue)).err();
-            return Box::pin(ready(failure(protocol, denial.unwrap_or_else(|| Refusal::new(error.code(), error.to_string())))));
-        }
+        Err(error) => return reject_put(producer, caller, call, &error),
     };
     let context = match caller.authorize_put(request.queue) {
         Ok(context) => context,
@@ -93,6 +88,36 @@ pub(super) fn put(
         Ok(_) => Reply::Result(vec![VOID_RESULT]),
         Err(refusal) => failure(protocol, refusal),
     }))
+}
+
+pub(super) fn publish(producer: &Producer, caller: &Caller, call: &Call, max_message_bytes: usize) -> ReplyFuture {
+    let protocol = call.protocol;
+    let (request, options) = match read_publish(protocol, &call.args, max_message_bytes) {
+        Ok(request) => request,
+        Err(error) => return reject_put(producer, caller, call, &error),
+    };
+    let context = match caller.authorize_put(request.queue) {
+        Ok(context) => context,
+        Err(refusal) => return Box::pin(ready(failure(protocol, refusal))),
+    };
+    let encoded =
+        (protocol == Protocol::Binary).then(|| EncodedPut { owner_method: rpc::Publish::AT_OWNER, args: call.args.clone() });
+    let is_sequenced = options.producer_id.is_some();
+    Box::pin(producer.publish(context, request, options, encoded).map(move |result| match result {
+        Ok(result) => success::<rpc::Publish>(protocol, result),
+        // The producer falls back to plain puts, as it would if it had called that owner itself.
+        Err(refusal) if is_sequenced && refusal == owner_too_old() => Reply::UnknownMethod,
+        Err(refusal) => failure(protocol, refusal),
+    }))
+}
+
+fn reject_put(producer: &Producer, caller: &Caller, call: &Call, error: &PutError) -> ReplyFuture {
+    if error.is_malformed() {
+        return Box::pin(ready(Reply::BadArguments(error.to_string())));
+    }
+    let queue = queue_of_put(call.protocol, &call.args).unwrap_or_default();
+    let denial = caller.authorize_put(queue).map(|context| producer.count_rejected(context, queue)).err();
+    Box::pin(ready(failure(call.protocol, denial.unwrap_or_else(|| Refusal::new(error.code(), error)))))
 }
 
 pub(super) fn success<M: Method>(protocol: Protocol, value: M::Success) -> Reply {

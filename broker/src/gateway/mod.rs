@@ -46,6 +46,7 @@ impl ThriftGateway {
     fn dispatch(&self, caller: &Caller, method: &[u8], call: &Call) -> ReplyFuture {
         match PutShape::of_method(method) {
             Some(shape) => codec::put(self.api.producer(), caller, method, call, shape, self.max_message_bytes),
+            None if is::<rpc::Publish>(method) => codec::publish(self.api.producer(), caller, call, self.max_message_bytes),
             None => routed_call(Arc::clone(&self.api), caller.clone(), method, call),
         }
     }
@@ -54,7 +55,10 @@ impl ThriftGateway {
 impl Service for ThriftGateway {
     fn overlaps(&self, method: &[u8]) -> bool {
         let (_, method) = split_origin(method);
-        PutShape::of_method(method).is_some() || is::<rpc::Fetch>(method) || is::<rpc::Commit>(method)
+        PutShape::of_method(method).is_some()
+            || is::<rpc::Publish>(method)
+            || is::<rpc::Fetch>(method)
+            || is::<rpc::Commit>(method)
     }
 
     fn waits(&self, method: &[u8]) -> bool {

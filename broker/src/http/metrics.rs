@@ -173,6 +173,7 @@ struct QueueFigures {
     puts: Count<QueueLabels>,
     put_bytes: Count<QueueLabels>,
     refused: Count<QueueLabels>,
+    duplicates: Count<QueueLabels>,
     log_failed: Level<QueueLabels>,
     disk_bytes: Level<QueueLabels>,
     committed: Level<PartitionLabels>,
@@ -184,6 +185,7 @@ impl QueueFigures {
         registry.register("put_messages", "Messages put and acknowledged", figures.puts.clone());
         registry.register("put_bytes", "Bytes put and acknowledged, as stored", figures.put_bytes.clone());
         registry.register("puts_refused", "Puts that were refused or failed", figures.refused.clone());
+        registry.register("puts_duplicate", "Repeated puts that stored nothing", figures.duplicates.clone());
         registry.register("log_failed", "1 while the queue's log cannot be written", figures.log_failed.clone());
         registry.register("disk_bytes", "Size of the queue's files", figures.disk_bytes.clone());
         let help = "Timestamp of the last committed id, in milliseconds since 1970 UTC";
@@ -197,6 +199,7 @@ impl QueueFigures {
         self.puts.get_or_create(&labels).inc_by(queue.puts.messages.load(Ordering::Relaxed));
         self.put_bytes.get_or_create(&labels).inc_by(queue.puts.bytes.load(Ordering::Relaxed));
         self.refused.get_or_create(&labels).inc_by(queue.puts.refused.load(Ordering::Relaxed));
+        self.duplicates.get_or_create(&labels).inc_by(queue.puts.duplicates.load(Ordering::Relaxed));
         self.log_failed.get_or_create(&labels).set(queue.store.write_failure().is_some().into());
         if let Some(bytes) = queue.store.disk_bytes() {
             self.disk_bytes.get_or_create(&labels).set(to_i64(bytes));

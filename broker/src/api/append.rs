@@ -1,0 +1,150 @@
+//! The owner's part of a put.
+
+use std::future::ready;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, TryFutureExt};
+use hqueue_protocol::generated::{TPublishResult, TPutResult};
+use hqueue_protocol::stored::{PublishOptions, PutBatch};
+use hqueue_storage::dedup::{Identity, MAX_KEYS, Skipped, Tag};
+use hqueue_storage::store::{IdRuns, StoreError};
+
+use crate::catalog::Queue;
+use crate::cluster::Stay;
+use crate::refusal::Refusal;
+use crate::trace::Parents;
+use crate::wire::wire_id;
+
+/// An acknowledged put.
+#[derive(Debug)]
+pub enum PutReceipt {
+    /// The list of ids is built only for a caller that wants it.
+    Appended { partition: i16, partitions: i16, ids: IdRuns, duplicate: bool },
+    /// Delayed or forwarded.
+    Complete(TPublishResult),
+}
+
+impl From<PutReceipt> for TPublishResult {
+    fn from(receipt: PutReceipt) -> Self {
+        match receipt {
+            PutReceipt::Appended { partition, partitions, ids, duplicate } => {
+                let ids: Vec<_> = ids.iter().map(wire_id).collect();
+                Self::new(partition, ids, duplicate, None, None, i32::from(partitions), None)
+            }
+            PutReceipt::Complete(result) => result,
+        }
+    }
+}
+
+impl From<PutReceipt> for TPutResult {
+    fn from(receipt: PutReceipt) -> Self {
+        let TPublishResult { partition_i_d, ids, .. } = receipt.into();
+        Self { partition_i_d, ids }
+    }
+}
+
+pub(super) type PutResult = Result<PutReceipt, Refusal>;
+
+/// Hands the batch to the store before returning. The future waits until it is durable.
+pub(super) fn store(
+    queue: Arc<Queue>,
+    partition: i16,
+    guard: Stay,
+    batch: PutBatch,
+    options: &PublishOptions,
+) -> impl Future<Output = PutResult> + Send + use<> {
+    match tag(&queue, &batch, options) {
+        Err(refusal) => ready(Err(rejected(&queue, refusal))).boxed().right_future(),
+        Ok(tag) if options.is_delayed() && batch.count() > 0 => {
+            schedule(queue, partition, guard, batch, options, tag).right_future()
+        }
+        Ok(tag) => append(queue, partition, guard, batch, tag).left_future(),
+    }
+}
+
+fn tag(queue: &Queue, batch: &PutBatch, options: &PublishOptions) -> Result<Option<Tag>, Refusal> {
+    let Some(hash) = options.identity() else { return Ok(None) };
+    if options.producer_id.is_some() {
+        return Ok(Some(Tag::producer(hash, options.sequence.unsigned_abs(), options.pipelined)));
+    }
+    let mut tag = Tag::key(hash, options.content_hash(batch).map_err(Refusal::failed)?, queue.dedup_window_ms());
+    tag.lookup_only = options.lookup_only;
+    Ok(Some(tag))
+}
+
+fn schedule(
+    queue: Arc<Queue>,
+    _: i16,
+    _: Stay,
+    _: PutBatch,
+    _: &PublishOptions,
+    _: Option<Tag>,
+) -> BoxFuture<'static, PutResult> {
+    ready(Err(rejected(&queue, Refusal::invalid("this broker does not support delayed puts")))).boxed()
+}
+
+fn append(queue: Arc<Queue>, partition: i16, guard: Stay, batch: PutBatch, tag: Option<Tag>) -> impl Future<Output = PutResult> {
+    let (messages, bytes, parents) = (batch.count() as u64, batch.byte_len() as u64, Parents::of(&batch));
+    let appended = match tag {
+        _ if messages == 0 => Ok(ready(Ok(Ok(IdRuns::default()))).boxed().right_future()),
+        Some(tag) => queue.store.append_tagged(partition, batch, tag).map(FutureExt::right_future),
+        None => queue
+            .store
+            .append(partition, batch)
+            .map(|append| append.done.map(|done| done.unwrap_or(Err(StoreError::Closed)).map(|()| Ok(append.ids))).left_future()),
+    };
+    async move {
+        let outcome = ready(appended).try_flatten().await.map_err(|error| rejected(&queue, error.into()))?;
+        check_owned(&queue, partition, &guard)?;
+        let duplicate = matches!(outcome, Err(Skipped::Duplicate(_)));
+        let ids = match outcome {
+            Ok(ids) => {
+                queue.puts.messages.fetch_add(messages, Relaxed);
+                queue.puts.bytes.fetch_add(bytes, Relaxed);
+                parents.put(queue.name.as_str(), partition, &ids);
+                ids
+            }
+            Err(skipped) => original_ids(&queue, skipped).map_err(|refusal| rejected(&queue, refusal))?,
+        };
+        queue.puts.duplicates.fetch_add(duplicate.into(), Relaxed);
+        Ok(PutReceipt::Appended { partition, partitions: queue.partitions(), ids, duplicate })
+    }
+}
+
+fn original_ids(queue: &Queue, skipped: Skipped) -> Result<IdRuns, Refusal> {
+    match skipped {
+        Skipped::Duplicate(original) => Ok(original.ids()),
+        Skipped::Unknown => Ok(IdRuns::default()),
+        Skipped::Conflict(original) => {
+            let what = if matches!(original.identity, Identity::Key { .. }) { "idempotency key" } else { "sequence number" };
+            let (first, partition) = (original.first, original.partition);
+            Err(Refusal::invalid(format!(
+                "the {what} was already used for different content: message {first} of partition {partition}"
+            )))
+        }
+        Skipped::OutOfOrder => Err(Refusal::busy("the producer's previous batch is not stored; send that one first")),
+        Skipped::Stale => Err(Refusal::invalid("the producer has already stored a higher sequence number")),
+        Skipped::TooManyKeys => Err(Refusal::busy(format!(
+            "queue {} has reached the limit of {MAX_KEYS} idempotency keys on this broker; retry when some have expired, or shorten \
+             --dedup-window",
+            queue.name
+        ))),
+    }
+}
+
+/// A put is acknowledged only if its partition was owned throughout.
+fn check_owned(queue: &Queue, partition: i16, guard: &Stay) -> Result<(), Refusal> {
+    if guard.still() {
+        return Ok(());
+    }
+    let outcome = "it is stored, but not acknowledged, and may be delivered";
+    let message = format!("partition {partition} of queue {} went offline during the put: {outcome}", queue.name);
+    Err(rejected(queue, Refusal::offline(message)))
+}
+
+pub(super) fn rejected(queue: &Queue, refusal: Refusal) -> Refusal {
+    queue.puts.refused.fetch_add(1, Relaxed);
+    refusal
+}

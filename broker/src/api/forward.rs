@@ -1,0 +1,85 @@
+//! A put on its way to another broker.
+
+use bytes::Bytes;
+use hqueue_protocol::generated::{TErrorCode, TPublishResult, TPutResult};
+use hqueue_protocol::limits::MAX_REQUEST_BYTES;
+use hqueue_protocol::rpc::{Method, Publish, PutMessage, PutMessagesForIds};
+use hqueue_protocol::stored::{PREFIX_LEN, PublishOptions, PutBatch};
+use hqueue_protocol::wire::binary::Binary;
+use hqueue_protocol::wire::{Encode, Kind, Protocol};
+
+use crate::refusal::Refusal;
+use crate::routing::{Peer, PeerError};
+
+/// The size of a call's header without the method name.
+const CALL_HEADER_BYTES: usize = 12;
+
+/// A put in Thrift's binary encoding, which can be forwarded as it is.
+#[derive(Clone, Debug)]
+pub struct EncodedPut {
+    pub owner_method: &'static str,
+    pub args: Bytes,
+}
+
+impl EncodedPut {
+    /// Uses `publish` only if the options need it, so that an older owner serves everything else.
+    pub(super) fn new(queue: &[u8], partition: Option<i16>, batch: &PutBatch, options: &PublishOptions) -> Result<Self, Refusal> {
+        let (mut args, count) = (Vec::with_capacity(batch.byte_len() + 512), u32::try_from(batch.count()).unwrap_or(u32::MAX));
+        let (owner_method, end): (_, &[u8]) = if needs_publish(options) {
+            options.write_head(&mut args, queue, partition, count);
+            (Publish::AT_OWNER, &[0, 0])
+        } else {
+            Binary::write_field(&mut args, Kind::String, 1, 0);
+            Binary::write_string(&mut args, queue);
+            Binary::write_field(&mut args, Kind::I16, 2, 1);
+            Binary::write_number(&mut args, Kind::I16, partition.unwrap_or(-1).into());
+            Binary::write_field(&mut args, Kind::List, 3, 2);
+            Binary::write_list(&mut args, Kind::Struct, count);
+            (PutMessagesForIds::AT_OWNER, &[0])
+        };
+        for message in batch.messages() {
+            args.extend_from_slice(message.map_err(Refusal::failed)?.raw.get(PREFIX_LEN..).unwrap_or_default());
+        }
+        args.extend_from_slice(end);
+        Ok(Self { owner_method, args: args.into() })
+    }
+
+    /// The outer error is final; after the inner one the put may be routed again.
+    pub(super) async fn send(self, peer: Peer) -> Result<Result<TPublishResult, PeerError>, Refusal> {
+        let Self { owner_method, args } = self;
+        let size = CALL_HEADER_BYTES + owner_method.len() + args.len();
+        if size > MAX_REQUEST_BYTES {
+            let message = format!("the put has {size} bytes when forwarded to its owner; the limit is {MAX_REQUEST_BYTES}");
+            return Err(Refusal::new(TErrorCode::TOO_LARGE, message));
+        }
+        let reply = match peer.call_encoded(owner_method, args).await {
+            Ok(reply) => reply,
+            // The fixed wording of the first release.
+            Err(error) if error.refusal.message.ends_with("there is no method owner:publish") => return Err(owner_too_old()),
+            Err(error) => return Ok(Err(error)),
+        };
+        let widen = |put: TPutResult| TPublishResult::new(put.partition_i_d, put.ids, false, None, None, None, None);
+        let result = if owner_method == Publish::AT_OWNER {
+            Publish::decode_result(Protocol::Binary, &reply)
+        } else if owner_method == PutMessagesForIds::AT_OWNER {
+            PutMessagesForIds::decode_result(Protocol::Binary, &reply).map(|result| result.map(widen))
+        } else {
+            PutMessage::decode_result(Protocol::Binary, &reply).map(|result| result.map(|()| widen(TPutResult::default())))
+        };
+        Ok(result.map_err(Refusal::failed)?.map_err(|error| {
+            let refusal = Refusal::new(error.code.map_or(TErrorCode::FAILED, TErrorCode), error.message.unwrap_or_default());
+            PeerError { refusal, unsent: false }
+        }))
+    }
+}
+
+pub(super) const fn needs_publish(options: &PublishOptions) -> bool {
+    options.idempotency_key.is_some() || options.producer_id.is_some() || options.is_delayed()
+}
+
+pub fn owner_too_old() -> Refusal {
+    Refusal::new(
+        TErrorCode::WRONG_STATE,
+        "the partition's owner does not support idempotent or delayed puts; upgrade that broker",
+    )
+}
