@@ -129,6 +129,12 @@ impl HQueue {
         &self.reader
     }
 
+    /// A client for one particular broker.
+    pub(crate) fn client_to(&self, address: &str) -> RpcClient {
+        let options = ClientOptions { addresses: vec![address.to_owned()], ..self.brokers.options.clone() };
+        RpcClient::new(options).with_credentials(self.brokers.credentials.clone())
+    }
+
     /// A client with a connection of its own.
     pub(crate) fn new_client(&self) -> RpcClient {
         self.brokers.client()

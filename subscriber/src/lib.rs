@@ -182,7 +182,7 @@ pub use hqueue_protocol::position::{BadPosition, Position};
 pub use hqueue_protocol::tls;
 
 pub use self::admin::{
-    Admin, BrokerStatus, CallDetails, ClusterReport, ClusterStatus, DelayedPut, Explanation, MessageStanding, PartitionReport,
+    Admin, BrokerStatus, CallDetails, ClusterReport, ClusterStatus, CreateOptions, DelayedPut, Explanation, MessageStanding, PartitionReport,
     PartitionStatus, QueueChanges, QueueDescription, QueueReport, QueueSpec, QueueStatus, QueueSummary, Redriven,
     SubscriberChanges, SubscriberSpec, SubscriptionReport, SubscriptionStatus, WhenFull,
 };
@@ -193,7 +193,7 @@ pub use self::hqueue::{ConnectOptions, HQueue};
 pub use self::listener::{BatchListener, Listeners, MessageListener};
 pub use self::message::Message;
 pub use self::pull::{Fetched, Polled, PullConsumer};
-pub use self::put::{NewMessage, PendingPut, Placed, PlacedBatch, Producer, ProducerOptions, Target};
+pub use self::put::{NewMessage, PendingPut, Placed, PlacedBatch, Producer, ProducerOptions, PublishOptions, Published, Target};
 pub use self::queue::Queue;
 pub use self::scan::{CombinedPartitionScanner, PartitionScanner, QueueScanner, Scan};
 pub use self::subscriber::{DeliveryOrder, HQueueSubscriber, Subscription};

@@ -2,48 +2,77 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hqueue_protocol::key;
 use hqueue_protocol::names::QueueName;
-use tokio::sync::OnceCell;
+use hqueue_protocol::rpc::{Method, Publish};
+use parking_lot::Mutex;
 
 use crate::dead_letter::DeadLetters;
-use crate::error::Error;
+use crate::error::{Error, ErrorCode};
 use crate::hqueue::HQueue;
 use crate::listener::Listeners;
 use crate::pull::PullConsumer;
-use crate::put::{NewMessage, Placed, PlacedBatch, Producer, ProducerOptions, PutArgs, Target, read_put_result};
+use crate::put::{
+    NewMessage, PUBLISH_OVERHEAD, Placed, PlacedBatch, Producer, ProducerOptions, PublishOptions, Published, PutArgs, Target,
+    lacks_publish, read_published, read_put_result,
+};
 use crate::scan::{CombinedPartitionScanner, PartitionScanner, QueueScanner, Scan};
 use crate::subscriber::{HQueueSubscriber, Subscription};
+
+const PARTITIONS_MAX_AGE: Duration = Duration::from_secs(1);
 
 /// A handle of a queue. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Queue {
     hqueue: HQueue,
-    name: QueueName,
-    /// Asked for once: it does not change as long as the queue exists.
-    partitions: Arc<OnceCell<u16>>,
+    name: Arc<str>,
+    /// The count, and when it was read.
+    partitions: Arc<Mutex<Option<(u16, Instant)>>>,
 }
 
 impl Queue {
     pub(crate) fn new(hqueue: HQueue, name: QueueName) -> Self {
-        Self { hqueue, name, partitions: Arc::default() }
+        Self { hqueue, name: name.as_str().into(), partitions: Arc::default() }
     }
 
     #[must_use]
     pub fn name(&self) -> &str {
-        self.name.as_str()
+        &self.name
     }
 
-    /// How many partitions it has. Asked for once in the life of this handle and its clones: make a new one for a queue that was
-    /// dropped and made anew.
+    /// The number of partitions. It is cached for a second, and for as long as no broker can be reached.
     pub async fn partitions(&self) -> Result<u16, Error> {
-        let ask = || async {
-            let count = self.hqueue.admin().describe_queue(self.name()).await?.partitions;
-            u16::try_from(count).map_err(|_| Error::Protocol(format!("the broker says that the queue has {count} partitions")))
-        };
-        self.partitions.get_or_try_init(ask).await.copied()
+        match self.known_partitions() {
+            Some((count, read)) if read.elapsed() < PARTITIONS_MAX_AGE => Ok(count),
+            Some((count, _)) => {
+                // Concurrent callers use the cached count meanwhile.
+                self.set_partitions(count);
+                // Unlike a description, the locations cost the broker no call to HBase.
+                match self.hqueue.admin().locations(self.name()).await {
+                    Ok(owners) => Ok(u16::try_from(owners.len()).unwrap_or(count)).inspect(|count| self.set_partitions(*count)),
+                    Err(error) if error.is_retryable() => Ok(count),
+                    Err(error) => Err(error),
+                }
+            }
+            None => self.read_partitions().await,
+        }
+    }
+
+    async fn read_partitions(&self) -> Result<u16, Error> {
+        let count = self.hqueue.admin().describe_queue(self.name()).await?.partitions;
+        let invalid = |_| Error::Protocol(format!("the broker says that the queue has {count} partitions"));
+        u16::try_from(count).map_err(invalid).inspect(|count| self.set_partitions(*count))
+    }
+
+    pub(crate) fn known_partitions(&self) -> Option<(u16, Instant)> {
+        *self.partitions.lock()
+    }
+
+    pub(crate) fn set_partitions(&self, count: u16) {
+        *self.partitions.lock() = Some((count, Instant::now()));
     }
 
     /// The partition of a key: [`partition_of_key`](crate::partition_of_key).
@@ -88,13 +117,44 @@ impl Queue {
             Target::Partition(partition) => self.check_target(partition)?,
             Target::Key(ref key) => self.partition_of_key(key).await?,
         };
-        let mut args = PutArgs::new(self.name(), partition);
-        messages.iter().try_for_each(|message| match &target {
-            Target::Key(key) => args.push(&message.clone().with_key(key.clone())),
-            Target::Any | Target::Partition(_) => args.push(message),
+        let key = if let Target::Key(key) = &target { Some(key) } else { None };
+        let args = self.encode(messages, key, 0)?.as_put(partition);
+        read_put_result(&self.hqueue.client().call_encoded(PutArgs::METHOD, args).await?, messages.len())
+    }
+
+    /// Like [`put_all`](Self::put_all), with an idempotency key or a delay. With [`Target::Any`], the idempotency key selects the
+    /// partition. The request is sent once; with an idempotency key it is safe to repeat after any error.
+    pub async fn publish(&self, target: Target, messages: &[NewMessage], options: &PublishOptions) -> Result<Published, Error> {
+        let mut options = options.0.clone();
+        let (partition, header) = match target {
+            Target::Any => (None, None),
+            Target::Partition(partition) => (Some(self.check_target(partition)?), None),
+            // On the wire an empty key means none.
+            Target::Key(key) if key.is_empty() => (Some(self.partition_of_key(&key).await?), Some(key)),
+            Target::Key(key) => {
+                options.key = Some(key.into());
+                (None, None)
+            }
+        };
+        options.check(partition).map_err(Error::Invalid)?;
+        let keys: usize = options.key.iter().chain(&options.idempotency_key).map(Vec::len).sum();
+        let args = self.encode(messages, header.as_ref(), PUBLISH_OVERHEAD + keys)?.as_publish(partition, &options);
+        match self.hqueue.client().call_encoded(Publish::NAME, args).await {
+            Err(error) if lacks_publish(&error) => Err(Error::Refused {
+                code: ErrorCode::WrongState,
+                message: "the broker does not support idempotent or delayed puts; upgrade it".to_owned(),
+            }),
+            body => read_published(&body?, messages.len()),
+        }
+    }
+
+    fn encode(&self, messages: &[NewMessage], key: Option<&Bytes>, extra: usize) -> Result<PutArgs, Error> {
+        let mut args = PutArgs::new(Arc::clone(&self.name), extra, messages.iter().map(PutArgs::message_len).sum());
+        messages.iter().try_for_each(|message| match key {
+            Some(key) => args.push(&message.clone().with_key(key.clone())),
+            None => args.push(message),
         })?;
-        let body = self.hqueue.client().call_encoded(PutArgs::METHOD, args.finish()).await?;
-        read_put_result(&body, messages.len())
+        Ok(args)
     }
 
     async fn put_one(&self, target: Target, message: &NewMessage) -> Result<Placed, Error> {
@@ -111,9 +171,15 @@ impl Queue {
         Err(Error::Invalid(format!("queue {} has no partition {partition}: partitions are numbered from 0", self.name())))
     }
 
-    /// A producer that gathers the puts of many tasks into batches.
+    /// A producer that gathers the puts of many tasks into batches, and retries each for up to a minute.
     pub fn producer(&self, options: ProducerOptions) -> Result<Producer, Error> {
-        Producer::new(self.clone(), self.hqueue.client().clone(), options)
+        self.producer_with_retries(options, Producer::DEFAULT_RETRY_FOR)
+    }
+
+    /// A producer that retries a batch until `retry_for` after its first message, at most [`Producer::MAX_RETRY_FOR`]. With zero, it sends
+    /// each batch once, as a plain put to the configured broker.
+    pub fn producer_with_retries(&self, options: ProducerOptions, retry_for: Duration) -> Result<Producer, Error> {
+        Producer::new(self.clone(), self.hqueue.clone(), &options, retry_for)
     }
 
     /// Reads one partition.

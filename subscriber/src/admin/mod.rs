@@ -85,6 +85,16 @@ pub struct SubscriberSpec {
     pub options: BTreeMap<String, String>,
 }
 
+/// Settings for [`Admin::create_queue_with`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CreateOptions {
+    /// See [`Admin::adopt_queue`].
+    pub adopt: bool,
+    /// How long idempotency keys are remembered: 1 s to 24 h, by default 2 minutes.
+    pub dedup_window: Option<Duration>,
+}
+
 /// Administers the queues of a broker.
 #[derive(Clone, Debug)]
 pub struct Admin {
@@ -103,16 +113,17 @@ impl Admin {
 
     /// Creates a queue and waits until every partition has an owner. Returns notices about settings that have no effect.
     pub async fn create_queue(&self, spec: &QueueSpec) -> Result<Vec<String>, Error> {
-        self.create(spec, false).await
+        self.create_queue_with(spec, &CreateOptions::default()).await
     }
 
     /// Creates a queue over the stored messages of an earlier queue of this name whose metadata was lost. Every broker that has some
     /// of them must be running. The notices say what was adopted.
     pub async fn adopt_queue(&self, spec: &QueueSpec) -> Result<Vec<String>, Error> {
-        self.create(spec, true).await
+        self.create_queue_with(spec, &CreateOptions { adopt: true, ..CreateOptions::default() }).await
     }
 
-    async fn create(&self, spec: &QueueSpec, adopt: bool) -> Result<Vec<String>, Error> {
+    /// Like [`create_queue`](Self::create_queue), with further settings.
+    pub async fn create_queue_with(&self, spec: &QueueSpec, options: &CreateOptions) -> Result<Vec<String>, Error> {
         let timeout = CALL_TIMEOUT + CREATE_TIMEOUT_PER_PARTITION * spec.partitions.unsigned_abs();
         let spec = TQueueSpec {
             name: Some(spec.name.clone().into_bytes()),
@@ -124,8 +135,8 @@ impl Admin {
             when_full: (spec.max_bytes.is_some() || spec.when_full != WhenFull::default())
                 .then(|| spec.when_full.name().to_owned()),
             keep_unread: spec.keep_unread.then_some(true),
-            adopt: adopt.then_some(true),
-            dedup_window_ms: None,
+            adopt: options.adopt.then_some(true),
+            dedup_window_ms: options.dedup_window.map(|window| i64::try_from(window.as_millis()).unwrap_or(i64::MAX).max(1)),
         };
         Ok(self.client.with_call_timeout(timeout).call::<rpc::CreateQueue>(&rpc::CreateQueueArgs { spec }).await?)
     }

@@ -1,4 +1,4 @@
-//! The arguments of `putMessagesForIds`, written message by message.
+//! The arguments of a put, written message by message. `publish` has another head than `putMessagesForIds`, which is:
 //!
 //! ```text
 //! 0b 00 01  4 bytes  queue          field 1, a string
@@ -11,9 +11,12 @@
 //! 00                                the end of the arguments
 //! ```
 
+use std::sync::Arc;
+
 use bytes::{BufMut, Bytes, BytesMut};
 use hqueue_protocol::limits::MAX_REQUEST_BYTES;
 use hqueue_protocol::rpc::{Method, PutMessagesForIds};
+use hqueue_protocol::stored::PublishOptions;
 
 use super::NewMessage;
 use crate::error::Error;
@@ -22,34 +25,33 @@ use crate::error::Error;
 pub(crate) const ANY_PARTITION: i16 = -1;
 /// What a message has around topic and value.
 const MESSAGE_OVERHEAD: usize = 15;
-/// Behind the last message.
-const END: usize = 1;
+/// The size of the arguments of `putMessagesForIds` without the queue's name and the messages.
+const PUT_OVERHEAD: usize = 21;
+/// What `publish` adds to that at most, apart from its key and idempotency key.
+pub(crate) const PUBLISH_OVERHEAD: usize = 80;
+/// The broker counts the call's header too: two numbers, and the method's name with its length.
+const MAX_BYTES: usize = MAX_REQUEST_BYTES - (12 + PutArgs::METHOD.len());
 
-/// Arguments under way.
+/// Encoded messages with free space in front, where the head of either method is written for each attempt.
 #[derive(Debug)]
 pub(crate) struct PutArgs {
+    queue: Arc<str>,
     bytes: BytesMut,
-    /// Where the count of messages stands.
-    count_at: usize,
+    /// Takes the place of `bytes` from the first attempt on.
+    sealed: Option<Bytes>,
+    headroom: usize,
     count: u32,
-    max_bytes: usize,
 }
 
 impl PutArgs {
     pub(crate) const METHOD: &str = PutMessagesForIds::NAME;
 
-    pub(crate) fn new(queue: &str, partition: i16) -> Self {
-        let mut bytes = BytesMut::with_capacity(512);
-        bytes.put_slice(&[0x0b, 0, 1]);
-        put_string(&mut bytes, queue.as_bytes());
-        bytes.put_slice(&[0x06, 0, 2]);
-        bytes.put_i16(partition);
-        bytes.put_slice(&[0x0f, 0, 3, 0x0c]);
-        let count_at = bytes.len();
-        bytes.put_u32(0);
-        // The broker counts the head of the call too: two numbers, the name with its length.
-        let max_bytes = MAX_REQUEST_BYTES - (12 + Self::METHOD.len());
-        Self { bytes, count_at, count: 0, max_bytes }
+    /// `extra` is the space for the options of `publish`, and `capacity` the expected size of the messages.
+    pub(crate) fn new(queue: Arc<str>, extra: usize, capacity: usize) -> Self {
+        let headroom = PUT_OVERHEAD + queue.len() + extra;
+        let mut bytes = BytesMut::with_capacity(headroom + capacity.min(MAX_BYTES) + 2);
+        bytes.resize(headroom, 0);
+        Self { queue, bytes, sealed: None, headroom, count: 0 }
     }
 
     /// Bytes that a message takes.
@@ -61,7 +63,7 @@ impl PutArgs {
 
     /// Bytes that one more message may take.
     pub(crate) fn room(&self) -> usize {
-        self.max_bytes.saturating_sub(self.bytes.len() + END)
+        MAX_BYTES.saturating_sub(self.bytes.len())
     }
 
     pub(crate) const fn count(&self) -> u32 {
@@ -76,14 +78,11 @@ impl PutArgs {
     pub(crate) fn push(&mut self, message: &NewMessage) -> Result<(), Error> {
         let length = Self::message_len(message);
         if length > self.room() {
-            let size = self.bytes.len() + length + END;
-            return Err(Error::Invalid(format!(
-                "a put of {size} bytes or more is too large, the limit is {} bytes",
-                self.max_bytes
-            )));
+            let size = self.bytes.len() + length;
+            return Err(Error::Invalid(format!("a put of {size} bytes or more is too large, the limit is {MAX_BYTES} bytes")));
         }
         let out = &mut self.bytes;
-        out.reserve(length + END);
+        out.reserve(length + 2);
         out.put_slice(&[0x0b, 0, 3]);
         put_string(out, &message.topic);
         out.put_slice(&[0x0b, 0, 4]);
@@ -101,12 +100,37 @@ impl PutArgs {
         Ok(())
     }
 
-    pub(crate) fn finish(mut self) -> Bytes {
-        if let Some(place) = self.bytes.get_mut(self.count_at..self.count_at + 4) {
-            place.copy_from_slice(&self.count.to_be_bytes());
-        }
-        self.bytes.put_u8(0);
-        self.bytes.freeze()
+    /// The arguments of `putMessagesForIds`. No message can be added afterwards.
+    pub(crate) fn as_put(&mut self, partition: i16) -> Bytes {
+        let mut head = BytesMut::with_capacity(self.headroom);
+        head.put_slice(&[0x0b, 0, 1]);
+        put_string(&mut head, self.queue.as_bytes());
+        head.put_slice(&[0x06, 0, 2]);
+        head.put_i16(partition);
+        head.put_slice(&[0x0f, 0, 3, 0x0c]);
+        head.put_u32(self.count);
+        let mut args = self.with_head(&head);
+        args.truncate(args.len() - 1);
+        args
+    }
+
+    /// The arguments of `publish`. No message can be added afterwards.
+    pub(crate) fn as_publish(&mut self, partition: Option<i16>, options: &PublishOptions) -> Bytes {
+        let mut head = Vec::with_capacity(self.headroom);
+        options.write_head(&mut head, self.queue.as_bytes(), partition, self.count);
+        self.with_head(&head)
+    }
+
+    /// The head, the messages and two zero bytes. The messages are copied only if an earlier attempt is still being written.
+    fn with_head(&mut self, head: &[u8]) -> Bytes {
+        let mut bytes = self.sealed.take().map(BytesMut::from).unwrap_or_else(|| {
+            self.bytes.put_u16(0);
+            std::mem::take(&mut self.bytes)
+        });
+        debug_assert!(head.len() <= self.headroom);
+        let start = self.headroom.saturating_sub(head.len());
+        bytes.iter_mut().skip(start).zip(head).for_each(|(to, from)| *to = *from);
+        self.sealed.insert(bytes.freeze()).slice(start..)
     }
 }
 
@@ -134,7 +158,7 @@ mod tests {
     fn the_bytes_are_those_of_the_generated_code() {
         let plain = NewMessage::new("topic", vec![0, 1, 2]);
         let with_headers = NewMessage::new("t", "").header("a", "1").header("b", "");
-        let mut args = PutArgs::new("queue", -1);
+        let mut args = PutArgs::new("queue".into(), PUBLISH_OVERHEAD, 0);
         for message in [&plain, &with_headers] {
             let before = args.byte_len();
             args.push(message).unwrap();
@@ -147,18 +171,19 @@ mod tests {
             TMessage::new(None, None, b"t".to_vec(), vec![], headers),
         ];
         let theirs = PutMessagesForIdsArgs { queue_name: b"queue".to_vec(), partition: -1, messages };
-        assert_eq!(args.finish(), PutMessagesForIds::encode_args(Protocol::Binary, &theirs));
+        let _earlier_attempt = args.as_publish(Some(3), &PublishOptions::default());
+        assert_eq!(args.as_put(-1), PutMessagesForIds::encode_args(Protocol::Binary, &theirs));
     }
 
     #[test]
     fn what_a_broker_would_not_take_is_not_sent() {
-        let mut args = PutArgs::new("q", 0);
+        let mut args = PutArgs::new("q".into(), 0, 0);
         let room = args.room();
         let fits = NewMessage::new("t", vec![0; room - MESSAGE_OVERHEAD - 1]);
         let error = args.push(&NewMessage::new("tt", fits.value.clone())).unwrap_err().to_string();
         assert!(error.contains(&(MAX_REQUEST_BYTES - 29).to_string()), "{error}");
         args.push(&fits).unwrap();
         assert_eq!(args.room(), 0);
-        assert_eq!(args.finish().len(), MAX_REQUEST_BYTES - 29);
+        assert_eq!(args.as_put(0).len(), MAX_REQUEST_BYTES - 29);
     }
 }

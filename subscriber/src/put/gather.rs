@@ -1,9 +1,11 @@
 //! Messages that wait to be sent, gathered into batches by partition.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::args::PutArgs;
+use tokio::time::Instant;
+
+use super::args::{PUBLISH_OVERHEAD, PutArgs};
 use super::outcome::{Outcome, PendingPut};
 use super::{NewMessage, PlacedBatch};
 use crate::error::Error;
@@ -11,7 +13,8 @@ use crate::error::Error;
 /// A batch that fills, or is on its way.
 #[derive(Debug)]
 pub(super) struct Batch {
-    partition: i16,
+    pub(super) partition: i16,
+    pub(super) created: Instant,
     pub(super) args: PutArgs,
     pub(super) outcome: Settler,
     /// What its messages hold of the producer's bound.
@@ -46,19 +49,19 @@ impl Drop for Settler {
 /// Batches in the order in which they began. The last of a partition takes further messages until it is full.
 #[derive(Debug)]
 pub(super) struct Gathering {
-    queue: String,
+    queue: Arc<str>,
     max_messages: u32,
     max_bytes: usize,
-    waiting: VecDeque<Batch>,
-    /// How many batches have left; the number of the first that waits.
-    left: u64,
+    waiting: BTreeMap<u64, Batch>,
+    /// The number of the newest batch.
+    started: u64,
     /// The number of the last batch of each partition that has one waiting.
-    last: HashMap<i16, u64>,
+    last: BTreeMap<i16, u64>,
 }
 
 impl Gathering {
     pub(super) fn new(queue: String, max_messages: u32, max_bytes: usize) -> Self {
-        Self { queue, max_messages, max_bytes, waiting: VecDeque::new(), left: 0, last: HashMap::new() }
+        Self { queue: queue.into(), max_messages, max_bytes, waiting: BTreeMap::new(), started: 0, last: BTreeMap::new() }
     }
 
     /// Adds a message that holds `bytes` of the producer's bound.
@@ -68,25 +71,28 @@ impl Gathering {
         let has_room = |batch: &Batch| {
             batch.args.count() < max_messages && batch.args.byte_len() + length <= max_bytes && length <= batch.args.room()
         };
-        let place = self.last.get(&partition).and_then(|number| usize::try_from(number - self.left).ok());
-        if let Some(batch) = place.and_then(|place| self.waiting.get_mut(place)).filter(|batch| has_room(batch)) {
-            return batch.push(message, bytes);
-        }
-        let args = PutArgs::new(&self.queue, partition);
-        let mut batch = Batch { partition, args, outcome: Settler::default(), held_bytes: 0 };
+        let capacity = match self.last.get(&partition).and_then(|number| self.waiting.get_mut(number)) {
+            Some(batch) if has_room(batch) => return batch.push(message, bytes),
+            // After a full batch, the next one is likely to fill up too.
+            Some(full) => full.args.byte_len().min(max_bytes),
+            None => 0,
+        };
+        let args = PutArgs::new(Arc::clone(&self.queue), PUBLISH_OVERHEAD, capacity.max(length));
+        let mut batch = Batch { partition, created: Instant::now(), args, outcome: Settler::default(), held_bytes: 0 };
         let pending = batch.push(message, bytes)?;
-        self.last.insert(partition, self.left + self.waiting.len() as u64);
-        self.waiting.push_back(batch);
+        self.started += 1;
+        self.last.insert(partition, self.started);
+        self.waiting.insert(self.started, batch);
         Ok(pending)
     }
 
-    /// Takes the batch that has waited longest.
-    pub(super) fn pop(&mut self) -> Option<Batch> {
-        let batch = self.waiting.pop_front()?;
-        if self.last.get(&batch.partition) == Some(&self.left) {
+    /// Takes the oldest batch for a partition that `is_ready`.
+    pub(super) fn pop(&mut self, is_ready: impl Fn(i16) -> bool) -> Option<Batch> {
+        let number = *self.waiting.iter().find(|(_, batch)| is_ready(batch.partition))?.0;
+        let batch = self.waiting.remove(&number)?;
+        if self.last.get(&batch.partition) == Some(&number) {
             self.last.remove(&batch.partition);
         }
-        self.left += 1;
         Some(batch)
     }
 }
@@ -109,7 +115,7 @@ mod tests {
 
     /// Partition and number of messages of the batches that wait.
     fn drain(gathering: &mut Gathering) -> Vec<(i16, u32)> {
-        std::iter::from_fn(|| gathering.pop()).map(|b| (b.partition, b.args.count())).collect()
+        std::iter::from_fn(|| gathering.pop(|_| true)).map(|b| (b.partition, b.args.count())).collect()
     }
 
     #[test]
@@ -119,7 +125,7 @@ mod tests {
             let _ = gathering.push(partition, &message(1), 1).unwrap();
         }
         assert_eq!(drain(&mut gathering), [(0, 3), (1, 2), (0, 1)]);
-        assert!(gathering.pop().is_none());
+        assert!(gathering.pop(|_| true).is_none());
     }
 
     #[test]
@@ -127,7 +133,7 @@ mod tests {
         let mut gathering = Gathering::new("q".to_owned(), 10, 1 << 20);
         let _ = gathering.push(0, &message(1), 1).unwrap();
         let _ = gathering.push(1, &message(1), 1).unwrap();
-        assert_eq!(gathering.pop().map(|b| (b.partition, b.args.count())), Some((0, 1)));
+        assert_eq!(gathering.pop(|_| true).map(|b| (b.partition, b.args.count())), Some((0, 1)));
         for partition in [0, 1] {
             let _ = gathering.push(partition, &message(1), 1).unwrap();
         }
@@ -142,7 +148,7 @@ mod tests {
         }
         assert_eq!(drain(&mut gathering), [(0, 2), (0, 1), (0, 1), (0, 1)]);
         assert!(gathering.push(0, &message(17 << 20), 1).is_err());
-        assert!(gathering.pop().is_none(), "what was refused leaves nothing behind");
+        assert!(gathering.pop(|_| true).is_none(), "what was refused leaves nothing behind");
     }
 
     #[tokio::test]
@@ -154,7 +160,7 @@ mod tests {
         assert_eq!(pending.placed().await, Err(Error::Closed));
         let mut gathering = Gathering::new("q".to_owned(), 10, 1000);
         let pending = gathering.push(0, &message(1), 1).unwrap();
-        let mut batch = gathering.pop().unwrap();
+        let mut batch = gathering.pop(|_| true).unwrap();
         batch.outcome.sent();
         drop(batch);
         assert!(pending.placed().await.unwrap_err().may_have_been_carried_out());

@@ -1,15 +1,21 @@
 //! Putting messages: one, a batch, or many at once through a [`Producer`].
 
 mod args;
+mod buffer;
 mod gather;
+mod lane;
 mod outcome;
 mod producer;
+mod publish;
 mod result;
+mod routes;
+mod sender;
 
-pub(crate) use self::args::{ANY_PARTITION, PutArgs};
+pub(crate) use self::args::{ANY_PARTITION, PUBLISH_OVERHEAD, PutArgs};
 pub use self::outcome::PendingPut;
 pub use self::producer::{Producer, ProducerOptions};
-pub(crate) use self::result::read_put_result;
+pub use self::publish::{PublishOptions, Published};
+pub(crate) use self::result::{lacks_publish, read_published, read_put_result};
 
 use bytes::Bytes;
 use hqueue_protocol::id::MessageId;
@@ -50,7 +56,7 @@ impl NewMessage {
 /// Which partition a message is put into.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// A random one, chosen by the broker for each put, or for each batch that a producer gathers.
+    /// A random one, chosen for each put, or for each batch that a producer gathers.
     Any,
     /// This one, 0 to the queue's partitions - 1.
     Partition(i16),

@@ -41,6 +41,10 @@ impl PendingPut {
         Self { outcome, index }
     }
 
+    pub(super) const fn starts_batch(&self) -> bool {
+        self.index == 0
+    }
+
     /// The outcome is known: [`placed`](Self::placed) will not wait.
     #[must_use]
     pub fn is_settled(&self) -> bool {

@@ -3,24 +3,25 @@
 //! A message is sent at once while fewer than four batches are under way; what comes meanwhile waits and goes together. So a lone put
 //! is as fast as one without a producer, and many share the cost of a request and of a sync.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+use std::time::Duration;
 
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
-use hqueue_protocol::client::RpcClient;
+use hqueue_protocol::key::partition_of_key;
+use hqueue_protocol::limits::PRODUCER_EXPIRY_MS;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
-use super::args::{ANY_PARTITION, PutArgs};
-use super::gather::{Batch, Gathering};
+use super::args::ANY_PARTITION;
+use super::buffer::Buffer;
+use super::gather::Gathering;
 use super::outcome::PendingPut;
-use super::{NewMessage, Placed, Target, read_put_result};
+use super::routes::Routes;
+use super::sender::Sender;
+use super::{NewMessage, Placed, Target};
 use crate::error::Error;
+use crate::hqueue::HQueue;
 use crate::queue::Queue;
-
-/// Batches under way.
-const IN_FLIGHT: usize = 4;
 
 /// Bounds of a producer. [`Default`] gives what each field's comment says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,59 +65,48 @@ impl ProducerOptions {
 
 /// Puts the messages of many tasks in batches: call [`put`](Self::put) from as many as you like.
 ///
-/// Messages of a partition that one task puts one after the other stay in order. When a batch fails, its error goes to everyone who
-/// has a message in it; later batches are sent all the same. Nothing is sent a second time.
+/// Messages of a partition that one task puts one after the other stay in order. While a broker restarts or a partition moves, batches
+/// are retried without being duplicated or reordered. When a batch finally fails, every message in it gets the error, and later
+/// batches are still sent. A broker too old to deduplicate gets each batch once.
 #[derive(Clone, Debug)]
 pub struct Producer {
     queue: Queue,
-    shared: Arc<Shared>,
+    buffer: Arc<Buffer>,
     sender: Arc<SenderTask>,
-}
-
-#[derive(Debug)]
-struct Shared {
-    options: ProducerOptions,
-    gathering: Mutex<Gathering>,
-    /// Something waits that was not seen.
-    filled: Notify,
-    messages: Semaphore,
-    bytes: Semaphore,
+    retries: bool,
 }
 
 /// Ends with the last clone of its producer, or when that is closed.
 #[derive(Debug)]
-struct SenderTask(Mutex<Option<JoinHandle<()>>>);
-
-impl SenderTask {
-    fn take(&self) -> Option<JoinHandle<()>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).take()
-    }
-}
+struct SenderTask(JoinHandle<()>);
 
 impl Drop for SenderTask {
     fn drop(&mut self) {
-        if let Some(task) = self.take() {
-            task.abort();
-        }
+        self.0.abort();
     }
 }
 
 impl Producer {
-    /// Belongs to the runtime in which it was made.
-    pub(crate) fn new(queue: Queue, client: RpcClient, options: ProducerOptions) -> Result<Self, Error> {
+    /// How long [`Queue::producer`] retries a batch.
+    pub const DEFAULT_RETRY_FOR: Duration = Duration::from_secs(60);
+    /// Half the time for which a broker recognizes a repeated batch.
+    pub const MAX_RETRY_FOR: Duration = Duration::from_millis(PRODUCER_EXPIRY_MS.unsigned_abs() / 2);
+
+    /// Belongs to the runtime in which it was created.
+    pub(crate) fn new(queue: Queue, hqueue: HQueue, options: &ProducerOptions, retry_for: Duration) -> Result<Self, Error> {
         options.check()?;
+        if retry_for > Self::MAX_RETRY_FOR {
+            return Err(Error::Invalid(format!(
+                "the producer's retry time is {retry_for:?}; expected at most {:?}",
+                Self::MAX_RETRY_FOR
+            )));
+        }
         let runtime =
             Handle::try_current().map_err(|_| Error::Invalid("a producer must be created inside a tokio runtime".to_owned()))?;
         let gathering = Gathering::new(queue.name().to_owned(), options.batch_messages, options.batch_bytes);
-        let shared = Arc::new(Shared {
-            gathering: Mutex::new(gathering),
-            filled: Notify::new(),
-            messages: Semaphore::new(options.pending_messages as usize),
-            bytes: Semaphore::new(options.pending_bytes as usize),
-            options,
-        });
-        let task = runtime.spawn(send_batches(Arc::clone(&shared), client));
-        Ok(Self { queue, shared, sender: Arc::new(SenderTask(Mutex::new(Some(task)))) })
+        let buffer = Arc::new(Buffer::new(gathering, options.pending_messages, options.pending_bytes as usize));
+        let task = runtime.spawn(Sender::new(Arc::clone(&buffer), Routes::new(hqueue, queue.clone()), retry_for).run());
+        Ok(Self { queue, buffer, sender: Arc::new(SenderTask(task)), retries: !retry_for.is_zero() })
     }
 
     /// Puts a message and returns when it is durable.
@@ -131,83 +121,28 @@ impl Producer {
         let (partition, message) = match target {
             Target::Any => (ANY_PARTITION, message),
             Target::Partition(partition) => (self.queue.check_target(partition)?, message),
-            Target::Key(key) => (self.queue.partition_of_key(&key).await?, message.with_key(key)),
+            // A retrying sender keeps the count current, so this need not wait for a broker.
+            Target::Key(key) => match self.queue.known_partitions().filter(|_| self.retries) {
+                Some((count, _)) => (partition_of_key(&key, count), message.with_key(key)),
+                None => (Box::pin(self.queue.partition_of_key(&key)).await?, message.with_key(key)),
+            },
         };
-        let shared = &self.shared;
-        let bytes = PutArgs::message_len(&message).min(shared.options.pending_bytes as usize);
-        let one = shared.messages.acquire().await.map_err(|_| Error::Closed)?;
-        let room = shared.bytes.acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX)).await.map_err(|_| Error::Closed)?;
-        let pending = shared.lock().push(partition, &message, bytes)?;
-        // Given back when the batch is settled.
-        one.forget();
-        room.forget();
-        shared.filled.notify_one();
-        Ok(pending)
+        self.buffer.push(partition, &message).await
+    }
+
+    /// Why a batch is being retried, if one is.
+    #[must_use]
+    pub fn retrying(&self) -> Option<Error> {
+        self.buffer.retrying()
     }
 
     /// Waits until the outcome of everything that was put so far is known. Further puts wait meanwhile.
     pub async fn flush(&self) -> Result<(), Error> {
-        let all = self.shared.options.pending_messages;
-        self.shared.messages.acquire_many(all).await.map(drop).map_err(|_| Error::Closed)
+        self.buffer.flush().await
     }
 
     /// Takes nothing more, and returns when the outcome of everything that was put is known.
     pub async fn close(&self) -> Result<(), Error> {
-        let shared = &self.shared;
-        let all = shared.messages.acquire_many(shared.options.pending_messages).await.map_err(|_| Error::Closed)?;
-        shared.messages.close();
-        drop(all);
-        shared.filled.notify_one();
-        if let Some(task) = self.sender.take() {
-            // It was not aborted, and has no reason to panic.
-            let _ = task.await;
-        }
-        Ok(())
-    }
-}
-
-impl Shared {
-    fn lock(&self) -> std::sync::MutexGuard<'_, Gathering> {
-        self.gathering.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn settled(&self, messages: u32, bytes: usize) {
-        self.messages.add_permits(messages as usize);
-        self.bytes.add_permits(bytes);
-    }
-}
-
-/// Sends what was gathered, in order, until the producer is closed.
-async fn send_batches(shared: Arc<Shared>, client: RpcClient) {
-    let mut under_way = FuturesUnordered::new();
-    loop {
-        while under_way.len() < IN_FLIGHT {
-            let Some(batch) = shared.lock().pop() else { break };
-            under_way.push(send(&shared, &client, batch).await);
-        }
-        if shared.messages.is_closed() && under_way.is_empty() {
-            return;
-        }
-        let full = under_way.len() >= IN_FLIGHT;
-        tokio::select! {
-            Some(()) = under_way.next() => {}
-            () = shared.filled.notified(), if !full => {}
-        }
-    }
-}
-
-/// Starts one batch; the future that comes back ends when it is settled. Two steps, so that batches leave in order.
-async fn send<'a>(shared: &'a Shared, client: &RpcClient, batch: Batch) -> impl Future<Output = ()> + 'a {
-    let Batch { args, mut outcome, held_bytes, .. } = batch;
-    let count = args.count();
-    outcome.sent();
-    let call = client.start(PutArgs::METHOD, args.finish()).await;
-    async move {
-        let reply = match call {
-            Ok(call) => call.reply().await.map_err(Error::from),
-            Err(error) => Err(error.into()),
-        };
-        outcome.settle(reply.and_then(|body| read_put_result(&body, count as usize)));
-        shared.settled(count, held_bytes);
+        self.buffer.close().await.inspect(|()| self.sender.0.abort())
     }
 }

@@ -1,17 +1,27 @@
-//! The result of `putMessagesForIds`, read without building structs for the ids.
+//! The result of `putMessagesForIds` or `publish`, read without building structs for the ids.
 
 use bytes::Bytes;
+use hqueue_protocol::client::ClientError;
 use hqueue_protocol::rpc::{Method, PutMessagesForIds};
 use hqueue_protocol::wire::binary::{self, Binary};
 use hqueue_protocol::wire::{Encoding, Kind, Protocol, WireError, skip};
 
-use super::PlacedBatch;
+use super::{PlacedBatch, Published};
 use crate::error::Error;
 use crate::message::read_id;
 
 /// Where `count` messages went.
 pub(crate) fn read_put_result(body: &Bytes, count: usize) -> Result<PlacedBatch, Error> {
-    let bad = |reason: String| Error::bad_reply(PutMessagesForIds::NAME, reason);
+    read_published(body, count).map(|Published { partition, ids, .. }| PlacedBatch { partition, ids })
+}
+
+/// Whether the broker, or the owner behind it, is too old for `publish`. The wording is that of the first release.
+pub(crate) fn lacks_publish(error: &ClientError) -> bool {
+    matches!(error, ClientError::Exception { reason, .. } if reason.contains("there is no method publish"))
+}
+
+pub(crate) fn read_published(body: &Bytes, count: usize) -> Result<Published, Error> {
+    let bad = |reason: String| Error::bad_reply("a put", reason);
     let mut at = 0;
     let placed = match Binary::field(body, &mut at, 0) {
         Ok(Some(field)) if (field.id, field.kind) == (0, Kind::Struct) => {
@@ -19,16 +29,20 @@ pub(crate) fn read_put_result(body: &Bytes, count: usize) -> Result<PlacedBatch,
         }
         // A refusal, or something that is neither.
         _ => match PutMessagesForIds::decode_result(Protocol::Binary, body).map_err(|e| bad(e.to_string()))? {
-            Err(refusal) => return Err(hqueue_protocol::client::ClientError::from(refusal).into()),
+            Err(refusal) => return Err(ClientError::from(refusal).into()),
             Ok(_) => return Err(bad("the result does not come first".to_owned())),
         },
     };
-    if placed.ids.len() == count { Ok(placed) } else { Err(bad(format!("{} ids for {count} messages", placed.ids.len()))) }
+    if placed.ids.len() == count || placed.handle.is_some() {
+        Ok(placed)
+    } else {
+        Err(bad(format!("{} ids for {count} messages", placed.ids.len())))
+    }
 }
 
-/// Reads a `TPutResult`.
-fn read_placed(bytes: &[u8], at: &mut usize, count: usize) -> Result<PlacedBatch, WireError> {
-    let mut placed = PlacedBatch { partition: 0, ids: Vec::with_capacity(count) };
+/// Reads a `TPublishResult`, or a `TPutResult`, which has its first two fields.
+fn read_placed(bytes: &[u8], at: &mut usize, count: usize) -> Result<Published, WireError> {
+    let mut placed = Published { ids: Vec::with_capacity(count), ..Published::default() };
     while let Some(field) = Binary::field(bytes, at, 0)? {
         match (field.id, field.kind) {
             (1, Kind::I16) => placed.partition = binary::read_i16(bytes, at)?,
@@ -41,6 +55,11 @@ fn read_placed(bytes: &[u8], at: &mut usize, count: usize) -> Result<PlacedBatch
                     placed.ids.push(read_id(bytes, at)?);
                 }
             }
+            (3, Kind::Bool) => placed.duplicate = Binary::bool(bytes, at)?,
+            (4, Kind::String) => placed.handle = Some(String::from_utf8_lossy(Binary::string(bytes, at)?).into_owned()),
+            (5, Kind::I64) => placed.deliver_at_ms = Some(Binary::number(bytes, at, Kind::I64)?),
+            (6, Kind::I32) => placed.partitions = Binary::number(bytes, at, Kind::I32)?.try_into().unwrap_or(0),
+            (7, Kind::Bool) => placed.forwarded = Binary::bool(bytes, at)?,
             (_, kind) => skip::<Binary>(bytes, at, kind, 2)?,
         }
     }

@@ -102,12 +102,15 @@ async fn close_waits_for_what_was_handed_over_and_drop_does_not_hang() {
 async fn a_broker_that_goes_away_is_an_error_for_everyone_who_waits() {
     let mut broker = Broker::start().await;
     let queue = broker.queue("q", 1).await;
-    let producer = queue.producer(ProducerOptions::default()).unwrap();
+    let producer = queue.producer_with_retries(ProducerOptions::default(), std::time::Duration::from_millis(300)).unwrap();
     producer.put(Target::Any, NewMessage::new("t", "v")).await.unwrap();
     broker.stop().await;
     let error = producer.put(Target::Any, NewMessage::new("t", "v")).await.unwrap_err();
     assert!(error.is_retryable(), "{error}");
     producer.close().await.unwrap();
+    let never_answered = queue.producer(ProducerOptions::default()).unwrap();
+    let put = never_answered.put(Target::Any, NewMessage::new("t", "v"));
+    assert!(matches!(tokio::time::timeout(hqueue::Producer::DEFAULT_RETRY_FOR / 2, put).await, Ok(Err(Error::Unreachable(_)))));
 }
 
 #[tokio::test]

@@ -1,0 +1,83 @@
+//! The bounded buffer between a producer's callers and its sender.
+
+use parking_lot::Mutex;
+use tokio::sync::{Notify, Semaphore};
+
+use super::args::PutArgs;
+use super::gather::{Batch, Gathering};
+use super::{NewMessage, PendingPut, PlacedBatch};
+use crate::error::Error;
+
+#[derive(Debug)]
+pub(super) struct Buffer {
+    gathering: Mutex<Gathering>,
+    changed: Notify,
+    messages: Semaphore,
+    bytes: Semaphore,
+    max_messages: u32,
+    max_bytes: usize,
+    retrying: Mutex<Option<Error>>,
+}
+
+impl Buffer {
+    pub(super) fn new(gathering: Gathering, max_messages: u32, max_bytes: usize) -> Self {
+        Self {
+            gathering: Mutex::new(gathering),
+            changed: Notify::new(),
+            messages: Semaphore::new(max_messages as usize),
+            bytes: Semaphore::new(max_bytes),
+            max_messages,
+            max_bytes,
+            retrying: Mutex::default(),
+        }
+    }
+
+    pub(super) async fn push(&self, partition: i16, message: &NewMessage) -> Result<PendingPut, Error> {
+        let bytes = PutArgs::message_len(message).min(self.max_bytes);
+        let one = self.messages.acquire().await.map_err(|_| Error::Closed)?;
+        let room = self.bytes.acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX)).await.map_err(|_| Error::Closed)?;
+        let pending = self.gathering.lock().push(partition, message, bytes)?;
+        // Returned by `settle`.
+        one.forget();
+        room.forget();
+        if pending.starts_batch() {
+            self.changed.notify_one();
+        }
+        Ok(pending)
+    }
+
+    /// Takes the oldest batch for a partition that `is_ready`.
+    pub(super) fn pop(&self, is_ready: impl Fn(i16) -> bool) -> Option<Batch> {
+        self.gathering.lock().pop(is_ready)
+    }
+
+    /// Waits for a new batch.
+    pub(super) async fn changed(&self) {
+        self.changed.notified().await;
+    }
+
+    pub(super) fn settle(&self, batch: Batch, result: Result<PlacedBatch, Error>) {
+        batch.outcome.settle(result);
+        self.messages.add_permits(batch.args.count() as usize);
+        self.bytes.add_permits(batch.held_bytes);
+    }
+
+    pub(super) async fn flush(&self) -> Result<(), Error> {
+        self.messages.acquire_many(self.max_messages).await.map(drop).map_err(|_| Error::Closed)
+    }
+
+    /// Waits until every message is settled, and rejects further ones.
+    pub(super) async fn close(&self) -> Result<(), Error> {
+        let _all = self.messages.acquire_many(self.max_messages).await.map_err(|_| Error::Closed)?;
+        self.messages.close();
+        Ok(())
+    }
+
+    pub(super) fn retrying(&self) -> Option<Error> {
+        self.retrying.lock().clone()
+    }
+
+    pub(super) fn set_retrying(&self, error: Option<Error>) {
+        *self.retrying.lock() = error;
+    }
+}

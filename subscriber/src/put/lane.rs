@@ -1,0 +1,91 @@
+//! The unsettled batches of one partition: their sequence numbers, and which may be sent next.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use hqueue_protocol::limits::PRODUCER_BATCHES;
+use tokio::time::Instant;
+
+use super::gather::Batch;
+use crate::error::Error;
+
+const MIN_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_BACKOFF: Duration = Duration::from_millis(500);
+/// After this time, an owner without `publish` may have been upgraded.
+const LEGACY_FOR: Duration = Duration::from_secs(60);
+
+/// A batch with its partition and sequence number, which never change.
+#[derive(Debug)]
+pub(super) struct Sequenced {
+    pub(super) batch: Batch,
+    pub(super) partition: i16,
+    pub(super) sequence: i64,
+    pub(super) last_error: Option<Error>,
+    /// An attempt ended without a reply.
+    pub(super) may_be_stored: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Lane {
+    last_sequence: i64,
+    /// In ascending order.
+    in_flight: Vec<i64>,
+    /// Sent one at a time, once nothing is in flight.
+    waiting: BTreeMap<i64, Sequenced>,
+    retry_at: Option<Instant>,
+    backoff: Duration,
+    legacy_until: Option<Instant>,
+}
+
+impl Lane {
+    /// Whether a new batch may be sent at once. The broker must still remember the oldest one in flight afterwards.
+    pub(super) fn is_ready(&self) -> bool {
+        let span = self.in_flight.first().map_or(0, |oldest| self.last_sequence.abs_diff(*oldest) + 1);
+        self.waiting.is_empty() && span < PRODUCER_BATCHES as u64
+    }
+
+    pub(super) fn assign(&mut self, batch: Batch, partition: i16) -> Sequenced {
+        self.last_sequence += 1;
+        Sequenced { batch, partition, sequence: self.last_sequence, last_error: None, may_be_stored: false }
+    }
+
+    /// Returns whether an earlier batch is in flight.
+    pub(super) fn start(&mut self, sequence: i64) -> bool {
+        if self.in_flight.is_empty() {
+            self.legacy_until.take_if(|until| *until < Instant::now());
+        }
+        self.in_flight.push(sequence);
+        self.in_flight.len() > 1
+    }
+
+    pub(super) fn finish(&mut self, sequence: i64, failed: bool) {
+        self.in_flight.retain(|other| *other != sequence);
+        self.backoff = if failed { (self.backoff * 2).clamp(MIN_BACKOFF, MAX_BACKOFF) } else { Duration::ZERO };
+        self.retry_at = failed.then(|| Instant::now() + self.backoff.mul_f32(0.5 + fastrand::f32() / 2.0));
+    }
+
+    pub(super) fn defer(&mut self, batch: Sequenced) {
+        self.waiting.insert(batch.sequence, batch);
+    }
+
+    /// When the first waiting batch may be sent. `None` while a reply is awaited.
+    pub(super) fn due(&self, now: Instant) -> Option<Instant> {
+        (self.in_flight.is_empty() && self.has_waiting()).then(|| self.retry_at.unwrap_or(now))
+    }
+
+    pub(super) fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    pub(super) fn pop(&mut self) -> Option<Sequenced> {
+        self.waiting.pop_first().map(|(_, batch)| batch)
+    }
+
+    pub(super) const fn is_legacy(&self) -> bool {
+        self.legacy_until.is_some()
+    }
+
+    pub(super) fn set_legacy(&mut self) {
+        self.legacy_until = Some(Instant::now() + LEGACY_FOR);
+    }
+}
