@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use hqueue::QueueSpec;
+use hqueue::{CreateOptions, QueueSpec};
 
 use super::key_value;
 use crate::connection::Connection;
@@ -40,6 +40,9 @@ pub(crate) struct Create {
     /// With drop_oldest: reject puts rather than drop messages that a subscriber has not consumed.
     #[arg(long, requires = "max_bytes")]
     keep_unread: bool,
+    /// How long idempotency keys are remembered, 1s to 24h [default: 2m]
+    #[arg(long, value_name = "DURATION", value_parser = values::length(Duration::from_secs(1), Duration::from_secs(86_400)))]
+    dedup_window: Option<Duration>,
     /// Restore the stored messages of an earlier queue of this name whose metadata was lost. Start all brokers first.
     #[arg(long)]
     adopt: bool,
@@ -88,9 +91,10 @@ impl Create {
             spec.configuration.insert(key, value);
         }
         let admin = self.connection.open().await?.admin();
-        let create = async { if self.adopt { admin.adopt_queue(&spec).await } else { admin.create_queue(&spec).await } };
+        let mut options = CreateOptions::default();
+        (options.adopt, options.dedup_window) = (self.adopt, self.dedup_window);
         let notices = tokio::select! {
-            created = create => created?,
+            created = admin.create_queue_with(&spec, &options) => created?,
             Some(failure) = show_progress(&self.connection, &spec) => return Err(failure),
         };
         notices.iter().for_each(|notice| say(format_args!("note: {notice}")));

@@ -25,6 +25,7 @@ impl Describe {
         if self.connection.is_json() {
             return print_json(&hqueue_json::QueueDescription::from(queue));
         }
-        print_description(&queue.into())
+        let dedup_window_ms = queue.dedup_window_ms;
+        print_description(&queue.into(), dedup_window_ms)
     }
 }

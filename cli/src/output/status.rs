@@ -19,13 +19,16 @@ pub(crate) fn print_queues(queues: &[QueueDescription]) -> Result<(), Failure> {
 }
 
 /// `describe`.
-pub(crate) fn print_description(queue: &QueueDescription) -> Result<(), Failure> {
+pub(crate) fn print_description(queue: &QueueDescription, dedup_window_ms: Option<i64>) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     writeln!(out, "name         {}", queue.name)?;
     writeln!(out, "partitions   {}", queue.partitions)?;
     writeln!(out, "ttl seconds  {}", queue.ttl_seconds)?;
     writeln!(out, "state        {}", queue.state)?;
     writeln!(out, "created      {}", rfc3339(queue.created_ms))?;
+    if let Some(ms) = dedup_window_ms {
+        writeln!(out, "dedup window {}", hqueue_protocol::duration::format(std::time::Duration::from_millis(ms.unsigned_abs())))?;
+    }
     if let Some(max_bytes) = queue.max_bytes {
         let kept = if queue.keep_unread == Some(true) { ", unread messages are kept" } else { "" };
         writeln!(out, "max bytes    {max_bytes}, when full: {}{kept}", queue.when_full.as_deref().unwrap_or("reject"))?;

@@ -1,19 +1,23 @@
 //! `hqueue put`
 
+mod publish;
+
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, BufWriter, IsTerminal, Read, Write};
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
-use hqueue::{Error, NewMessage, PendingPut, Producer, ProducerOptions, Target};
+use hqueue::{Error, NewMessage, PendingPut, Placed, Producer, ProducerOptions, Target};
 use hqueue_protocol::limits::MAX_REQUEST_BYTES;
 use indicatif::ProgressBar;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use self::publish::PublishFlags;
 use super::key_value;
 use crate::connection::{Connection, Format};
 use crate::failure::Failure;
@@ -25,6 +29,8 @@ use crate::values;
 
 /// Messages that were handed over and whose line was not printed yet.
 const WAITING: usize = 20_000;
+/// Retries that last this long are reported.
+const RETRY_NOTICE: Duration = Duration::from_secs(2);
 
 /// Put messages, and print the partition and id of each in input order.
 ///
@@ -56,6 +62,12 @@ pub(crate) struct Put {
     /// Split the input at LF only and keep all other bytes, including CR and byte order marks.
     #[arg(long)]
     raw: bool,
+    #[command(flatten)]
+    publish: PublishFlags,
+    /// Retry for this long, up to 5m, while a broker restarts, without duplicating or reordering [default: 1m with - or --file, else 0s]
+    #[arg(long, value_name = "DURATION", value_parser = values::length(Duration::ZERO, Producer::MAX_RETRY_FOR))]
+    #[arg(conflicts_with_all = ["idempotency_key", "delay", "deliver_at"])]
+    retry_for: Option<Duration>,
     /// A message value, or - to read lines from standard input.
     #[arg(value_name = "VALUE")]
     values: Vec<OsString>,
@@ -82,7 +94,12 @@ impl Put {
             (None, Some(key)) => Target::Key(key.into_vec().into()),
             (None, None) => Target::Any,
         };
-        let producer = queue.producer(ProducerOptions::default())?;
+        let mode = if self.raw { Mode::Raw } else { Mode::Text };
+        if let Some(publisher) = self.publish.publisher(&queue, &target, &blank, self.connection.is_json()) {
+            return publisher.run(source, self.whole, mode).await;
+        }
+        let default = if matches!(source, Source::Given(_)) { Duration::ZERO } else { Producer::DEFAULT_RETRY_FOR };
+        let producer = queue.producer_with_retries(ProducerOptions::default(), self.retry_for.unwrap_or(default))?;
         let (sender, receiver) = mpsc::channel(WAITING);
         let bar = match &source {
             Source::Reader(_, bar) => bar.clone(),
@@ -90,8 +107,7 @@ impl Put {
         };
         let failed = CancellationToken::new();
         let feeder = Feeder { producer: &producer, target, blank, sender, failed: failed.clone() };
-        let printer = Printer { format: self.connection.format, bar: bar.clone(), failed };
-        let mode = if self.raw { Mode::Raw } else { Mode::Text };
+        let printer = Printer { producer: producer.clone(), format: self.connection.format, bar: bar.clone(), failed };
         let (fed, printed) = tokio::join!(feeder.feed(source, self.whole, mode), printer.print(receiver));
         bar.finish_and_clear();
         printed.and(fed)?;
@@ -211,6 +227,7 @@ async fn read_whole(reader: Box<dyn Read + Send>) -> Result<Bytes, Failure> {
 
 /// Prints where messages went, in order.
 struct Printer {
+    producer: Producer,
     format: Format,
     bar: ProgressBar,
     failed: CancellationToken,
@@ -223,10 +240,13 @@ impl Printer {
         let (mut number, mut lost) = (0, 0);
         while let Some(pending) = self.receive(&mut receiver, &mut out).await {
             number += 1;
-            if !pending.is_settled() {
+            let result = if pending.is_settled() {
+                pending.placed().await
+            } else {
                 self.flush(&mut out);
-            }
-            match pending.placed().await {
+                self.wait(pending).await
+            };
+            match result {
                 Ok(placed) => {
                     let written = out.as_mut().map_or(Ok(()), |out| write_placed(out, self.format, placed));
                     if written.is_err() {
@@ -247,6 +267,19 @@ impl Printer {
             Some((first, error)) => {
                 let unknown = if error.may_have_been_carried_out() { "may not have been put" } else { "were not put" };
                 Err(Failure::failed(format!("message {first}: {error}\n{lost} of the first {number} messages {unknown}")))
+            }
+        }
+    }
+
+    async fn wait(&self, pending: PendingPut) -> Result<Placed, Error> {
+        let mut placed = std::pin::pin!(pending.placed());
+        loop {
+            if let Ok(result) = tokio::time::timeout(RETRY_NOTICE, &mut placed).await {
+                return result;
+            }
+            if let Some(error) = self.producer.retrying() {
+                self.bar.suspend(|| warn(format_args!("retrying: {error}")));
+                return placed.await;
             }
         }
     }

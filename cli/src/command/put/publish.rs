@@ -1,0 +1,166 @@
+//! Idempotent and delayed puts.
+
+use std::io::{self, BufWriter, Write};
+use std::time::{Duration, SystemTime};
+
+use bytes::Bytes;
+use clap::Args;
+use hqueue::{NewMessage, PublishOptions, Published, Queue, Target};
+use hqueue_protocol::limits::{MAX_IDEMPOTENCY_KEY_BYTES, MAX_REQUEST_BYTES};
+use hqueue_protocol::position::{BadPosition, Position};
+use serde_json::json;
+use tokio::time::timeout;
+
+use super::{Source, read_whole};
+use crate::failure::Failure;
+use crate::input::{Mode, read_lines};
+use crate::output::say;
+
+/// Delayed lines without an idempotency key are sent at this size, or when the input pauses.
+const BATCH_BYTES: usize = 1 << 20;
+const PAUSE: Duration = Duration::from_millis(200);
+/// The encoded size of an empty message.
+const MESSAGE_OVERHEAD: usize = 15;
+
+#[derive(Args, Debug)]
+pub(super) struct PublishFlags {
+    /// Store nothing if the same put was made with this key within the queue's --dedup-window. All values form one put, up to 16 MiB.
+    #[arg(long, value_name = "K", value_parser = idempotency_key)]
+    idempotency_key: Option<String>,
+    /// Hold the messages for this long, such as 30m, up to a year. Prints a handle for `delayed cancel` instead of ids.
+    #[arg(long, value_name = "DURATION", value_parser = hqueue_protocol::duration::parse)]
+    delay: Option<Duration>,
+    /// Hold the messages until this time, such as 2027-01-31T09:00:00Z.
+    #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "delay")]
+    deliver_at: Option<SystemTime>,
+}
+
+impl PublishFlags {
+    /// `None` for a plain put.
+    pub(super) fn publisher(&self, queue: &Queue, target: &Target, blank: &NewMessage, is_json: bool) -> Option<Publisher> {
+        let options = self.idempotency_key.clone().into_iter().fold(PublishOptions::new(), PublishOptions::idempotency_key);
+        let options = match (self.delay, self.deliver_at) {
+            (Some(delay), _) => options.delay(delay),
+            (_, Some(time)) => options.deliver_at(time),
+            _ => options,
+        };
+        (options != PublishOptions::new()).then(|| Publisher {
+            queue: queue.clone(),
+            target: target.clone(),
+            blank: blank.clone(),
+            options,
+            is_single: self.idempotency_key.is_some(),
+            is_json,
+            batch: Vec::new(),
+            bytes: 0,
+            stored: 0,
+        })
+    }
+}
+
+fn idempotency_key(text: &str) -> Result<String, String> {
+    let is_valid = (1..=MAX_IDEMPOTENCY_KEY_BYTES).contains(&text.len());
+    is_valid.then(|| text.to_owned()).ok_or_else(|| format!("expected 1 to {MAX_IDEMPOTENCY_KEY_BYTES} bytes"))
+}
+
+fn time(text: &str) -> Result<SystemTime, String> {
+    match text.parse() {
+        Ok(Position::Time(ms)) => Ok(SystemTime::UNIX_EPOCH + Duration::from_millis(ms.max(0).unsigned_abs())),
+        Ok(_) | Err(BadPosition::Unknown(_)) => {
+            Err("expected a time such as 2027-01-31T09:00:00Z, or milliseconds since 1970; use --delay for a duration".to_owned())
+        }
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+pub(super) struct Publisher {
+    queue: Queue,
+    target: Target,
+    blank: NewMessage,
+    options: PublishOptions,
+    /// All messages go in one request.
+    is_single: bool,
+    is_json: bool,
+    batch: Vec<NewMessage>,
+    bytes: usize,
+    stored: usize,
+}
+
+impl Publisher {
+    pub(super) async fn run(mut self, source: Source, whole: bool, mode: Mode) -> Result<(), Failure> {
+        let result = self.feed(source, whole, mode).await;
+        if result.is_err() && self.stored > 0 {
+            say(format_args!("hqueue: the first {} messages were put", self.stored));
+        }
+        result
+    }
+
+    async fn feed(&mut self, source: Source, whole: bool, mode: Mode) -> Result<(), Failure> {
+        match source {
+            Source::Given(values) => self.add(values).await?,
+            Source::Reader(reader, _) if whole => self.add(vec![read_whole(reader).await?]).await?,
+            Source::Reader(reader, _) => {
+                let (mut lines, _reading) = read_lines(reader, mode, MAX_REQUEST_BYTES);
+                loop {
+                    let can_send = !self.is_single && !self.batch.is_empty();
+                    match if can_send { timeout(PAUSE, lines.recv()).await } else { Ok(lines.recv().await) } {
+                        Ok(Some(values)) => self.add(values.map_err(Failure::failed)?).await?,
+                        Ok(None) => break,
+                        Err(_) => self.send().await?,
+                    }
+                }
+            }
+        }
+        self.send().await
+    }
+
+    async fn add(&mut self, values: Vec<Bytes>) -> Result<(), Failure> {
+        let headers: usize = self.blank.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+        let key = if let Target::Key(key) = &self.target { key.len() } else { 0 };
+        for value in values {
+            let bytes = MESSAGE_OVERHEAD + self.blank.topic.len() + headers + key + value.len();
+            if !self.is_single && self.bytes + bytes > BATCH_BYTES {
+                self.send().await?;
+            }
+            self.bytes += bytes;
+            if self.is_single && self.bytes > MAX_REQUEST_BYTES {
+                return Err(Failure::failed(format!(
+                    "--idempotency-key covers one put of at most {MAX_REQUEST_BYTES} bytes; split the input. Nothing was put"
+                )));
+            }
+            self.batch.push(NewMessage { value, ..self.blank.clone() });
+        }
+        Ok(())
+    }
+
+    async fn send(&mut self) -> Result<(), Failure> {
+        if !self.batch.is_empty() {
+            let published = self.queue.publish(self.target.clone(), &self.batch, &self.options).await?;
+            // As with a plain put, the input is stored even if nobody reads the output.
+            let _ = self.print(published);
+            self.stored += self.batch.len();
+            self.batch.clear();
+            self.bytes = 0;
+        }
+        Ok(())
+    }
+
+    fn print(&self, Published { partition, ids, duplicate, handle, deliver_at_ms, .. }: Published) -> io::Result<()> {
+        if duplicate && !self.is_json {
+            say("note: duplicate of an earlier put; nothing was stored");
+        }
+        let mut out = BufWriter::new(io::stdout());
+        let (messages, due) = (self.batch.len(), deliver_at_ms.map(hqueue_json::rfc3339));
+        for name in ids.iter().map(ToString::to_string).chain(handle) {
+            let line = match &due {
+                _ if !self.is_json => format!("{partition} {name}"),
+                None => json!({"partition": partition, "id": name, "duplicate": duplicate}).to_string(),
+                Some(due) => {
+                    json!({"partition": partition, "handle": name, "deliver_at": due, "messages": messages, "duplicate": duplicate}).to_string()
+                }
+            };
+            writeln!(out, "{line}")?;
+        }
+        out.flush()
+    }
+}
