@@ -15,6 +15,7 @@ mod member_topics;
 mod missing_data;
 mod nodes_by_hand;
 mod processes_of_one_name;
+mod producers;
 mod pull;
 mod queues_come_and_go;
 mod quick_restart;

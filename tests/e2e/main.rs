@@ -34,6 +34,7 @@ mod monitoring;
 mod names_and_values;
 mod pause_and_seek;
 mod positions;
+mod publish;
 mod pull;
 mod push_complete_and_in_order;
 mod queues_come_and_go;

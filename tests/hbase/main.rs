@@ -14,6 +14,7 @@ mod foreign_tools;
 mod gateways;
 mod monitoring;
 mod operators;
+mod producers;
 mod restarts;
 mod story;
 mod support;

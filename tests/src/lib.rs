@@ -34,6 +34,7 @@ pub mod security;
 mod seed;
 pub mod silent;
 pub mod small_disk;
+pub mod streaming;
 mod subscription;
 pub mod text;
 mod wait;

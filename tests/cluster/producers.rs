@@ -1,0 +1,64 @@
+//! Idempotent puts and retrying producers across brokers.
+
+use hqueue_protocol::generated::{THQueueServiceSyncClient, TPublishRequest};
+use hqueue_tests::message::to_put;
+use hqueue_tests::streaming::{self, StreamingPut};
+use hqueue_tests::{Cluster, Dialect};
+
+fn cluster() -> Cluster {
+    let cluster = Cluster::start(2);
+    cluster.brokers[0].create("q", 2);
+    cluster.wait_until_even("q", 2, &[0, 1]);
+    cluster
+}
+
+/// Puts 20 keys through one broker, and returns where they are.
+fn put_keys(cluster: &Cluster, broker: usize, duplicate: bool) -> Vec<String> {
+    let mut gateway = cluster.brokers[broker].try_gateway(Dialect { framed: true, compact: broker == 1 }).unwrap();
+    let put = |n: u8| {
+        let (messages, key) = (Some(vec![to_put("t", "v")]), (n < 10).then(|| vec![n, 7]));
+        let request =
+            TPublishRequest { messages, key, partition_i_d: None, idempotency_key: Some(vec![n]), ..Default::default() };
+        let result = gateway.publish("q".into(), request).unwrap();
+        assert_eq!(result.duplicate, Some(duplicate), "key {n}");
+        format!("{:?} {:?}", result.partition_i_d, result.ids)
+    };
+    (0..20).map(put).collect()
+}
+
+#[test]
+fn any_broker_recognizes_a_repeat() {
+    let cluster = cluster();
+    assert_eq!(put_keys(&cluster, 0, false), put_keys(&cluster, 1, true));
+}
+
+#[test]
+fn producers_ride_out_the_restart_of_their_gateway_and_of_an_owner() {
+    let mut cluster = cluster();
+    let puts = streaming::of_every_kind(&cluster.brokers[0].url());
+    for victim in [1, 0] {
+        puts.iter().for_each(StreamingPut::wait_for_progress);
+        cluster.brokers[victim].kill();
+        cluster.brokers[victim].restart();
+    }
+    puts.iter().for_each(StreamingPut::wait_for_progress);
+    StreamingPut::verify_all(puts, &cluster.brokers[0], 2);
+}
+
+#[test]
+fn a_producer_sends_straight_to_the_owner() {
+    let mut cluster = cluster();
+    let put = StreamingPut::start(&cluster.brokers[0].url(), "t", &["--partition", &cluster.partition_of("q", 1).to_string()]);
+    (0..10).for_each(|_| put.wait_for_progress());
+    cluster.brokers[0].kill();
+    put.wait_for_progress();
+}
+
+#[test]
+fn a_put_to_any_partition_avoids_a_dead_owner() {
+    let mut cluster = cluster();
+    cluster.brokers[1].kill();
+    for _ in 0..8 {
+        cluster.brokers[0].run_with(&["put", "q", "--topic", "t", "--retry-for", "1s", "-"], b"v\n").text();
+    }
+}

@@ -1,0 +1,90 @@
+//! `publish`: keys, idempotent puts, and producers that ride out a restart.
+
+use std::time::Duration;
+
+use hqueue_protocol::generated::{TErrorCode, THQueueServiceSyncClient, TPublishRequest};
+use hqueue_tests::message::to_put;
+use hqueue_tests::streaming::{self, StreamingPut};
+use hqueue_tests::{Broker, Dialect, PATIENCE, long_form, refusal, seed, wait};
+
+fn request(value: &str) -> TPublishRequest {
+    TPublishRequest { messages: Some(vec![to_put("t", value)]), partition_i_d: None, ..Default::default() }
+}
+
+/// Long form: `HQUEUE_LONG_PRODUCER_KILLS=100`.
+#[test]
+fn kills_neither_lose_nor_duplicate_nor_reorder() {
+    let mut random = seed("kills_neither_lose_nor_duplicate_nor_reorder");
+    let mut broker = Broker::start();
+    broker.create("q", 4);
+    let puts = streaming::of_every_kind(&broker.url());
+    let mut duplicates = 0.0;
+    for _ in 0..long_form("HQUEUE_LONG_PRODUCER_KILLS").unwrap_or(4) {
+        puts.iter().for_each(StreamingPut::wait_for_progress);
+        duplicates += broker.metrics().sum("hqueue_puts_duplicate_total", &[]);
+        std::thread::sleep(Duration::from_micros(random.u64(..20_000)));
+        broker.kill();
+        broker.restart();
+    }
+    println!("{duplicates} retries were recognized as duplicates");
+    StreamingPut::verify_all(puts, &broker, 4);
+}
+
+#[test]
+fn the_broker_partitions_by_key_in_both_protocols() {
+    let broker = Broker::start();
+    broker.create("q", 32);
+    for compact in [false, true] {
+        let request = TPublishRequest { key: Some("customer-42".into()), idempotency_key: Some("i".into()), ..request("v") };
+        let result = broker.try_gateway(Dialect { framed: true, compact }).unwrap().publish("q".into(), request).unwrap();
+        assert_eq!((result.partition_i_d, result.duplicate), (Some(30), Some(compact)));
+    }
+    let headers: Vec<_> = broker.scan("q", 30).into_iter().flat_map(|message| message.headers).collect();
+    assert_eq!(headers, [("hq-key".to_owned(), b"customer-42".to_vec())]);
+}
+
+#[test]
+fn a_repeat_returns_the_original_ids_after_a_crash() {
+    let mut broker = Broker::start();
+    broker.create("q", 8);
+    let put = ["put", "q", "--topic", "t", "--idempotency-key", "order-1", "--format", "json", "-"];
+    let mut lines = broker.run_with(&put, b"a\nb\n").json_lines();
+    assert!(lines.len() == 2 && lines.iter().all(|line| line["duplicate"] == false));
+    broker.kill();
+    broker.restart();
+    lines.iter_mut().for_each(|line| line["duplicate"] = true.into());
+    assert_eq!(broker.run_with(&put, b"a\nb\n").json_lines(), lines);
+    broker.run_with(&put, b"a\nc\n").refused(1, &["different content"]);
+    assert_eq!((0..8).flat_map(|partition| broker.scan("q", partition)).count(), 2);
+}
+
+#[test]
+fn a_key_expires_although_it_is_repeated() {
+    let broker = Broker::start();
+    broker.run(&["create", "q", "--partitions", "1", "--ttl", "1h", "--dedup-window", "1s"]).text();
+    assert!(broker.run(&["describe", "q"]).text().contains("dedup window 1s"));
+    let mut gateway = broker.gateway();
+    let mut put = || gateway.publish("q".into(), TPublishRequest { idempotency_key: Some("k".into()), ..request("v") }).unwrap();
+    put();
+    wait("the key expires", PATIENCE, || put().duplicate == Some(false));
+    assert_eq!(broker.scan("q", 0).len(), 2);
+}
+
+#[test]
+fn invalid_options_store_nothing() {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    for request in [
+        TPublishRequest { idempotency_key: Some(vec![1; 256]), ..request("v") },
+        TPublishRequest { delay_ms: Some(1), deliver_at_ms: Some(1), ..request("v") },
+        TPublishRequest { delay_ms: Some(-1), ..request("v") },
+        TPublishRequest { producer_i_d: Some("p".into()), sequence_number: Some(1), ..request("v") },
+        TPublishRequest { sequence_number: Some(1), ..request("v") },
+        TPublishRequest { lookup_only: Some(true), ..request("v") },
+    ] {
+        assert_eq!(refusal(broker.gateway().publish("q".into(), request)).code, TErrorCode::INVALID);
+    }
+    broker.run(&["put", "q", "--topic", "t", "--idempotency-key", "", "v"]).refused(2, &["1 to 255"]);
+    broker.run(&["put", "q", "--topic", "t", "--deliver-at", "30m", "v"]).refused(2, &["--deliver-at"]);
+    assert!(broker.scan("q", 0).is_empty());
+}
