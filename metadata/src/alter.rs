@@ -4,7 +4,7 @@ use hqueue_protocol::generated::TQueueChanges;
 use hqueue_protocol::limits::MAX_PARTITIONS;
 use serde::{Deserialize, Serialize};
 
-use crate::{FullPolicy, QueueRecord, Retention};
+use crate::{FullPolicy, QueueRecord, Retention, check_dedup_window};
 
 /// The earlier TTL under which the most messages expired. They stay expired, even on a broker that was down while it applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,10 +24,12 @@ impl FormerTtl {
 pub fn alter_queue(old: &QueueRecord, changes: &TQueueChanges, now_ms: i64) -> Result<QueueRecord, String> {
     let mut new = QueueRecord { retention: alter_retention(&old.retention, changes)?, ..old.clone() };
     if let Some(count) = changes.partitions {
-        new.partitions = i16::try_from(count).ok().filter(|count| *count >= old.partitions).ok_or_else(|| {
+        let count = i16::try_from(count).ok().filter(|count| *count >= old.partitions).ok_or_else(|| {
             format!("{count} partitions: the queue has {}, and can only grow, up to {MAX_PARTITIONS}", old.partitions)
         })?;
+        new.grow(count, now_ms);
     }
+    new.dedup_window_ms = changes.dedup_window_ms.map(check_dedup_window).transpose()?.or(old.dedup_window_ms);
     if new.partitions > old.partitions {
         new.growing_from.get_or_insert(old.partitions);
     }

@@ -3,7 +3,7 @@
 use hqueue_protocol::generated::{THQueueServiceSyncClient, TPublishRequest};
 use hqueue_tests::message::to_put;
 use hqueue_tests::streaming::{self, StreamingPut};
-use hqueue_tests::{Cluster, Dialect};
+use hqueue_tests::{Cluster, Dialect, PATIENCE, wait};
 
 fn cluster() -> Cluster {
     let cluster = Cluster::start(2);
@@ -27,9 +27,27 @@ fn put_keys(cluster: &Cluster, broker: usize, duplicate: bool) -> Vec<String> {
 }
 
 #[test]
-fn any_broker_recognizes_a_repeat() {
+fn any_broker_recognizes_a_repeat_even_after_partitions_are_added() {
     let cluster = cluster();
-    assert_eq!(put_keys(&cluster, 0, false), put_keys(&cluster, 1, true));
+    let original = put_keys(&cluster, 0, false);
+    assert_eq!(put_keys(&cluster, 1, true), original);
+    for (broker, partitions) in ["3", "7"].into_iter().enumerate() {
+        cluster.brokers[0].run(&["alter", "q", "--partitions", partitions, "--yes"]).text();
+        assert_eq!(put_keys(&cluster, broker, true), original);
+    }
+}
+
+#[test]
+fn a_running_producer_uses_new_partitions() {
+    let cluster = cluster();
+    let broker = &cluster.brokers[0];
+    let puts = streaming::of_every_kind(&broker.url());
+    puts.iter().for_each(StreamingPut::wait_for_progress);
+    broker.run(&["alter", "q", "--partitions", "8", "--yes"]).text();
+    for topic in ["any", "keyed"] {
+        wait(topic, PATIENCE, || broker.scan("q", 4).iter().any(|message| message.topic == topic.as_bytes()));
+    }
+    StreamingPut::verify_all(puts, broker, 8);
 }
 
 #[test]

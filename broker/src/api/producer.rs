@@ -107,7 +107,8 @@ impl Producer {
     ) -> impl Future<Output = PutResult> + Send + use<> {
         let PutRequest { queue: name, partition: requested, batch } = request;
         let mut picked = None;
-        if let Some(queue) = self.registry.get(name) {
+        // An unknown partition may have just been added through another broker.
+        if let Some(queue) = self.registry.get(name).filter(|queue| requested < Some(queue.partitions())) {
             let (selected, former) = select(&queue, requested, &options);
             let partition = match self.pick(context.origin, &queue, selected, &[]) {
                 Ok(partition) => partition,
@@ -201,8 +202,11 @@ impl Producer {
 
     /// Follows the partition's route until the put can be appended here or another broker has acknowledged it.
     async fn place(&self, queue: &Queue, put: &mut DeferredPut) -> Result<Placed, Refusal> {
+        if let Some(partition) = put.requested {
+            self.registry.find_partition(queue, partition).await?;
+        }
         let arrived = Instant::now();
-        let if_moving = |timeout| if self.router.placement().partitions_move() { timeout } else { Duration::ZERO };
+        let if_moving = |timeout| if self.router.expects_new_owners(queue) { timeout } else { Duration::ZERO };
         let mut unreachable = Vec::new();
         loop {
             let partition = put.picked.take().map_or_else(|| self.pick(put.origin, queue, put.requested, &unreachable), Ok)?;
