@@ -11,8 +11,8 @@ pub mod clock;
 #[cfg(any(test, feature = "testing"))]
 pub mod conformance;
 pub mod data_format;
-pub mod delayed;
 pub mod dedup;
+pub mod delayed;
 pub mod disk;
 pub mod expiry;
 pub mod file_queue;

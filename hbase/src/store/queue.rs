@@ -10,8 +10,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::PutBatch;
-use hqueue_storage::delayed::DelayTable;
 use hqueue_storage::dedup::{ReceiptTable, Skipped, Tag, TaggedAppend};
+use hqueue_storage::delayed::DelayTable;
 use hqueue_storage::live_spec::{FormerTtl, LiveSpec};
 use hqueue_storage::per_partition::PerPartition;
 use hqueue_storage::store::{

@@ -21,8 +21,8 @@ use super::retention::Command;
 use super::shared::Shared;
 use super::state::LogState;
 use super::{health, indexing};
-use crate::delayed::DelayTable;
 use crate::dedup::{Tag, TaggedAppend};
+use crate::delayed::DelayTable;
 use crate::live_spec::{FormerTtl, LiveSpec};
 use crate::store::{
     Append, Backlog, CommitListener, Committed, Count, Cursor, PartitionStatistics, QueueSpec, QueueStore, ReadBatch, StoreError,

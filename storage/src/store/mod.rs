@@ -23,8 +23,8 @@ use hqueue_protocol::stored::{PutBatch, StoredSlice, TopicTable};
 use uuid::Uuid;
 
 pub use self::error::StoreError;
-use crate::delayed::DelayTable;
 use crate::dedup::{Tag, TaggedAppend};
+use crate::delayed::DelayTable;
 use crate::live_spec::FormerTtl;
 
 /// What a store has to know of a queue.

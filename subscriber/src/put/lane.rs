@@ -21,7 +21,7 @@ pub(super) struct Sequenced {
     pub(super) partition: i16,
     pub(super) sequence: i64,
     pub(super) last_error: Option<Error>,
-    /// An attempt ended without a reply.
+    /// An attempt had an unknown outcome.
     pub(super) may_be_stored: bool,
 }
 

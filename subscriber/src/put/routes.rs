@@ -3,10 +3,10 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::join_all;
 use hqueue_protocol::client::RpcClient;
 use hqueue_protocol::rpc;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{Published, Target};
@@ -24,7 +24,7 @@ const RELINK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Direct connections, by address.
 type Links = HashMap<String, RpcClient>;
-type Refresh = BoxFuture<'static, Result<(Vec<String>, Links), Error>>;
+type Refresh = JoinSet<Result<(Vec<String>, Links), Error>>;
 
 pub(super) struct Routes {
     hqueue: HQueue,
@@ -35,14 +35,24 @@ pub(super) struct Routes {
     healthy_until: HashMap<String, Instant>,
     /// Until a put has been forwarded, advertised addresses are not dialled: the configured broker may be the only one.
     wants_links: bool,
-    refresh: Option<Refresh>,
+    /// A task of its own: while it connects, it holds a lock that the sender may be waiting for.
+    refresh: Refresh,
     next_refresh: Instant,
 }
 
 impl Routes {
     pub(super) fn new(hqueue: HQueue, queue: Queue) -> Self {
         let (owners, links, healthy_until) = Default::default();
-        Self { hqueue, queue, owners, links, healthy_until, wants_links: false, refresh: None, next_refresh: Instant::now() }
+        Self {
+            hqueue,
+            queue,
+            owners,
+            links,
+            healthy_until,
+            wants_links: false,
+            refresh: JoinSet::new(),
+            next_refresh: Instant::now(),
+        }
     }
 
     /// Reads the owners, unless they are known.
@@ -113,18 +123,17 @@ impl Routes {
 
     /// Completes a refresh, or never if none is running. Cancel-safe.
     pub(super) async fn refreshed(&mut self) {
-        let Some(refresh) = &mut self.refresh else { return std::future::pending().await };
-        if let Ok((owners, links)) = refresh.await {
+        let Some(refresh) = self.refresh.join_next().await else { return std::future::pending().await };
+        if let Ok(Ok((owners, links))) = refresh {
             self.links.extend(links);
             self.set_owners(owners);
         }
         let is_cut_off = self.wants_links && self.owners.iter().any(|owner| !owner.is_empty() && !self.links.contains_key(owner));
         self.next_refresh = Instant::now() + if is_cut_off { RELINK_INTERVAL } else { REFRESH_INTERVAL };
-        self.refresh = None;
     }
 
     fn start_refresh(&mut self) {
-        if self.refresh.is_some() {
+        if !self.refresh.is_empty() {
             return;
         }
         let (hqueue, queue, start) = (self.hqueue.clone(), self.queue.name().to_owned(), self.next_refresh);
@@ -137,7 +146,7 @@ impl Routes {
             let links = if missing.is_empty() { Links::new() } else { link(&hqueue, &queue, missing).await? };
             Ok((owners, links))
         };
-        self.refresh = Some(refresh.boxed());
+        self.refresh.spawn(refresh);
     }
 
     fn set_owners(&mut self, owners: Vec<String>) {

@@ -166,7 +166,7 @@ impl Sender {
             Err(error) => {
                 tracing::debug!(partition = sent.partition, %error, "retrying a put");
                 self.buffer.set_retrying(Some(error.clone()));
-                sent.may_be_stored |= error.may_have_been_carried_out();
+                sent.may_be_stored |= is_uncertain(&error);
                 sent.last_error = Some(error);
                 self.defer(sent);
             }
@@ -182,10 +182,15 @@ impl Sender {
     }
 
     fn fail(&self, failed: Sequenced, mut error: Error) {
-        if failed.may_be_stored && !error.may_have_been_carried_out() {
+        if failed.may_be_stored && !is_uncertain(&error) {
             error = Error::Unknown(format!("{error}; an earlier attempt may have been carried out"));
         }
         self.buffer.set_retrying(None);
         self.buffer.settle(failed.batch, Err(error));
     }
+}
+
+/// `Offline` includes an owner that failed during the put.
+fn is_uncertain(error: &Error) -> bool {
+    error.may_have_been_carried_out() || error.code() == Some(ErrorCode::Offline)
 }

@@ -1,8 +1,8 @@
 //! The log under faults, from inside.
 
 mod behind;
-mod delayed;
 mod dedup;
+mod delayed;
 mod faults;
 mod index;
 mod missing_data;
