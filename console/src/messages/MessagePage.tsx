@@ -11,6 +11,9 @@ import { Payload } from "./Payload";
 
 type Props = MessageRef & { queue: string };
 
+const undeliveredFirst = (a: DeliveryStatus, b: DeliveryStatus) =>
+  Number(a.state === "delivered") - Number(b.state === "delivered");
+
 export function MessagePage(props: Props) {
   const { queue, id } = props;
   const path = messagePath(queue, props);
@@ -38,7 +41,7 @@ export function MessagePage(props: Props) {
         {({ text, subscriptions }) => (
           <>
             {stored ? content : <Notice tone="warn">{text}</Notice>}
-            {subscriptions.map((status) => (
+            {subscriptions.toSorted(undeliveredFirst).map((status) => (
               <Timeline key={status.name} {...props} status={status} />
             ))}
             {stored && !subscriptions.length && (

@@ -8,15 +8,17 @@ import { toast } from "../ui/overlays";
 import { bytesOf, headersOf, hexDump, indentJson, isJson, refOf, topicOf } from "./content";
 
 const MAX_SHOWN_BYTES = 64 * 1024;
+const MAX_COLORED_TOKENS = 5000;
 const VIEWS = ["JSON", "Text", "Hex"] as const;
 type View = (typeof VIEWS)[number];
 
 function renderValue(value: Uint8Array, view: View) {
   if (view === "Hex") return hexDump(value);
   const text = new TextDecoder().decode(value);
-  return view === "Text"
-    ? text
-    : indentJson(text).map((token) => (token.kind ? <span class={`json-${token.kind}`}>{token.text}</span> : token.text));
+  if (view === "Text") return text;
+  const tokens = indentJson(text);
+  if (tokens.length > MAX_COLORED_TOKENS) return tokens.map((token) => token.text).join("");
+  return tokens.map((token) => (token.kind ? <span class={`json-${token.kind}`}>{token.text}</span> : token.text));
 }
 
 function download(message: Message) {

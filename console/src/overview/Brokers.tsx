@@ -8,17 +8,17 @@ import { useCluster } from "./cluster";
 
 const COLUMNS: Column<Broker>[] = [
   {
-    title: "Broker",
-    cell: ({ name, balancer }) => (
+    title: "Address",
+    cell: ({ address, balancer }) => (
       <>
-        {name} {balancer && <Badge state="balancer" />}
+        {address} {balancer && <Badge state="balancer" />}
       </>
     ),
-    sortBy: ({ name }) => name,
+    sortBy: ({ address }) => address,
   },
   { title: "State", cell: ({ state }) => <Badge state={state} />, sortBy: ({ state }) => state },
-  { title: "Address", cell: ({ address }) => <code>{address}</code> },
-  { title: "Partitions", cell: ({ partitions }) => (partitions === undefined ? NONE : count(partitions)), class: "number wide" },
+  { title: "Name", cell: ({ name }) => <code>{name}</code>, class: "wide" },
+  { title: "Partitions", cell: ({ partitions }) => (partitions === undefined ? NONE : count(partitions)), class: "number" },
 ];
 
 export const BrokerList = ({ title, brokers }: { title: string; brokers: Broker[] }) => (

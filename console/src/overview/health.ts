@@ -1,4 +1,4 @@
-import type { Overview, QueueOverview } from "../api/types";
+import type { Overview, QueueOverview, Subscription } from "../api/types";
 import { age, plural } from "../lib/format";
 import { queuePath, subscriberPath } from "../lib/paths";
 import { diagnose, lagText } from "../subscriber/diagnosis";
@@ -6,6 +6,8 @@ import { toneOf } from "../ui/Badge";
 
 /** A subscriber that works, but is this far behind, is a problem too. */
 const LAGGING_SECONDS = 60;
+/** A pull consumer is always `waiting`, and is briefly behind between fetches. */
+const WAITING_SECONDS = 10;
 
 export interface Problem {
   state: string;
@@ -15,12 +17,15 @@ export interface Problem {
   lag?: string;
 }
 
-const severity = ({ state }: Problem) => (toneOf(state) === "bad" ? 2 : state === "dead letters" ? 0 : 1);
+const severity = ({ state }: Problem) =>
+  toneOf(state) === "bad" ? 3 : state === "retrying" ? 2 : state === "dead letters" ? 0 : 1;
+const needsAttention = ({ state, lag_seconds, warnings }: Subscription) =>
+  state !== "waiting" || lag_seconds >= WAITING_SECONDS || !!warnings?.length;
 const worstFirst = (problems: Problem[]) => problems.sort((a, b) => severity(b) - severity(a));
 
 function queueProblems(queue: QueueOverview): Problem[] {
   const { name, offline, unhealthy, lag_seconds } = queue;
-  const problems: Problem[] = unhealthy.map((subscriber) => ({
+  const problems: Problem[] = unhealthy.filter(needsAttention).map((subscriber) => ({
     state: subscriber.state === "active" ? "warning" : subscriber.state,
     subject: `${name} / ${subscriber.name}`,
     path: subscriberPath(name, subscriber.name),
@@ -57,7 +62,12 @@ export const healthOf = (queue: QueueOverview) =>
 export function findProblems({ brokers, warnings, queues }: Overview): Problem[] {
   const offline = brokers.filter(({ state }) => state !== "online");
   return worstFirst([
-    ...offline.map(({ name, state }) => ({ state, subject: name, path: "/brokers", text: "The broker is down or unreachable." })),
+    ...offline.map(({ name, address, state }) => ({
+      state,
+      subject: address || name,
+      path: "/brokers",
+      text: "The broker is down or unreachable.",
+    })),
     ...warnings.map((text) => ({ state: "warning", subject: "Cluster", text })),
     ...queues.flatMap(queueProblems),
   ]);

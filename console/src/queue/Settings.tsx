@@ -12,7 +12,7 @@ import { Time } from "../ui/Time";
 import { AlterQueue, dedupWindowOf, FULL_POLICIES, policyOf } from "./QueueForms";
 
 const DISABLE = "A disabled queue rejects new messages and suspends delivery. Its messages can still be read.";
-const TRUNCATE = "Truncating permanently deletes all messages, including delayed ones. Subscribers are kept.";
+const TRUNCATE = "Truncating permanently deletes all messages, including delayed ones. Subscribers and dead letters are kept.";
 const DROP = "Dropping permanently deletes the queue with its messages, subscribers and dead letters.";
 
 export function Settings({ queue }: { queue: Queue }) {

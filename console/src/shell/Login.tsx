@@ -30,7 +30,7 @@ export function Login({ revoked, onSignedIn }: { revoked: boolean; onSignedIn: (
         <ErrorNotice error={error} />
         <button class="primary">Sign in</button>
         <p class="muted">
-          An administrator creates tokens with <code>hqueue auth add</code>.
+          Create a token with <code>hqueue auth add</code>.
         </p>
       </form>
     </main>

@@ -62,7 +62,7 @@ export function Sidebar({ session, section, onFind, onSignOut }: Props) {
             {readOnly && " (read-only)"}
           </strong>
         )}
-        <span>{session.broker}</span>
+        <span title={session.broker}>{session.broker}</span>
         <span>Version {session.version}</span>
       </footer>
     </aside>

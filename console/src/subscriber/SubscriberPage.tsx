@@ -1,9 +1,10 @@
-import { send } from "../api/client";
+import { hasStatus, send } from "../api/client";
 import { useGrants } from "../api/grants";
 import { useResource } from "../api/resource";
 import type { Subscriber } from "../api/types";
 import { age, count, NONE } from "../lib/format";
 import { queuePath, subscriberPath } from "../lib/paths";
+import { useCluster } from "../overview/cluster";
 import { toneOf } from "../ui/Badge";
 import { Icon } from "../ui/Icon";
 import { PageHeader, Stat, Tabs, type Tab } from "../ui/layout";
@@ -22,10 +23,21 @@ interface Props {
   subscriber: Subscriber;
 }
 
-export const SubscriberPage = ({ queue, name, tab }: { queue: string; name: string; tab?: string }) => (
-  <Loaded from={useResource<Subscriber>(subscriberPath(queue, name))}>
-    {(subscriber) => <Content queue={queue} subscriber={subscriber} tab={tab} />}
-  </Loaded>
+export function SubscriberPage({ queue, name, tab }: { queue: string; name: string; tab?: string }) {
+  const resource = useResource<Subscriber>(subscriberPath(queue, name));
+  const letters = useCluster().data?.queues.find((row) => row.name === queue)?.dead_letters[name];
+  if (hasStatus(resource.error, 404) && typeof letters === "number") return <Deleted queue={queue} name={name} total={letters} />;
+  return <Loaded from={resource}>{(subscriber) => <Content queue={queue} subscriber={subscriber} tab={tab} />}</Loaded>;
+}
+
+const Deleted = ({ queue, name, total }: { queue: string; name: string; total: number }) => (
+  <>
+    <PageHeader title={name} state="deleted" parents={[[queue, queuePath(queue)]]} />
+    <Notice tone="warn">This subscriber was deleted, but its dead letters remain. Add it again to redrive them.</Notice>
+    <Restricted action="consume" queue={queue}>
+      <DeadLetters queue={queue} name={name} total={total} />
+    </Restricted>
+  </>
 );
 
 function Content({ queue, subscriber, tab }: Props & { tab?: string }) {

@@ -17,6 +17,8 @@ export const isFailing = ({ state }: Subscription) => ["retrying", "failing", "b
 export function diagnose(subscriber: Subscription): string {
   const { state, last_error, warnings, blocked_keys } = subscriber;
   if (isFailing(subscriber) && last_error) return last_error;
+  // A webhook pauses its subscriber by responding with 410.
+  if (state === "paused" && last_error) return `Delivery is paused. Last error: ${last_error}`;
   return warnings?.[0] ?? ADVICE[state] ?? (blocked_keys?.length ? `${plural(blocked_keys.length, "key")} blocked.` : "");
 }
 

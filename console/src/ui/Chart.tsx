@@ -19,7 +19,7 @@ interface Props<K extends string> {
 }
 
 function options(colors: string[], width: number, onHover: (index: number | null) => void): uPlot.Options {
-  const axis = { stroke: LABEL_COLOR, font: "11px system-ui, sans-serif", ticks: { show: false } };
+  const axis = { stroke: LABEL_COLOR, font: "11px Inter, system-ui, sans-serif", ticks: { show: false } };
   return {
     width,
     height: HEIGHT,
@@ -37,7 +37,14 @@ function options(colors: string[], width: number, onHover: (index: number | null
       y: { range: (_plot, _min, max) => [0, Math.max(4, max * 1.15)] },
     },
     axes: [
-      { ...axis, size: 28, space: 80, grid: { show: false }, values: (_, ticks) => ticks.map((s) => clock(new Date(s * 1000))) },
+      {
+        ...axis,
+        size: 30,
+        gap: 9,
+        space: 80,
+        grid: { show: false },
+        values: (_, ticks) => ticks.map((s) => clock(new Date(s * 1000))),
+      },
       { ...axis, size: 52, space: 28, grid: { stroke: GRID_COLOR, width: 1 }, values: (_, ticks) => ticks.map(compact) },
     ],
     series: [{}, ...colors.map((color) => ({ stroke: color, fill: `${color}18`, width: 2, points: { show: false } }))],
