@@ -9,6 +9,7 @@ mod check;
 mod completions;
 mod create;
 mod decommission;
+mod delayed;
 mod delete_subscriber;
 mod demo;
 mod describe;
@@ -74,6 +75,7 @@ pub(crate) enum Command {
     Import(import::Import),
     Subscribe(subscribe::Subscribe),
     Poll(poll::Poll),
+    Delayed(delayed::Delayed),
     Status(status::Status),
     Create(create::Create),
     List(list::List),
@@ -139,6 +141,7 @@ impl Command {
             Self::Import(command) => command.run().await,
             Self::Subscribe(command) => command.run().await,
             Self::Poll(command) => command.run().await,
+            Self::Delayed(command) => command.run().await,
             Self::Status(command) => command.run().await,
             Self::Create(command) => command.run().await,
             Self::List(command) => command.run().await,
