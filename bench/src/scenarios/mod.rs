@@ -3,6 +3,7 @@
 mod allocations;
 mod backlog;
 mod catch_up;
+mod delayed;
 mod end_to_end;
 mod fanout;
 mod file_queue;
@@ -28,6 +29,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 
+pub use self::delayed::run_delayed;
 pub use self::handlers::run_handlers;
 pub use self::headline::run_headline;
 pub use self::soak::run_soak;
