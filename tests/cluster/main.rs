@@ -7,6 +7,7 @@ mod checkpoints;
 mod checkpoints_by_hand;
 mod cut_off;
 mod dead_letters;
+mod delayed;
 mod explain;
 mod idle;
 mod layout;

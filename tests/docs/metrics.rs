@@ -38,6 +38,7 @@ fn exported(broker: &Broker) -> Families {
     consumer.answer_with(|_| Answer::Value(-3));
     broker.put("q", 0, &["a dead letter"]);
     broker.wait_for_no_lag("q", "s");
+    broker.run(&["put", "q", "--topic", "t", "--delay", "1h", "later"]).text();
     let metrics = broker.metrics();
     let mut families = Families::new();
     for (name, kind) in &metrics.types {

@@ -15,6 +15,7 @@ mod damage;
 mod data_directory;
 mod dead_letter_lifecycle;
 mod dead_letters;
+mod delayed;
 mod disk_full;
 mod durability;
 mod expiry_counts;

@@ -9,6 +9,7 @@ mod brokers_fail;
 mod brokers_moves;
 mod brokers_recovery;
 mod conformance;
+mod delayed;
 mod distributed;
 mod foreign_tools;
 mod gateways;

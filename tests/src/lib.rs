@@ -14,6 +14,7 @@ mod broker;
 pub mod cluster;
 mod command;
 pub mod consumer;
+pub mod delayed;
 pub mod explained;
 pub mod figures;
 pub mod gateway;
