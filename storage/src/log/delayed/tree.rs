@@ -195,6 +195,12 @@ impl Tree {
 
     fn merge_from(&self, first: usize) -> io::Result<()> {
         let inputs: Vec<_> = self.view().runs().iter().skip(first).cloned().collect();
+        let garbage: u64 = inputs.iter().filter(|_| first == 0).map(|run| run.info().garbage).sum();
+        let needed = inputs.iter().map(|run| run.info().bytes).sum::<u64>().saturating_sub(garbage);
+        // An attempt that fills the disk would make puts fail.
+        if self.shared.disk.free_bytes(&self.dir).is_ok_and(|free| free < needed) {
+            return Err(io::Error::new(io::ErrorKind::StorageFull, format!("it needs {needed} bytes of free space")));
+        }
         let sources = inputs.iter().map(|run| Box::new(run.scan(&*self.shared.disk, &ALL_KEYS)) as Source<'_>);
         let changes =
             merge(sources).map(|change| if self.is_stopping() { Err(io::ErrorKind::Interrupted.into()) } else { change });
