@@ -9,11 +9,13 @@ use futures_util::{FutureExt, TryFutureExt};
 use hqueue_protocol::generated::{TPublishResult, TPutResult};
 use hqueue_protocol::stored::{PublishOptions, PutBatch};
 use hqueue_storage::dedup::{Identity, MAX_KEYS, Skipped, Tag};
+use hqueue_storage::delayed::PutKey;
 use hqueue_storage::store::{IdRuns, StoreError};
 
 use crate::catalog::Queue;
 use crate::cluster::Stay;
 use crate::refusal::Refusal;
+use crate::time::Moment;
 use crate::trace::Parents;
 use crate::wire::wire_id;
 
@@ -76,13 +78,37 @@ fn tag(queue: &Queue, batch: &PutBatch, options: &PublishOptions) -> Result<Opti
 
 fn schedule(
     queue: Arc<Queue>,
-    _: i16,
-    _: Stay,
-    _: PutBatch,
-    _: &PublishOptions,
-    _: Option<Tag>,
+    partition: i16,
+    guard: Stay,
+    batch: PutBatch,
+    options: &PublishOptions,
+    tag: Option<Tag>,
 ) -> BoxFuture<'static, PutResult> {
-    ready(Err(rejected(&queue, Refusal::invalid("this broker does not support delayed puts")))).boxed()
+    let (now_ms, messages, bytes) = (Moment::now().0, batch.count() as u64, batch.byte_len() as u64);
+    let due_ms = options.deliver_at_ms.unwrap_or_else(|| now_ms.saturating_add(options.delay_ms.unwrap_or(0)));
+    let key = match tag {
+        Some(Tag { identity: Identity::Key { hash, content }, window_ms, .. }) => {
+            Some(PutKey::new(u128::from_be_bytes(hash), content, now_ms.saturating_add(window_ms)))
+        }
+        _ => None,
+    };
+    let stored = match key {
+        Some(key) if options.lookup_only => queue.delayed.lookup(partition, key).left_future(),
+        _ => queue.delayed.put(partition, due_ms, batch, key).map_ok(Some).right_future(),
+    };
+    Box::pin(async move {
+        let scheduled = stored.await.map_err(|refusal| rejected(&queue, refusal))?;
+        check_owned(&queue, partition, &guard)?;
+        let duplicate = scheduled.is_some_and(|scheduled| scheduled.duplicate);
+        if scheduled.is_some() && !duplicate {
+            queue.puts.messages.fetch_add(messages, Relaxed);
+            queue.puts.bytes.fetch_add(bytes, Relaxed);
+        }
+        queue.puts.duplicates.fetch_add(duplicate.into(), Relaxed);
+        let (handle, deliver_at_ms) = scheduled.map(|put| (put.handle.to_string(), put.handle.due_ms())).unzip();
+        let without_ids = PutReceipt::Appended { partition, partitions: queue.partitions(), ids: IdRuns::default(), duplicate };
+        Ok(PutReceipt::Complete(TPublishResult { handle, deliver_at_ms, ..without_ids.into() }))
+    })
 }
 
 fn append(queue: Arc<Queue>, partition: i16, guard: Stay, batch: PutBatch, tag: Option<Tag>) -> impl Future<Output = PutResult> {
