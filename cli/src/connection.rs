@@ -20,7 +20,7 @@ pub(crate) struct Connection {
     #[arg(long, value_name = "URL", env = "HQUEUE_CONNECT", default_value = "hqueue://127.0.0.1:9190")]
     pub(crate) connect: String,
     /// ZooKeeper digest credentials for zk://, if the brokers use them. Prefer the environment variable.
-    #[arg(long, value_name = "USER:PASSWORD", env = "HQUEUE_ZOOKEEPER_AUTH", hide_env_values = true, value_parser = user_and_password)]
+    #[arg(long, value_name = "USER:PASSWORD", env = "HQUEUE_ZOOKEEPER_AUTH", hide_env_values = true, value_parser = UserAndPasswordParser)]
     pub(crate) zookeeper_auth: Option<UserAndPassword>,
     /// Output format.
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t = Format::Text)]
@@ -72,9 +72,18 @@ impl Connection {
     }
 }
 
-pub(crate) fn user_and_password(text: &str) -> Result<UserAndPassword, String> {
-    match text.split_once(':') {
-        Some((user, password)) if !user.is_empty() => Ok(UserAndPassword(user.to_owned(), password.to_owned())),
-        _ => Err("expected USER:PASSWORD".to_owned()),
+/// Unlike a parser function, this keeps clap from quoting an invalid value, which is usually the bare password.
+#[derive(Clone, Debug)]
+pub(crate) struct UserAndPasswordParser;
+
+impl clap::builder::TypedValueParser for UserAndPasswordParser {
+    type Value = UserAndPassword;
+
+    fn parse_ref(&self, _: &clap::Command, _: Option<&clap::Arg>, value: &std::ffi::OsStr) -> Result<Self::Value, clap::Error> {
+        let message = "invalid value for --zookeeper-auth: expected USER:PASSWORD\n";
+        match value.to_str().and_then(|text| text.split_once(':')) {
+            Some((user, password)) if !user.is_empty() => Ok(UserAndPassword(user.to_owned(), password.to_owned())),
+            _ => Err(clap::Error::raw(clap::error::ErrorKind::ValueValidation, message)),
+        }
     }
 }

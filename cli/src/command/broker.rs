@@ -7,7 +7,7 @@ use hqueue_broker::Coordination;
 use hqueue_coordination::zookeeper::{MAX_SESSION_TIMEOUT, MIN_SESSION_TIMEOUT, ZooKeeperOptions};
 
 use super::serving::Serving;
-use crate::connection::{UserAndPassword, user_and_password};
+use crate::connection::{UserAndPassword, UserAndPasswordParser};
 use crate::failure::Failure;
 use crate::values;
 
@@ -26,7 +26,7 @@ pub(crate) struct Broker {
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = values::length(MIN_SESSION_TIMEOUT, MAX_SESSION_TIMEOUT))]
     session_timeout: Duration,
     /// ZooKeeper digest credentials. New znodes belong to this user. Prefer the environment variable.
-    #[arg(long, value_name = "USER:PASSWORD", env = "HQUEUE_ZOOKEEPER_AUTH", hide_env_values = true, value_parser = user_and_password)]
+    #[arg(long, value_name = "USER:PASSWORD", env = "HQUEUE_ZOOKEEPER_AUTH", hide_env_values = true, value_parser = UserAndPasswordParser)]
     zookeeper_auth: Option<UserAndPassword>,
     /// The address given to clients and other brokers, if it differs from the listen address.
     #[arg(long, value_name = "HOST:PORT", value_parser = values::address)]

@@ -15,8 +15,11 @@ pub(super) fn file() -> Option<io::Result<PathBuf>> {
 /// Lines with a password are not.
 pub(super) fn is_kept(line: &str) -> bool {
     let has_secret_url = line.split("://").skip(1).any(|url| url.contains(['@', '?']));
+    let mut words = line.split(|c: char| !c.is_ascii_alphanumeric() && c != '_' && c != '-');
+    let has_token = words.any(|word| word.starts_with("hq_") && word.len() > 40);
     !line.trim().is_empty()
         && !has_secret_url
+        && !has_token
         && !line.contains("whsec_")
         && !line.contains("--zookeeper-auth")
         && !line.contains("zookeeper_auth")
@@ -30,6 +33,7 @@ mod tests {
     fn passwords_are_not_kept() {
         assert!(is_kept("list") && !is_kept("  "));
         assert!(!is_kept("add_subscriber q s --address https://a.test/?token=x"));
+        assert!(is_kept("status hq_orders") && !is_kept(&format!("list --token-file=hq_{}", "x".repeat(43))));
         assert!(!is_kept("list --connect zk://a --zookeeper-auth u:secret"));
     }
 }
