@@ -109,6 +109,7 @@ impl Broker {
         let limits = ServerOptions { max_buffered_bytes: memory.plan.connection_buffers(), ..ServerOptions::default() };
         let server = secure_server(&access, Server::with_throttle(limits, Arc::new(gateway), Arc::clone(&memory.requests))?);
         let source = Arc::new(MetricsSource {
+            access: Arc::clone(&access),
             registry: Arc::clone(&services.registry),
             router: Arc::clone(&services.router),
             store: Arc::clone(&store) as _,

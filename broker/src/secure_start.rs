@@ -16,7 +16,7 @@ use crate::start_error::StartError;
 /// Rejects or warns about settings that leave the broker open.
 pub fn check_options(access: &AccessControl, options: &Options) -> Result<(), CoordinationError> {
     let Some(security) = access.security() else {
-        if !options.listen.ip().to_canonical().is_loopback() {
+        if is_exposed(options.listen) {
             tracing::warn!(
                 "listening on {} without --security: anyone who can connect can read, change or drop any queue",
                 options.listen
@@ -32,6 +32,10 @@ pub fn check_options(access: &AccessControl, options: &Options) -> Result<(), Co
     access.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     security.exposed_files().iter().for_each(|path| tracing::warn!("{} is accessible to every local user", path.display()));
     Ok(())
+}
+
+fn is_exposed(listen: SocketAddr) -> bool {
+    !listen.ip().to_canonical().is_loopback()
 }
 
 /// Checks that this broker and the others will accept each other, and then closes the znodes to everyone else.
@@ -76,4 +80,14 @@ pub fn secure_server(access: &AccessControl, server: Server) -> Server {
         settings.plaintext = Plaintext::Accept;
     }
     server.secured(settings)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_loopback_needs_no_warning() {
+        let is_exposed = |address: &str| super::is_exposed(address.parse().unwrap());
+        assert_eq!(["127.0.0.2:1", "[::1]:1", "[::ffff:127.0.0.1]:1"].map(is_exposed), [false; 3]);
+        assert_eq!(["0.0.0.0:1", "[::]:1", "192.0.2.1:1"].map(is_exposed), [true; 3]);
+    }
 }

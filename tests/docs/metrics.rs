@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use hqueue_tests::security::Security;
 use hqueue_tests::{Answer, Broker, Cluster, Consumer, PATIENCE, wait};
 
 use crate::document::Document;
@@ -11,19 +12,25 @@ type Families = BTreeMap<String, (String, BTreeSet<String>)>;
 
 #[test]
 fn every_metric_is_in_the_document() {
-    let (mut alone, mut several) = (Families::new(), Families::new());
+    let (mut alone, mut several, mut secured) = (Families::new(), Families::new(), Families::new());
     for row in Document::read("docs/metrics.md").rows() {
         // Those of two say what to alert on.
         let [name, kind, labels, meaning] = &row[..] else { continue };
         let labels: BTreeSet<String> = labels.split(", ").filter(|label| !label.is_empty()).map(str::to_owned).collect();
         let said = (kind.clone(), labels);
         assert!(!meaning.is_empty(), "{name}: what does it mean?");
+        if meaning.starts_with("With security:") {
+            secured.insert(name.clone(), said);
+            continue;
+        }
         assert!(several.insert(name.clone(), said.clone()).is_none(), "{name} stands there twice");
         if !meaning.starts_with("With ZooKeeper:") {
             alone.insert(name.clone(), said);
         }
     }
     assert_eq!(exported(&Broker::start()), alone, "a broker alone exports (left), docs/metrics.md says (right)");
+    secured.extend(alone);
+    assert_eq!(exported(&Security::init().broker(&["--allow-plaintext"])), secured, "a secured broker (left), the docs (right)");
     let cluster = Cluster::start(1);
     assert_eq!(exported(&cluster.brokers[0]), several, "a broker with ZooKeeper exports (left), docs/metrics.md says (right)");
 }

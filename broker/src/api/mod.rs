@@ -150,7 +150,7 @@ impl Api {
             messages: MessageAdmin::new(registry(), router(), records(), DeadLetters::new(registry(), router(), metadata())),
             delayed: DelayedAdmin::new(registry(), router()),
             cluster: ClusterAdmin::new(metadata(), registry(), placement.clone()),
-            status: Status::new(identity, registry(), router(), store()),
+            status: Status::new(identity, Arc::clone(&access), registry(), router(), store()),
             positions,
             registrations,
             access,

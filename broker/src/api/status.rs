@@ -11,6 +11,7 @@ use hqueue_protocol::rpc;
 use hqueue_storage::admin::StoreAdmin;
 use hqueue_storage::store::PartitionStatistics;
 
+use super::access::AccessControl;
 use super::diagnostics::{StoreProbe, queue_warnings, unserved_data};
 use super::merge::{is_online, merge_statuses, merge_summaries, union};
 use super::subscription_status::{lag, or_default_if_unowned, with_lag};
@@ -35,6 +36,7 @@ pub struct BrokerIdentity {
 #[derive(Debug)]
 pub struct Status {
     identity: BrokerIdentity,
+    access: Arc<AccessControl>,
     registry: Arc<QueueRegistry>,
     router: Arc<Router>,
     store: Arc<dyn StoreAdmin>,
@@ -43,11 +45,12 @@ pub struct Status {
 impl Status {
     pub(super) const fn new(
         identity: BrokerIdentity,
+        access: Arc<AccessControl>,
         registry: Arc<QueueRegistry>,
         router: Arc<Router>,
         store: Arc<dyn StoreAdmin>,
     ) -> Self {
-        Self { identity, registry, router, store }
+        Self { identity, access, registry, router, store }
     }
 
     pub fn broker_name(&self) -> &str {
@@ -165,6 +168,7 @@ impl Status {
     pub async fn cluster_local(&self, _: RequestContext, _: rpc::ClusterStatusArgs) -> Result<TClusterStatus, Refusal> {
         let (mut queues, mut probe) = (BTreeMap::new(), StoreProbe::new(&*self.store));
         let mut warnings = unserved_data(&*self.store, &self.registry, &self.identity.name, None).await;
+        warnings.extend(self.access.warnings().iter().map(|warning| format!("{}: {warning}", self.identity.name)));
         for queue in self.registry.unavailable() {
             queues.insert(queue.name.clone(), summary::unavailable(&queue));
             warnings.push(self.warning(&queue));

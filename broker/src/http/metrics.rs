@@ -16,8 +16,9 @@ use super::cluster_figures::cluster_figures;
 use super::dead_letter_metrics::DeadLetterMetrics;
 use super::delayed_metrics::DelayedMetrics;
 use super::figures::{count, level};
+use super::security_metrics::security_metrics;
 use super::sync_time::SyncTime;
-use crate::api::subscription_status;
+use crate::api::{AccessControl, subscription_status};
 use crate::catalog::{Queue, QueueRegistry};
 use crate::memory::MemoryBudgets;
 use crate::routing::Router;
@@ -31,6 +32,7 @@ const MAX_SERIES: usize = 10_000;
 /// Where the figures come from.
 #[derive(Debug)]
 pub struct MetricsSource {
+    pub access: Arc<AccessControl>,
     pub registry: Arc<QueueRegistry>,
     pub router: Arc<Router>,
     pub store: Arc<dyn MessageStore>,
@@ -90,6 +92,7 @@ impl MetricsSource {
         self.server_figures(&mut registry);
         self.process_figures(&mut registry);
         cluster_figures(&mut registry, &self.registry, &self.router);
+        security_metrics(&mut registry, &self.access);
         let mut left_out = 0;
         let queues = QueueFigures::register(&mut registry);
         let subscriptions = SubscriptionFigures::register(&mut registry);

@@ -11,6 +11,7 @@ mod metrics;
 mod monitoring;
 mod problem;
 mod readiness;
+mod security_metrics;
 mod server;
 mod sync_time;
 mod v1;

@@ -25,7 +25,7 @@ impl Credential {
         let policy = security.policy();
         let known = |found: Option<&Arc<Principal>>, reason| found.cloned().map_or(Role::Unknown(reason), Role::Principal);
         match self {
-            Self::None => Role::Unknown("authentication required: give a token (HQUEUE_TOKEN) or a client certificate"),
+            Self::None => Role::Unknown("authentication required: give a token or a client certificate"),
             Self::Plaintext => Role::Plaintext,
             Self::Token(digest) => {
                 known(policy.by_token(digest), "invalid token: it is wrong, revoked, or newer than the broker's last reload")
