@@ -24,6 +24,7 @@ mod recovery;
 mod refusals;
 mod retention;
 mod rolling_restart;
+mod security;
 mod steering;
 mod subscribers_across_brokers;
 mod webhooks;
