@@ -1,5 +1,6 @@
 //! The end-to-end tests: a module is a behaviour. `cargo test -p hqueue-tests crash` runs one.
 
+mod access_rules;
 mod alter;
 mod any_order_of_commands;
 mod blocking;
@@ -45,6 +46,7 @@ mod registered;
 mod results_of_consume;
 mod retention;
 mod sdk;
+mod security;
 mod set_subscriber;
 mod shell;
 mod slow_and_dead_subscribers;
