@@ -158,6 +158,7 @@ impl Serving {
         };
         crate::allocator::fit_to(hqueue_broker::memory_limit(&options, &process));
         let mut signals = Signals::new()?;
+        let scheme = if process.security.is_some() { "https" } else { "http" };
         let start = Broker::start_with(options, process);
         let broker = tokio::select! {
             started = start => started.map_err(Failure::failed)?,
@@ -169,7 +170,7 @@ impl Serving {
         };
         say(format_args!("hqueue: serving on {}, data in {}; stop with ^C", broker.address(), self.data.display()));
         if let Some(http) = broker.http_address() {
-            say(format_args!("hqueue: metrics on http://{http}/metrics"));
+            say(format_args!("hqueue: metrics on {scheme}://{http}/metrics"));
         }
         if let Some(url) = broker.console_url() {
             say(format_args!("hqueue: console on {url}"));

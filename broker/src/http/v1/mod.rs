@@ -3,6 +3,7 @@
 
 mod cluster;
 mod dead_letters;
+mod delayed;
 mod extract;
 mod messages;
 mod publish;
@@ -42,6 +43,7 @@ pub(super) fn routes(backend: Backend) -> Router {
         queues::routes(),
         publish::routes(),
         messages::routes(),
+        delayed::routes(),
         subscribers::routes(),
         pull::routes(),
         dead_letters::routes(),

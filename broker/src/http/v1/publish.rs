@@ -8,18 +8,19 @@ use axum::body::Body;
 use axum::extract::Path;
 use axum::http::HeaderMap;
 use hqueue_json::{NewMessage, Published};
-use hqueue_protocol::generated::{TPublishResult, TPutResult};
+use hqueue_protocol::duration;
 use hqueue_protocol::limits::{MAX_REQUEST_BYTES, MAX_STORED_MESSAGE_BYTES};
-use hqueue_protocol::stored::{PutBatch, PutError, PutRequest};
+use hqueue_protocol::stored::{PublishOptions, PutBatch, PutError, PutRequest};
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::extract::{Backend, Client, NoQuery, QueuePath, Result, invalid_body, json_text};
+use super::extract::{Backend, Client, NoQuery, QueuePath, Result, invalid_body, json_text, parse};
 use crate::http::problem::Problem;
 use crate::refusal::Refusal;
+use crate::wire::to_i64;
 
 /// The batch must fit in a Thrift request, in case it is forwarded.
 const MAX_BATCH_BYTES: usize = MAX_REQUEST_BYTES - (64 << 10);
@@ -51,12 +52,9 @@ async fn publish(
     // The reservation now covers the batch, until it is durable.
     drop(body.bytes);
     let _reservation = body.permit;
-    if headers.contains_key("idempotency-key") || request.key.or(request.delay).or(request.deliver_at).is_some() {
-        return Err(Problem::invalid("this broker does not support keys or delays"));
-    }
-    let put = PutRequest { queue, partition: request.partition, batch: request.messages.batch };
-    let TPutResult { partition_i_d, ids } = producer.put(context, put, None).await?.into();
-    Ok(Json(TPublishResult { partition_i_d, ids, handle: None, deliver_at_ms: None, ..Default::default() }.into()))
+    let options = request.options(&headers).inspect_err(rejected)?;
+    let put = PutRequest { queue, partition: request.partition, batch: request.messages.finish() };
+    Ok(Json(producer.publish(context, put, options, None).await?.into()))
 }
 
 #[derive(Default, ToSchema)]
@@ -95,6 +93,24 @@ impl PublishRequest {
         }
         Ok(request)
     }
+
+    fn options(&self, headers: &HeaderMap) -> Result<PublishOptions> {
+        if self.key.as_deref() == Some("") {
+            return Err(Problem::invalid("the key is empty"));
+        }
+        let mut options = PublishOptions::default();
+        options.key = self.key.clone().map(String::into_bytes);
+        options.idempotency_key = headers.get("idempotency-key").map(|key| match key.as_bytes() {
+            [b'"', key @ .., b'"'] | key => key.to_vec(),
+        });
+        // Between brokers, 0 means that the field is absent.
+        let delay = self.delay.as_deref().map(duration::parse).transpose().map_err(Problem::invalid)?;
+        options.delay_ms = delay.map(|delay| to_i64(delay.as_millis()).max(1));
+        let time = self.deliver_at.as_deref().map(parse::<jiff::Timestamp>).transpose()?;
+        options.deliver_at_ms =
+            time.map(|time| (time.as_millisecond() + i64::from(time.subsec_nanosecond() % 1_000_000 > 0)).max(1));
+        Ok(options)
+    }
 }
 
 impl<'de> Visitor<'de> for &mut PublishRequest {
@@ -124,6 +140,7 @@ impl<'de> Visitor<'de> for &mut PublishRequest {
 #[derive(Default)]
 struct BatchBuilder {
     batch: PutBatch,
+    capacity: usize,
     max_message_bytes: usize,
     /// The partitions that messages name.
     partitions: Vec<i16>,
@@ -135,7 +152,7 @@ impl BatchBuilder {
     fn new(json_bytes: usize, max_message_bytes: usize) -> Self {
         // Enough for the stored form of values from 100 bytes up.
         let capacity = json_bytes + json_bytes / 7;
-        Self { batch: PutBatch::with_capacity(0, capacity), max_message_bytes, ..Self::default() }
+        Self { batch: PutBatch::with_capacity(0, capacity), capacity, max_message_bytes, ..Self::default() }
     }
 
     fn push(&mut self, json: NewMessage<'_>) -> Result<(), Refusal> {
@@ -155,6 +172,11 @@ impl BatchBuilder {
             return Ok(());
         };
         Err(Refusal::new(error.code(), error))
+    }
+
+    /// The tail cache keeps the batch's buffer, so a mostly empty one is replaced by a copy.
+    fn finish(self) -> PutBatch {
+        if self.batch.byte_len() < self.capacity / 2 { self.batch.clone() } else { self.batch }
     }
 }
 
