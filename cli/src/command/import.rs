@@ -14,7 +14,7 @@ use indicatif::ProgressBar;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::input::{Mode, read_lines};
-use crate::output::{escaped, print_json, say};
+use crate::output::{escaped, print_json, say, warn};
 use crate::shell::Session;
 use crate::{progress, values};
 
@@ -50,6 +50,9 @@ impl Import {
         let result = importer.read(bar.wrap_read(source), self.from_line).await;
         bar.finish_and_clear();
         result?;
+        if importer.stored == 0 {
+            warn("the input has no messages");
+        }
         if self.connection.is_json() {
             return print_json(&serde_json::json!({"stored": importer.stored}));
         }
