@@ -9,6 +9,7 @@ mod cut_off;
 mod dead_letters;
 mod delayed;
 mod explain;
+mod http;
 mod idle;
 mod layout;
 mod lost_replies;

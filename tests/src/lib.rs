@@ -21,6 +21,7 @@ pub mod gateway;
 pub mod hand;
 pub mod hbase;
 mod healthy;
+pub mod http;
 pub mod letters;
 pub mod load;
 pub mod matrix;

@@ -1,0 +1,98 @@
+//! Who can use the HTTP port.
+
+use hqueue_tests::Broker;
+use hqueue_tests::http::Http;
+use hqueue_tests::security::{Security, reload};
+use serde_json::json;
+
+use super::{MESSAGES, ONE_MESSAGE, start};
+
+#[test]
+fn other_sites_get_only_the_monitoring_routes() {
+    let (broker, http) = start(1);
+    for (header, detail) in
+        [("Origin: https://other.example", "cross-origin"), ("Host: other.example", "Host"), ("Via: 1.1 p", "proxy")]
+    {
+        let http = http.header(header);
+        http.send("POST", MESSAGES, ONE_MESSAGE).problem(403, detail);
+        assert_eq!(["/", "/metrics", "/readyz"].map(|path| http.send("GET", path, "").status), [403, 200, 200]);
+    }
+    assert!(broker.scan("q", 0).is_empty());
+    for path in ["/", "/app.js", "/app.css"] {
+        let reply = http.send("GET", path, "");
+        assert!(
+            reply.status == 200 && reply.head.contains("default-src 'none'") && reply.head.contains("nosniff"),
+            "{}",
+            reply.head
+        );
+    }
+}
+
+#[test]
+fn the_api_can_be_disabled() {
+    let broker = Broker::with_flags(&["--http-api", "off"]);
+    let http = Http::new(&broker);
+    for path in ["/", "queues", "openapi.json"] {
+        http.send("GET", path, "").problem(404, "--http-api");
+    }
+    assert_eq!(http.send("GET", "/metrics", "").status, 200);
+}
+
+#[test]
+fn every_operation_needs_tls_and_a_token() {
+    let security = Security::init();
+    let broker = security.broker(&[]);
+    let anonymous = Http::with_tls(&broker, &security.path("ca.pem"));
+    let mut operations = 0;
+    for (path, methods) in anonymous.get("openapi.json")["paths"].as_object().unwrap() {
+        for method in methods.as_object().unwrap().keys() {
+            let reply = anonymous.send(&method.to_uppercase(), &path.replace(['{', '}'], ""), "");
+            assert!(reply.status == 401 && reply.head.contains("Bearer"), "{method} {path}: {reply:?}");
+            operations += 1;
+        }
+    }
+    assert!(operations > 30);
+    let statuses = |http: &Http| ["/healthz", "/readyz", "/", "/metrics", "queues"].map(|path| http.send("GET", path, "").status);
+    let admin = format!("Authorization: Bearer {}", security.token("admin"));
+    assert_eq!(statuses(&anonymous.header(&admin)), [200; 5]);
+    assert_eq!(statuses(&anonymous), [200, 200, 200, 401, 401]);
+    assert_eq!(statuses(&Http::new(&broker).header(&admin)), [200, 200, 403, 403, 403]);
+    let upgrading = security.broker(&["--allow-plaintext"]);
+    assert_eq!(statuses(&Http::new(&upgrading)), [200, 200, 403, 200, 403]);
+}
+
+#[test]
+fn a_token_has_its_grants_until_it_is_revoked() {
+    let security = Security::init();
+    let roles = [
+        ("viewer", "monitor:*", [403, 403, 403, 200, 200, 403]),
+        ("writer", "produce:q", [200, 403, 403, 403, 403, 403]),
+        ("reader", "consume:q", [403, 200, 200, 200, 403, 403]),
+        ("other", "admin:other", [403; 6]),
+    ];
+    roles.iter().for_each(|(name, grant, _)| drop(security.add(name, &[grant])));
+    let broker = security.broker(&[]);
+    let login = |name| {
+        Http::with_tls(&broker, &security.path("ca.pem")).header(&format!("Authorization: Bearer {}", security.token(name)))
+    };
+    login("admin").post("queues", json!({"name": "q", "partitions": 1, "ttl_seconds": 60}));
+    login("admin").post("queues/q/subscribers", json!({"name": "s"}));
+    let requests = [
+        ("POST", MESSAGES, ONE_MESSAGE),
+        ("GET", MESSAGES, ""),
+        ("GET", "queues/q/subscribers/s/dead-letters", ""),
+        ("GET", "queues/q/subscribers/s", ""),
+        ("GET", "/metrics", ""),
+        ("POST", "queues/q/truncate", ""),
+    ];
+    for (name, grant, expected) in roles {
+        let http = login(name);
+        assert_eq!(http.get("session")["grants"], json!([grant]));
+        assert_eq!(requests.map(|(method, path, body)| http.send(method, path, body).status), expected, "{grant}");
+    }
+    let other = login("other");
+    assert_eq!(other.get("overview")["queues"], json!([]));
+    security.auth("remove", &["other"]).text();
+    reload(&broker);
+    other.send("GET", "session", "").problem(401, "token");
+}

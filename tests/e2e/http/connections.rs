@@ -1,0 +1,42 @@
+//! Idle and waiting connections.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
+use hqueue_tests::Broker;
+
+use super::start;
+
+fn connect(broker: &Broker, request: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(("127.0.0.1", broker.http_port())).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(25))).unwrap();
+    stream.write_all(request.as_bytes()).unwrap();
+    stream
+}
+
+#[test]
+#[ignore = "slow"]
+fn idle_connections_make_room_and_unfinished_headers_time_out() {
+    let (broker, http) = start(1);
+    let mut idle: Vec<_> = (0..520).map(|_| connect(&broker, "")).collect();
+    assert_eq!(http.send("GET", "/healthz", "").status, 200);
+    idle[0].set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+    assert_eq!(idle[0].read(&mut [0]).unwrap(), 0);
+    drop(idle);
+    assert_eq!(connect(&broker, "GET /healthz HTTP/1.1\r\nHost: loc").read(&mut [0]).unwrap(), 0);
+}
+
+#[test]
+fn a_long_poll_ends_with_a_message_or_at_shutdown() {
+    let (mut broker, http) = start(2);
+    http.post("queues/q/subscribers", r#"{"name":"s"}"#);
+    let polls = [0, 1].map(|p| {
+        connect(&broker, &format!("GET /api/v1/queues/q/subscribers/s/messages?partition={p}&wait=30s HTTP/1.0\r\n\r\n"))
+    });
+    http.get("session");
+    broker.put("q", 0, &["awaited"]);
+    assert!(std::io::read_to_string(&polls[0]).unwrap().contains("awaited"));
+    broker.stop();
+    assert!(std::io::read_to_string(&polls[1]).unwrap().contains("the broker is stopping"));
+}

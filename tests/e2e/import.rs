@@ -1,0 +1,54 @@
+//! `hqueue import`
+
+use hqueue_tests::{Broker, Message};
+use serde_json::{Value, json};
+
+fn line(partition: i16, value: &str) -> String {
+    format!("{}\n", json!({"partition": partition, "topic": "t", "value": value}))
+}
+
+#[test]
+fn a_scan_is_imported_unchanged_except_for_its_ids() {
+    let broker = Broker::start();
+    broker.create("q", 2);
+    broker.create("copy", 2);
+    broker
+        .run_with(&["put", "q", "--topic", "b", "--key", "k", "--header", "a=1", "--whole", "-"], &Vec::from_iter(0..=255))
+        .text();
+    broker.put("q", 0, &["Zoë\r\n", ""]);
+    broker.put("q", 1, &(0..3000).map(|n| format!("{n:01000}")).collect::<Vec<_>>());
+    let scan = |queue| broker.run(&["scan", queue, "--format", "json"]);
+    let imported = broker.run_with(&["import", "copy", "-", "--format", "json"], scan("q").text().as_bytes());
+    assert_eq!(imported.json(), json!({"stored": 3003}));
+    let [mut original, mut copy] = ["q", "copy"].map(|queue| scan(queue).json_lines());
+    original.iter_mut().chain(&mut copy).for_each(|message| message["id"] = Value::Null);
+    assert!(original == copy);
+}
+
+#[test]
+fn an_import_stops_exactly_at_a_bad_line_and_resumes() {
+    let broker = Broker::with_flags(&["--max-message-bytes", "10"]);
+    let cases = [
+        ("{\"topic\":\"t\",\"val\n".to_owned(), "column"),
+        ("0\t5:6\tt\ttext\n".to_owned(), "scan --format json"),
+        (line(1, "v"), "no partition 1"),
+        (line(0, "more than ten bytes"), "max_message_bytes"),
+    ];
+    for (n, (bad, reason)) in cases.into_iter().enumerate() {
+        let queue = &format!("q{n}");
+        broker.create(queue, 1);
+        let input = [line(0, "a"), "\n".to_owned(), line(0, "b"), line(0, "c"), bad, line(0, "d")].concat();
+        broker.run_with(&["import", queue, "-"], input.as_bytes()).refused(1, &["line 5:", reason, "3 messages stored"]);
+        broker.run_with(&["import", queue, "-", "--from-line", "6"], input.as_bytes()).text();
+        assert_eq!(broker.scan(queue, 0).iter().map(Message::text).collect::<Vec<_>>(), ["a", "b", "c", "d"]);
+    }
+}
+
+#[test]
+fn a_file_saved_by_powershell_is_read_and_keys_choose_missing_partitions() {
+    let broker = Broker::start();
+    broker.create("q", 32);
+    let text = format!("\u{feff}{}\r\n\r\n", json!({"topic": "t", "value": "Zoë", "headers": {"hq-key": "customer-42"}}));
+    broker.run_with(&["import", "q", "-"], &text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).text();
+    assert_eq!(broker.scan("q", 30)[0].text(), "Zoë");
+}
