@@ -1,9 +1,11 @@
 //! Idempotent puts and retrying producers across brokers.
 
 use hqueue_protocol::generated::{THQueueServiceSyncClient, TPublishRequest};
+use hqueue_tests::cluster::SESSION;
 use hqueue_tests::message::to_put;
 use hqueue_tests::streaming::{self, StreamingPut};
-use hqueue_tests::{Cluster, Dialect, PATIENCE, wait};
+use hqueue_tests::zookeeper::{Proxy, Way};
+use hqueue_tests::{Broker, Cluster, Dialect, Meeting, PATIENCE, Setup, wait};
 
 fn cluster() -> Cluster {
     let cluster = Cluster::start(2);
@@ -79,4 +81,22 @@ fn a_put_to_any_partition_avoids_a_dead_owner() {
     for _ in 0..8 {
         cluster.brokers[0].run_with(&["put", "q", "--topic", "t", "--retry-for", "1s", "-"], b"v\n").text();
     }
+}
+
+#[test]
+fn puts_are_forwarded_to_an_owner_that_the_producer_cannot_reach() {
+    let (mut cluster, mut proxy) = (Cluster::start(1), None);
+    let meeting = Some(Meeting { zookeeper: cluster.zookeeper().to_owned(), session_timeout: SESSION.to_owned() });
+    let advertise = |port| proxy.insert(Proxy::to(([127, 0, 0, 1], port).into())).address().to_string();
+    cluster.brokers.push(Broker::advertising(Setup { meeting, ..Setup::default() }, advertise));
+    cluster.wait_until_complete();
+    let (gateway, proxy) = (&cluster.brokers[0], proxy.unwrap());
+    gateway.create("q", 2);
+    (0..2).for_each(|partition| drop(gateway.put("q", partition, &["connects the brokers"])));
+    proxy.set(Way::Closing);
+    let (before, puts) = (proxy.accepted(), streaming::of_every_kind(&gateway.url()));
+    wait("a producer tries the owner", PATIENCE, || proxy.accepted() > before);
+    puts.iter().for_each(StreamingPut::wait_for_progress);
+    proxy.set(Way::Open);
+    StreamingPut::verify_all(puts, gateway, 2);
 }

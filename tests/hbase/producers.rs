@@ -86,8 +86,8 @@ async fn a_partly_written_batch_is_rolled_back_with_its_successors() {
 async fn a_batch_that_hbase_rejects_in_part_leaves_nothing_and_is_not_overtaken() {
     let options = options();
     let (store, first) = queue(options.clone(), 1).await;
-    // The second row exceeds HBase's cell limit of 10 MiB.
-    let rejected = first.store.append_tagged(0, batch("t", &["a", &"x".repeat(11 << 20)]), Tag::producer(1, 1, false)).unwrap();
+    // The second row exceeds HBase's cell limit, which is 20 MiB in tests.
+    let rejected = first.store.append_tagged(0, batch("t", &["a", &"x".repeat(21 << 20)]), Tag::producer(1, 1, false)).unwrap();
     assert!(join_all([rejected, put(&first, Tag::producer(1, 2, true))]).await.iter().all(Result::is_err));
     let ids = put(&first, Tag::producer(1, 2, false)).await.unwrap().unwrap();
     std::mem::forget(store);
