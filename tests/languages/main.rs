@@ -11,6 +11,7 @@ mod manners;
 mod readme;
 mod speed;
 mod table;
+mod webhook_python;
 
 /// The checks of each language, ignored where it says why.
 macro_rules! languages {
