@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue_metadata::{FullPolicy, QueueRecord};
+use hqueue_protocol::duration;
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::{duration, size};
 use hqueue_storage::store::StoreError;
 
 use crate::api::CONCURRENT_REQUESTS;
@@ -36,7 +36,7 @@ pub(super) fn of_settings(old: &QueueRecord, new: &QueueRecord, is_cluster: bool
             _ => "are rejected",
         };
         if old.max_bytes.is_none_or(|old| limit < old) || (old.when_full, old.keep_unread) != (new.when_full, new.keep_unread) {
-            sentences.push(format!("Above {}, puts {effect}.", size::format(limit.unsigned_abs())));
+            sentences.push(format!("Above {limit} bytes, puts {effect}."));
         }
         if grows && is_cluster {
             sentences.push(format!("A broker's share of the size limit can shrink. Above its share, puts {effect}."));
@@ -65,7 +65,7 @@ pub(super) async fn of_messages(queue: &Queue, new: &QueueRecord, place: &str) -
         sentences.push(format!("Messages of {name}{place} that expire immediately: about {expiring}."));
     }
     if share.is_some_and(|share| u128::from(bytes) > share) {
-        sentences.push(format!("Queue {name} holds {}{place}, which is already over the limit.", size::format(bytes)));
+        sentences.push(format!("Queue {name} holds {bytes} bytes{place}, which is already over the limit."));
     }
     Ok(sentences)
 }
