@@ -1,7 +1,11 @@
 //! `alter` on a cluster with local logs.
 
+use std::thread;
+
+use hqueue_protocol::generated::{THQueueServiceSyncClient, TPublishRequest};
 use hqueue_tests::alter::{expire_and_extend, grow_under_load, stored};
-use hqueue_tests::{Cluster, Consumer, Follower, PATIENCE, wait};
+use hqueue_tests::message::to_put;
+use hqueue_tests::{Cluster, Consumer, Follower, PATIENCE, run, wait};
 
 #[test]
 fn added_partitions_are_spread_under_load() {
@@ -63,4 +67,35 @@ fn a_subscriber_in_zookeeper_registers_in_added_partitions() {
         broker.put("q", partition, &["first"]);
         assert_eq!(subscriber.json()["partition"], partition);
     }
+}
+
+/// A key selects a new partition as soon as one broker knows of it, before it has an owner.
+#[test]
+fn no_keyed_put_fails_while_partitions_are_added() {
+    let cluster = Cluster::start(3);
+    let admin = &cluster.brokers[0];
+    admin.create("q", 1);
+    let mut gateways: Vec<_> = cluster.brokers.iter().map(|broker| broker.gateway()).collect();
+    let commands = ["2", "4", "8", "16", "32", "64"].map(|count| admin.words(&["alter", "q", "--partitions", count, "--yes"]));
+    let growth = thread::spawn(move || commands.iter().for_each(|words| _ = run(words, b"").text()));
+    let mut count = 0_usize;
+    while !growth.is_finished() {
+        let key = count.to_string().into_bytes();
+        let request = TPublishRequest {
+            messages: Some(vec![to_put("t", "v")]),
+            partition_i_d: None,
+            key: Some(key.clone()),
+            idempotency_key: count.is_multiple_of(2).then_some(key),
+            deliver_at_ms: None,
+            delay_ms: None,
+            producer_i_d: None,
+            sequence_number: None,
+            pipelined: None,
+            lookup_only: None,
+        };
+        gateways[count % 3].publish("q".into(), request).unwrap();
+        count += 1;
+    }
+    growth.join().unwrap();
+    assert_eq!(cluster.scan_all("q", 64).len(), count);
 }

@@ -64,8 +64,9 @@ fn it_names_the_consequences_and_changes_nothing_unconfirmed() {
         broker.run(&["alter", "q"].into_iter().chain(flags.split(' ')).collect::<Vec<_>>()).refused(code, &[words]);
     }
     assert_eq!((describe(), stored(&broker, 1).len()), (before, 3));
-    broker.run(&["shell", "-e", "alter 'q', {TTL => '7d', 'partitions' => 3}"]).text();
+    broker.run(&["shell", "-e", "alter 'q', {TTL => '7d', 'partitions' => 3, 'dedup-window' => '5m'}"]).text();
     assert_eq!(describe()["ttl_seconds"], 604_800);
+    assert_eq!(describe()["dedup_window_ms"], 300_000);
 }
 
 #[test]
