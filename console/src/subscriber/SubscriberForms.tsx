@@ -7,7 +7,7 @@ import { navigate } from "../lib/router";
 import { withLocalZone } from "../lib/units";
 import { Field } from "../ui/Field";
 import { FormDialog } from "../ui/FormDialog";
-import { OptionFields } from "./options";
+import { OptionFields, optionsOf } from "./options";
 import { POSITION_HINT } from "./Seek";
 
 interface Props {
@@ -62,7 +62,8 @@ export function AddSubscriber({ queue }: { queue: string }) {
 }
 
 export function EditSubscriber({ queue, subscriber }: Props) {
-  const { name, options } = subscriber;
+  const { name } = subscriber;
+  const options = optionsOf(subscriber);
   const submit = async (values: FormValues) => {
     const ifEdited = (list: "addresses" | "topics") =>
       values.raw(list) === subscriber[list].join("\n") ? undefined : values.lines(list);

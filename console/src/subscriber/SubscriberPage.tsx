@@ -14,7 +14,7 @@ import { DeadLetters } from "./DeadLetters";
 import { Checkpoints, Delivery } from "./Delivery";
 import { ADVICE, isFailing, lagText, oldestText } from "./diagnosis";
 import { useDeliveryHistory } from "./history";
-import { OptionList } from "./options";
+import { OptionList, optionsOf } from "./options";
 import { Seek } from "./Seek";
 import { DeleteSubscriber, EditSubscriber } from "./SubscriberForms";
 
@@ -52,7 +52,7 @@ function Content({ queue, subscriber, tab }: Props & { tab?: string }) {
     { id: "delivery", label: "Delivery", content: <Delivery subscriber={subscriber} samples={samples} /> },
     { id: "dead-letters", label: "Dead letters", count: dead_letters, content: letters },
     { id: "checkpoints", label: "Checkpoints", content: <Checkpoints queue={queue} rows={subscriber.checkpoints} /> },
-    { id: "options", label: "Options", content: <OptionList options={subscriber.options} /> },
+    { id: "options", label: "Options", content: <OptionList options={optionsOf(subscriber)} /> },
   ];
   return (
     <>

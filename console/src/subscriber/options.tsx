@@ -1,3 +1,4 @@
+import type { Subscriber } from "../api/types";
 import { Field } from "../ui/Field";
 import { Table, type Column } from "../ui/Table";
 
@@ -28,6 +29,10 @@ const KNOWN: Record<string, { hint: string; choices?: string[] }> = {
 interface Props {
   options: Record<string, string>;
 }
+
+/** The broker omits `webhook-format` while it has its default value. */
+export const optionsOf = ({ addresses, options }: Subscriber) =>
+  addresses.some((address) => /^https?:/.test(address)) ? { "webhook-format": "raw", ...options } : options;
 
 const namesOf = (options: Props["options"]) => Object.keys({ ...KNOWN, ...options }).filter((name) => name in options);
 
