@@ -1,0 +1,77 @@
+import assert from "node:assert/strict";
+import { consoleTest } from "./support/browser.mjs";
+import { numbered } from "./support/ui.mjs";
+import { FAST_RETRIES, startWebhook } from "./support/webhook.mjs";
+
+consoleTest("an incident is noticed, diagnosed and resolved", async ({ t, broker, ui }) => {
+  const webhook = await startWebhook(t, () => true);
+  const orders = numbered("order-", 40);
+  await broker.createQueue("orders");
+  await broker.subscribe("orders", "billing", {
+    addresses: [webhook.url],
+    options: { ...FAST_RETRIES, "max-dead-in-a-row": "3" },
+  });
+  await ui.open("/");
+  await ui.sees("No problems.");
+
+  await broker.publish("orders", orders);
+  await ui.follow(/failing orders \/ billing .*\b500\b.* 37 behind/);
+  await ui.seesState("failing");
+  await ui.seesStat("Lag", "37");
+  await ui.sees(/\b500\b/);
+
+  await ui.follow("Dead letters 3");
+  await ui.button("Details").first().click();
+  await ui.seesValue("order-00");
+  await ui.follow("Explain delivery");
+  await ui.sees("Attempt 2");
+  await ui.follow("Open dead letters");
+  await ui.click("Redrive all");
+  await ui.attempt("Redrive", {}, "Stopped after 0 dead letters");
+
+  webhook.fails = () => false;
+  await ui.seesStat("Lag", "0");
+  await ui.submit("Redrive");
+  await ui.sees("billing accepted 3 dead letters.");
+  await ui.sees("No dead letters");
+  assert.deepEqual(webhook.accepted, [...orders.slice(3), ...orders.slice(0, 3)]);
+  await ui.open("/");
+  await ui.sees("No problems.");
+});
+
+consoleTest("only the chosen dead letters are redriven or dropped", async ({ t, broker, page, ui }) => {
+  const webhook = await startWebhook(t, () => true);
+  await broker.createQueue("q");
+  await broker.subscribe("q", "s", { addresses: [webhook.url], options: FAST_RETRIES });
+  const { ids } = await broker.publish("q", numbered("m", 6));
+  const checkbox = (i) => page.getByLabel(`Select ${ids[i]}`, { exact: true });
+  await ui.open("/queues/q/subscribers/s/dead-letters");
+  await ui.seesStat("Dead letters", "6");
+  webhook.fails = () => false;
+
+  await ui.click("Redrive", page.getByRole("row").filter({ has: checkbox(1) }));
+  await ui.submit("Redrive");
+  await checkbox(2).check();
+  await checkbox(4).check();
+  await ui.click("Redrive 2 selected");
+  await ui.submit("Redrive");
+  await checkbox(0).check();
+  await ui.click("Drop 1 selected");
+  await ui.submit("Drop");
+  const { dead_letters } = await broker.get("/queues/q/subscribers/s/dead-letters");
+  assert.deepEqual(
+    dead_letters.map(({ value }) => value),
+    ["m03", "m05"],
+  );
+
+  // Dead letters outlive their subscriber.
+  await ui.click("Delete");
+  await ui.submit("Delete", { "Type s to confirm": "s" });
+  await ui.open("/");
+  await ui.follow("2 messages could not be delivered");
+  await ui.seesState("deleted");
+  await ui.click("Drop all");
+  await ui.submit("Drop", { "Type s to confirm": "s" });
+  await ui.sees("Dropped 2 dead letters.");
+  assert.deepEqual(webhook.accepted, ["m01", "m02", "m04"]);
+});

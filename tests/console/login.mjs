@@ -1,0 +1,69 @@
+import assert from "node:assert/strict";
+import { consoleTest } from "./support/browser.mjs";
+
+const SECURED = { principals: { viewer: "monitor:orders", shop: "produce:orders" } };
+
+async function signIn({ page, ui }, token) {
+  await ui.fill({ Token: token }, page);
+  await ui.click("Sign in");
+}
+
+consoleTest(
+  "a read-only login sees state, but no payloads and no actions",
+  async ({ broker, page, ui }) => {
+    await broker.createQueue("orders");
+    await broker.createQueue("payroll");
+    await broker.subscribe("orders", "billing");
+    await broker.post("/queues/orders/subscribers/billing/pause");
+    const { ids } = await broker.publish("orders", ["confidential"]);
+    await broker.publish("orders", ["confidential"], { delay: "1h" });
+
+    await ui.open("/queues/orders/subscribers/billing");
+    await signIn({ page, ui }, "mistyped");
+    await ui.sees("This token is not valid.");
+    await signIn({ page, ui }, broker.tokens.viewer);
+    await ui.seesTitle("billing");
+    await page.reload();
+    await ui.sees("viewer (read-only)");
+    await ui.seesStat("Lag", "1");
+
+    for (const [path, text] of [
+      ["/queues/orders/subscribers/billing/dead-letters", "Message content is hidden"],
+      ["/queues/orders/settings", "Size limit"],
+      ["/queues/orders/messages", "Message content is hidden"],
+      ["/queues/orders/delayed", "Due in"],
+      ["/queues/orders/subscribers", "billing"],
+      [`/queues/orders/partitions/0/messages/${ids[0]}`, "Delivery to billing"],
+      ["/queues/payroll", "Not permitted"],
+      ["/", "Needs attention"],
+    ]) {
+      await ui.open(path);
+      await ui.sees(text);
+      assert.deepEqual(await page.locator("main button:not(th button)").allTextContents(), [], path);
+      assert.doesNotMatch(await page.content(), /confidential/);
+    }
+    await ui.seesNames(["orders"]);
+
+    broker.revoke("viewer");
+    await ui.sees("Your token is no longer valid.");
+  },
+  SECURED,
+);
+
+consoleTest(
+  "a producer's login can publish, and signing out forgets the token",
+  async ({ broker, page, ui }) => {
+    await broker.createQueue("orders");
+    await ui.open("/");
+    await signIn({ page, ui }, broker.tokens.shop);
+    await ui.follow("orders");
+    await ui.click("Publish message");
+    await ui.submit("Publish", { Topic: "t", Value: "hello" });
+    await ui.click("Sign out");
+    await page.reload();
+    await signIn({ page, ui }, broker.tokens.admin);
+    await ui.follow("Messages");
+    await ui.seesMessages(["hello"]);
+  },
+  SECURED,
+);

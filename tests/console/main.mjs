@@ -1,0 +1,15 @@
+// One process, so that the tests share a browser. Each has its own broker.
+import { after, before, describe } from "node:test";
+import { closeBrowser, launchBrowser } from "./support/browser.mjs";
+
+describe("console", async () => {
+  before(launchBrowser);
+  after(closeBrowser);
+  await import("./incident.mjs");
+  await import("./login.mjs");
+  await import("./markup.mjs");
+  await import("./messages.mjs");
+  await import("./navigation.mjs");
+  await import("./queues.mjs");
+  await import("./subscribers.mjs");
+});

@@ -1,0 +1,65 @@
+import assert from "node:assert/strict";
+import { consoleTest } from "./support/browser.mjs";
+import { numbered } from "./support/ui.mjs";
+import { eventually } from "./support/wait.mjs";
+import { startWebhook } from "./support/webhook.mjs";
+
+consoleTest("a subscriber is added, edited and deleted", async ({ t, broker, ui }) => {
+  const [first, second] = [await startWebhook(t), await startWebhook(t)];
+  await broker.createQueue("q");
+  await broker.publish("q", ["one"]);
+  await ui.open("/queues/q");
+  await ui.click("Add subscriber");
+  await ui.submit("Add", {
+    Name: "mailer",
+    Endpoints: first.url,
+    Topics: "t",
+    "Start from": "earliest",
+    "Webhook secret": `whsec_${btoa("s".repeat(32))}`,
+  });
+  await ui.seesStat("Delivered", "1");
+
+  const before = await broker.get("/queues/q/subscribers/mailer");
+  await ui.click("Edit");
+  await ui.attempt(
+    "Save",
+    { Endpoints: second.url, Topics: "t\nu", "on-poison": "block", "call-timeout": "never" },
+    "call-timeout",
+  );
+  await ui.submit("Save", { "call-timeout": "45s" });
+  const after = await broker.get("/queues/q/subscribers/mailer");
+  assert.deepEqual(after.options, { ...before.options, "on-poison": "block", "call-timeout": "45s" });
+  await broker.publish("q", ["two"], { topic: "u" });
+  await eventually(() => assert.deepEqual([first.accepted, second.accepted], [["one"], ["two"]]));
+  assert.match(second.lastHeaders["webhook-signature"], /^v1,/);
+  await ui.follow("Options");
+  await ui.sees("45s", ui.row("call-timeout"));
+  await ui.click("Edit");
+  await ui.submit("Save", { "webhook-format": "json" });
+  await ui.sees(/^json$/, ui.row("webhook-format"));
+
+  await ui.click("Delete");
+  await ui.submit("Delete", { "Type mailer to confirm": "mailer" });
+  await ui.sees("No subscribers");
+});
+
+consoleTest("a seek does what its preview says", async ({ t, broker, ui }) => {
+  const webhook = await startWebhook(t);
+  await broker.createQueue("q");
+  await broker.subscribe("q", "s", { addresses: [webhook.url] });
+  await broker.publish("q", numbered("old", 3));
+  await ui.open("/queues/q/subscribers/s");
+  await ui.seesStat("Delivered", "3");
+  await ui.click("Pause");
+  await ui.seesState("paused");
+  const { ids } = await broker.publish("q", numbered("new", 5));
+
+  await ui.click("Seek");
+  await ui.attempt("Preview", { Position: "earliest" }, "replays 3 messages and skips 0 messages");
+  await ui.attempt("Preview", { Position: ids[4], Partitions: "0" }, "replays 0 messages and skips 4 messages");
+  await ui.submit("Seek");
+  await ui.seesStat("Lag", "1");
+  await ui.click("Resume");
+  await ui.seesStat("Lag", "0");
+  assert.deepEqual(webhook.accepted, [...numbered("old", 3), "new04"]);
+});

@@ -1,0 +1,53 @@
+import assert from "node:assert/strict";
+import { eventually } from "./wait.mjs";
+
+/** Finds things by role and label, as a user does. Every check waits for its condition. */
+export class Ui {
+  #page;
+
+  constructor(page) {
+    this.#page = page;
+    this.dialog = page.getByRole("dialog");
+  }
+
+  open = (path) => this.#page.goto(`/#${path}`);
+  button = (name, scope = this.#page) => scope.getByRole("button", { name, exact: true });
+  click = (name, scope) => this.button(name, scope).click();
+  follow = (name) => this.#page.getByRole("main").getByRole("link", { name }).click();
+  row = (hasText) => this.#page.getByRole("row").filter({ hasText });
+  sees = (text, scope = this.#page) => scope.getByText(text).first().waitFor();
+  seesTitle = (name) => this.#page.getByRole("heading", { level: 1, name }).waitFor();
+  seesState = (state) => this.#seesAll(".page-header .badge", [state]);
+  seesStat = (label, value) => this.#seesAll(`.stat[aria-label="${label}"] strong`, [value]);
+  seesMessages = (values) => this.#seesAll("td.fill", values);
+  seesNames = (names) => this.#seesAll("td .name", names);
+  seesValue = (value) => this.#seesAll("pre", [value]);
+
+  async fill(fields, scope = this.dialog) {
+    for (const [label, value] of Object.entries(fields)) {
+      const field = scope.getByLabel(label, { exact: true });
+      if (await field.evaluate((element) => element.matches("select"))) await field.selectOption(value);
+      else await field.fill(value);
+    }
+  }
+
+  /** Submits the dialog, which must close. */
+  async submit(action, fields = {}) {
+    await this.fill(fields);
+    await this.click(action, this.dialog);
+    await this.dialog.waitFor({ state: "detached" });
+  }
+
+  /** Submits the dialog, which must stay open with an error or a preview. */
+  async attempt(action, fields, response) {
+    await this.fill(fields);
+    await this.click(action, this.dialog);
+    await this.sees(response, this.dialog.getByRole("alert"));
+  }
+
+  #seesAll(selector, texts) {
+    return eventually(async () => assert.deepEqual(await this.#page.locator(selector).allTextContents(), texts));
+  }
+}
+
+export const numbered = (prefix, length) => Array.from({ length }, (_, i) => prefix + String(i).padStart(2, "0"));
