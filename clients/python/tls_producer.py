@@ -2,6 +2,7 @@
 
 Reads HQUEUE_TLS_CA and HQUEUE_TOKEN from the environment.
 """
+import logging
 import os
 import ssl
 import sys
@@ -25,4 +26,5 @@ def main(address: str, queue: str, topic: str, *values: str) -> None:
 
 
 if __name__ == "__main__":
+    logging.basicConfig(level=logging.INFO)  # Thrift logs why a handshake failed, but leaves it out of the exception.
     main(*sys.argv[1:])

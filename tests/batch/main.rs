@@ -12,5 +12,6 @@ mod queues;
 mod ranges;
 mod refusals;
 mod spark;
+mod tls;
 mod trouble;
 mod word_count;

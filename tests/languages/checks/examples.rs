@@ -50,7 +50,7 @@ impl Printing {
     }
 
     #[track_caller]
-    fn line(&self) -> Vec<u8> {
+    pub(super) fn line(&self) -> Vec<u8> {
         self.lines.recv_timeout(PATIENCE).expect("the example prints another line")
     }
 

@@ -7,6 +7,7 @@ mod examples;
 mod gateway;
 mod messages;
 mod strangers;
+mod tls;
 
 pub(crate) use by_hand::by_hand;
 pub(crate) use connections::auto_connections;
