@@ -57,12 +57,11 @@ pub struct Policy {
     by_fingerprint: HashMap<Digest, Arc<Principal>>,
     by_certificate_name: Vec<(String, Arc<Principal>)>,
     brokers: Vec<CertificateMatch>,
-    revoked: Vec<Digest>,
 }
 
 impl Policy {
     pub(crate) fn new(file: PrincipalsFile) -> Self {
-        let mut policy = Self { brokers: file.brokers, revoked: file.revoked, ..Self::default() };
+        let mut policy = Self { brokers: file.brokers, ..Self::default() };
         for (name, record) in file.principals {
             let id = PrincipalId(Digest::of(name.0.as_bytes()).prefix());
             let principal = Arc::new(Principal { id, name: name.0, grants: record.grants });
@@ -89,20 +88,16 @@ impl Policy {
     /// The principal of a verified certificate. A fingerprint takes precedence over a name.
     pub fn by_certificate(&self, certificate: &Certificate) -> Option<&Arc<Principal>> {
         let by_name = || self.by_certificate_name.iter().find(|(name, _)| certificate.has_name(name)).map(|(_, found)| found);
-        self.by_fingerprint.get(&self.unrevoked(certificate)?).or_else(by_name)
+        self.by_fingerprint.get(&Digest::of(certificate.der())).or_else(by_name)
     }
 
     /// Whether a verified certificate identifies a broker.
     pub fn is_broker(&self, certificate: &Certificate) -> bool {
-        let Some(fingerprint) = self.unrevoked(certificate) else { return false };
+        let fingerprint = Digest::of(certificate.der());
         let matches = |broker: &CertificateMatch| match broker {
             CertificateMatch::Fingerprint(digest) => *digest == fingerprint,
             CertificateMatch::Name(name) => certificate.has_name(name),
         };
         if self.brokers.is_empty() { certificate.is_broker() } else { self.brokers.iter().any(matches) }
-    }
-
-    fn unrevoked(&self, certificate: &Certificate) -> Option<Digest> {
-        Some(Digest::of(certificate.der())).filter(|fingerprint| !self.revoked.contains(fingerprint))
     }
 }

@@ -18,9 +18,6 @@ pub(crate) struct PrincipalsFile {
     /// If not empty, these certificates are the brokers, whatever their organizational unit.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) brokers: Vec<CertificateMatch>,
-    /// Fingerprints of certificates that identify nobody.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(crate) revoked: Vec<Digest>,
     pub(crate) principals: BTreeMap<Name, PrincipalRecord>,
 }
 

@@ -143,7 +143,7 @@ impl Security {
         let problem = if !tls.thrift.trusts(state.identity.chain()) {
             "it must be signed by an authority in ca.pem and allow client authentication".to_owned()
         } else if !state.policy.is_broker(state.identity.certificate()) {
-            format!("it must match `brokers` in {PRINCIPALS} or, without that list, have OU={BROKER_UNIT}, and not be revoked")
+            format!("it must match `brokers` in {PRINCIPALS} or, without that list, have OU={BROKER_UNIT}")
         } else if !state.identity.certificate().is_valid_for(address) {
             format!("it is not valid for the advertised host {host}; set --advertise, or issue it with --host {host}")
         } else {

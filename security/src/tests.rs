@@ -125,8 +125,10 @@ fn a_certificate_identifies_only_what_the_file_says() {
     assert!(policy().is_broker(&broker) && !policy().is_broker(&other) && policy().by_certificate(&other).is_none());
     edit(dir.path(), |text| format!("brokers = ['admin']\n{text}certificates = ['admin']"));
     assert!(!policy().is_broker(&broker) && policy().is_broker(&other) && policy().by_certificate(&other).is_some());
-    edit(dir.path(), |text| format!("revoked = ['{}']\n{text}", String::from(Digest::of(other.der())).to_uppercase()));
-    assert!(!policy().is_broker(&other) && policy().by_certificate(&other).is_none());
+    let fingerprint = String::from(Digest::of(broker.der())).to_uppercase();
+    edit(dir.path(), |text| text.replace("'admin'", &format!("'{fingerprint}'")));
+    let same_name = issue(dir.path(), "b2", Broker).0;
+    assert!(policy().is_broker(&broker) && !policy().is_broker(&same_name) && policy().by_certificate(&other).is_none());
 }
 
 #[test]
