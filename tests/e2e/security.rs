@@ -79,6 +79,7 @@ fn a_reload_reaches_open_connections() {
     assert_eq!(puts(), [None, UNAUTHENTICATED]);
     reload(&broker);
     assert_eq!(puts(), [None, None]);
+    by_certificate.put("orders", 0, &"large".repeat(10_000)).unwrap();
 
     for file in ["principals.toml", "broker.key", "broker.pem", "ca.pem"].map(|name| security.path(name)) {
         let good = fs::read(&file).unwrap();
@@ -221,4 +222,16 @@ fn a_revoked_consumer_loses_its_registration() {
     security.auth("remove", &["mail"]).text();
     reload(&broker);
     wait("the registration expires", PATIENCE, || !has_endpoint());
+}
+
+#[test]
+fn a_revoked_connection_is_closed_even_if_its_calls_are_malformed() {
+    let (security, broker) = start();
+    let shop = security.client(&broker, "shop");
+    shop.put("orders", 0, "v").unwrap();
+    security.auth("remove", &["shop"]).text();
+    reload(&broker);
+    wait("the client has to authenticate again", PATIENCE, || {
+        shop.call_encoded("authenticate", vec![0]).unwrap_err().code() == UNAUTHENTICATED
+    });
 }

@@ -10,7 +10,7 @@ use super::{ThriftGateway, codec, is, split_origin};
 use crate::api::Caller;
 use crate::routing::Origin;
 
-/// A connection is closed after this many calls without valid credentials.
+/// A connection is closed after this many consecutive calls without valid credentials.
 const MAX_FAILURES: u32 = 3;
 
 #[derive(Debug)]
@@ -52,11 +52,15 @@ impl Service for Connection {
     }
 
     fn call(&self, call: Call) -> ReplyFuture {
+        if self.client.is_authenticated() {
+            // A reload may have added its certificate.
+            self.session.set_authenticated();
+            self.failures.store(0, Ordering::Relaxed);
+        } else if self.failures.fetch_add(1, Ordering::Relaxed) + 1 >= MAX_FAILURES {
+            self.session.close();
+        }
         if is::<rpc::Authenticate>(&call.method) {
             return self.authenticate(&call);
-        }
-        if !self.client.is_authenticated() && self.failures.fetch_add(1, Ordering::Relaxed) + 1 >= MAX_FAILURES {
-            self.session.close();
         }
         match split_origin(&call.method) {
             (Origin::Client, method) => self.gateway.dispatch(&self.client, method, &call),

@@ -8,6 +8,7 @@ use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::server::Session;
 use hqueue_protocol::tls::TlsAcceptor;
 use hqueue_security::{Action, Digest, PrincipalId, Security};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
 use super::audit::{Audit, AuditCounters};
@@ -20,6 +21,8 @@ use crate::refusal::Refusal;
 /// The delay of a rejection, once its address has failed too often. A valid token is never delayed, so one misconfigured client
 /// cannot lock out others behind the same address.
 const FAILURE_DELAY: Duration = Duration::from_secs(1);
+/// A delayed rejection occupies a connection, so only this many wait at a time.
+static DELAY_SLOTS: Semaphore = Semaphore::const_new(64);
 
 /// The default allows everything, as a broker without `--security` does.
 #[derive(Debug, Default)]
@@ -81,7 +84,10 @@ impl AccessControl {
     pub async fn authenticate(&self, caller: &Caller, token: &str) -> Result<(), Refusal> {
         caller.present(Credential::Token(Digest::of_token(token)));
         let result = caller.authorize("authenticate", Rule::Authenticated).map(drop);
-        if result.is_err() && !self.failures.admit(caller.peer().ip(), Instant::now()) {
+        if result.is_err()
+            && !self.failures.admit(caller.peer().ip(), Instant::now())
+            && let Ok(_slot) = DELAY_SLOTS.try_acquire()
+        {
             sleep(FAILURE_DELAY).await;
         }
         result
