@@ -70,3 +70,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Broker {{ $labels.instance }} is dropping log lines
+      - alert: HQueueCertificateExpiring
+        expr: hqueue_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: A certificate in {{ $labels.file }} on broker {{ $labels.instance }} expires within 14 days
+      - alert: HQueueSecurityReloadFailed
+        expr: hqueue_security_reload_failed == 1
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.instance }} failed to reload its security directory and still uses the old settings
