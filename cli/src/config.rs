@@ -54,6 +54,10 @@ fn load(path: &Path, program: &Command, command: &Command, given: &ArgMatches) -
     };
     let settings: BTreeMap<Spanned<String>, Value> = toml::from_str(&text)
         .map_err(|error| error_at(error.span().map_or(0, |span| span.start), &format!("invalid TOML: {}", error.message())))?;
+    // A truncated file must not start a broker without its data directory and security settings.
+    if text.trim().is_empty() {
+        return Err(Failure::usage(format!("{} is empty; omit --config to use the defaults", path.display())));
+    }
     let directory = path.parent().unwrap_or(path);
     let (mut flags, mut seen) = (Vec::new(), BTreeSet::new());
     for (key, value) in &settings {
@@ -195,6 +199,7 @@ mod tests {
     fn errors_name_the_line_and_the_cause() {
         for (file, expected) in [
             ("\nlisen = 'a'", "line 2: unknown key \"lisen\"; the keys are data, listen"),
+            ("\n", "is empty; omit --config"),
             ("config = 'other.toml'", "unknown key"),
             ("zookeeper = 'zk:1'", "is an option of `hqueue broker`"),
             ("[broker]\ndata = 'a'", "top level"),

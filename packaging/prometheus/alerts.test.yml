@@ -29,6 +29,14 @@ tests:
         values: 5700x60
       - series: hqueue_log_lines_dropped_total{instance="b"}
         values: 5x35 6x25
+      - series: hqueue_delayed_overdue_seconds{instance="b",queue="q"}
+        values: 1x30 120x30
+      - series: hqueue_certificate_expiry_timestamp_seconds{instance="b",file="broker.pem"}
+        values: 1211700x60
+      - series: hqueue_security_reload_failed{instance="b"}
+        values: 0x30 1x30
+      - series: hqueue_unauthenticated_requests_total{instance="b"}
+        values: 0+1x30 90+60x30
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 30m
@@ -48,3 +56,7 @@ tests:
           - {labels: '{alertname="HQueueMessagesDeadLettered"}', value: 1}
           - {labels: '{alertname="HQueueDeadLettersExpiring"}', value: 1}
           - {labels: '{alertname="HQueueLogLinesDropped"}', value: 1}
+          - {labels: '{alertname="HQueueDelayedMessagesStuck"}', value: 1}
+          - {labels: '{alertname="HQueueCertificateExpiring"}', value: 1}
+          - {labels: '{alertname="HQueueSecurityReloadFailed"}', value: 1}
+          - {labels: '{alertname="HQueueAuthenticationFailing"}', value: 1}

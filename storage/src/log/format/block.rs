@@ -54,6 +54,9 @@ pub(in crate::log) const NO_PARTITION: i16 = -1;
 
 const TOPICS_NOTED: u8 = 1;
 
+/// No real log counts this far. A header above it is damaged, and continuing from it could overflow.
+const MAX_COUNTER: u64 = u64::MAX / 2;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::log) enum Kind {
     Messages,
@@ -251,7 +254,7 @@ fn decode_all(all: &[u8], crc_fits: impl FnOnce(u32, &[u8]) -> bool) -> Option<D
         topics: if flags & TOPICS_NOTED == 0 { TopicTable::Many } else { decode_topics(&mut taker)? },
         receipts: taker.0.to_vec(),
     };
-    Some(Decoded::Block(header))
+    (header.group.max(header.number).max(header.bytes_before) <= MAX_COUNTER).then_some(Decoded::Block(header))
 }
 
 /// Bytes of the header of a block with these topics and no receipts.
@@ -311,8 +314,8 @@ mod tests {
 
     fn headers() -> impl Strategy<Value = BlockHeader> {
         let kind = prop_oneof![Just(Kind::Messages), Just(Kind::Control)];
-        let lens = (any::<u32>(), any::<u32>(), any::<u32>(), any::<u64>());
-        let run = (any::<i16>(), any::<u32>(), any::<u64>(), any::<u64>());
+        let lens = (any::<u32>(), any::<u32>(), any::<u32>(), 0..=MAX_COUNTER);
+        let run = (any::<i16>(), any::<u32>(), 0..=MAX_COUNTER, 0..=MAX_COUNTER);
         let ids = (any::<i64>(), any::<i16>(), any::<i64>(), any::<i16>(), any::<i64>());
         (kind, lens, run, ids, topic_tables(), any::<Vec<u8>>()).prop_map(|(kind, lens, run, ids, topics, receipts)| {
             BlockHeader {

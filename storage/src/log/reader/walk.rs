@@ -348,6 +348,8 @@ impl<'a> Walk<'a> {
         if let Some(count) = header.count_from(from) {
             return Ok(count);
         }
-        Ok(self.body(header, at)?.map_or(header.count.into(), |part| count_matching(&[part], from, &[])))
+        // Callers subtract the result from the header's running number, so the header wins if the body disagrees.
+        let all = u64::from(header.count);
+        Ok(self.body(header, at)?.map_or(all, |part| count_matching(&[part], from, &[]).min(all)))
     }
 }

@@ -4,6 +4,7 @@ mod behind;
 mod dedup;
 mod delayed;
 mod faults;
+mod inconsistent_headers;
 mod index;
 mod missing_data;
 mod quarantine;
