@@ -24,7 +24,7 @@ use crate::subscriber::{HQueueSubscriber, Subscription};
 
 const PARTITIONS_MAX_AGE: Duration = Duration::from_secs(1);
 
-/// A handle of a queue. Cloning is cheap.
+/// A handle to a queue. Cloning is cheap.
 #[derive(Clone, Debug)]
 pub struct Queue {
     hqueue: HQueue,
@@ -200,8 +200,7 @@ impl Queue {
         CombinedPartitionScanner::new(self.hqueue.reader().clone(), self.name(), scans)
     }
 
-    /// A consumer that fetches messages when it wants some. With a name, the broker keeps its position; without (`None`), it does so
-    /// itself.
+    /// Creates a consumer that fetches on demand. With a name, the broker stores its position; with `None`, it is kept in memory.
     pub fn pull_consumer<'a>(&self, name: impl Into<Option<&'a str>>) -> Result<PullConsumer, Error> {
         PullConsumer::new(self.hqueue.clone(), self.clone(), name.into())
     }

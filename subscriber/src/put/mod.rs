@@ -29,7 +29,7 @@ pub struct NewMessage {
     pub topic: Bytes,
     /// 0 bytes to the broker's `max_message_bytes` (4 MiB unless set).
     pub value: Bytes,
-    /// For the applications; the broker keeps them as they are.
+    /// Application metadata, stored unchanged.
     pub headers: Vec<(String, Bytes)>,
 }
 
@@ -39,7 +39,7 @@ impl NewMessage {
         Self { topic: topic.into(), value: value.into(), headers: Vec::new() }
     }
 
-    /// Adds a header. Names are unique in a message: of two with one name the last counts for most readers.
+    /// Adds a header. Names should be unique; most readers see only the last value of a repeated name.
     #[must_use]
     pub fn header(mut self, name: impl Into<String>, value: impl Into<Bytes>) -> Self {
         self.headers.push((name.into(), value.into()));
@@ -65,14 +65,14 @@ pub enum Target {
     Key(Bytes),
 }
 
-/// Where a message is.
+/// The partition and id of a stored message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Placed {
     pub partition: i16,
     pub id: MessageId,
 }
 
-/// Where the messages of a batch are: all in one partition.
+/// The partition and ids of a stored batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlacedBatch {
     pub partition: i16,

@@ -23,17 +23,17 @@ use crate::error::Error;
 use crate::hqueue::HQueue;
 use crate::queue::Queue;
 
-/// Bounds of a producer. [`Default`] gives what each field's comment says.
+/// A producer's batch and buffer limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerOptions {
-    /// Most messages in a batch. Default 1000; 1 to 100,000.
+    /// Maximum messages in a batch. Default 1000; 1 to 100,000.
     pub batch_messages: u32,
-    /// Most bytes in a batch, unless a single message is larger. Default 1 MiB; 1 KiB to 16 MiB.
+    /// Maximum bytes in a batch, unless a single message is larger. Default 1 MiB; 1 KiB to 16 MiB.
     pub batch_bytes: usize,
-    /// Messages that were taken and whose outcome is not known. A further put waits. Default 20,000; `batch_messages` or more.
+    /// Maximum unacknowledged messages; further puts wait. Default 20,000; `batch_messages` or more.
     pub pending_messages: u32,
-    /// The same in bytes; a message counts with topic, value, headers and some bytes around them. Default 32 MiB; `batch_bytes` to
-    /// 2 GiB. A message larger than this counts as this.
+    /// Maximum unacknowledged bytes, including topics, headers and encoding overhead. Default 32 MiB; `batch_bytes` to 2 GiB. A
+    /// larger message takes the whole allowance.
     pub pending_bytes: u32,
 }
 
@@ -114,7 +114,7 @@ impl Producer {
         self.enqueue(target, message).await?.placed().await
     }
 
-    /// Hands a message over, and returns before it is durable: waits only while too much is pending.
+    /// Enqueues a message without waiting for it to be durable. Waits only while the producer's buffer is full.
     ///
     /// Cancel-safe: a future that is dropped before it is done has put nothing.
     pub async fn enqueue(&self, target: Target, message: NewMessage) -> Result<PendingPut, Error> {
@@ -141,7 +141,7 @@ impl Producer {
         self.buffer.flush().await
     }
 
-    /// Takes nothing more, and returns when the outcome of everything that was put is known.
+    /// Stops accepting messages, and waits for the outcome of all pending puts.
     pub async fn close(&self) -> Result<(), Error> {
         self.buffer.close().await.inspect(|()| self.sender.0.abort())
     }
