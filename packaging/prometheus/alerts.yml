@@ -70,36 +70,25 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Broker {{ $labels.instance }} is dropping log lines
-<<<<<<< Updated upstream
-=======
       - alert: HQueueDelayedMessagesStuck
         expr: hqueue_delayed_blocked == 1 or hqueue_delayed_overdue_seconds > 60
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: Queue {{ $labels.queue }} is not releasing delayed messages on time
->>>>>>> Stashed changes
       - alert: HQueueCertificateExpiring
         expr: hqueue_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}
         annotations:
-<<<<<<< Updated upstream
           summary: A certificate in {{ $labels.file }} on broker {{ $labels.instance }} expires within 14 days
-=======
-          summary: Certificate {{ $labels.file }} of broker {{ $labels.instance }} expires within 14 days
->>>>>>> Stashed changes
       - alert: HQueueSecurityReloadFailed
         expr: hqueue_security_reload_failed == 1
         labels: {severity: warning}
         annotations:
-<<<<<<< Updated upstream
           summary: Broker {{ $labels.instance }} failed to reload its security directory and still uses the old settings
-=======
-          summary: Broker {{ $labels.instance }} still uses its previous certificates and grants
       - alert: HQueueAuthenticationFailing
         expr: rate(hqueue_unauthenticated_requests_total[3m]) > 0.1
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: Broker {{ $labels.instance }} keeps receiving invalid credentials
->>>>>>> Stashed changes
