@@ -1,19 +1,13 @@
 //! The HTTP port: monitoring, the API and the console.
 
 mod body;
-mod cluster_figures;
 mod console;
-mod dead_letter_metrics;
-mod delayed_metrics;
-mod figures;
 mod guard;
 mod metrics;
 mod monitoring;
 mod problem;
 mod readiness;
-mod security_metrics;
 mod server;
-mod sync_time;
 mod v1;
 
 use std::sync::Arc;

@@ -6,7 +6,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
 
-use super::figures::{count, level};
+use super::series::{count, level};
 use crate::api::AccessControl;
 
 pub(super) fn security_metrics(registry: &mut Registry, access: &AccessControl) {

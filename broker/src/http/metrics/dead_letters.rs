@@ -2,7 +2,7 @@
 
 use prometheus_client::registry::Registry;
 
-use super::metrics::{Count, Level, SubscriptionLabels};
+use super::series::{Count, Level, SubscriptionLabels};
 use crate::catalog::Queue;
 use crate::wire::to_i64;
 

@@ -2,7 +2,7 @@
 
 use prometheus_client::registry::Registry;
 
-use super::metrics::{Count, Level};
+use super::series::{Count, Level};
 use crate::catalog::Queue;
 use crate::time::Moment;
 use crate::wire::to_i64;

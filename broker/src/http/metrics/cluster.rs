@@ -1,13 +1,12 @@
-//! What is ours among several brokers.
+//! Metrics of membership and partition ownership, as this broker sees them.
 
 use prometheus_client::registry::Registry;
 
-use super::figures::level;
+use super::series::level;
 use crate::catalog::QueueRegistry;
 use crate::routing::{Access, Route, Router};
 
-/// Partitions that are ours and those that nobody serves, as seen from here.
-pub(super) fn cluster_figures(registry: &mut Registry, queues: &QueueRegistry, router: &Router) {
+pub(super) fn cluster_metrics(registry: &mut Registry, queues: &QueueRegistry, router: &Router) {
     let unopened = queues.unavailable().into_iter().filter_map(|queue| queue.record);
     let (mut held, mut offline) = (0, unopened.map(|record| u64::from(record.partitions.unsigned_abs())).sum());
     for queue in queues.queues() {

@@ -1,0 +1,98 @@
+//! Metrics of each subscription.
+
+use std::sync::atomic::Ordering;
+
+use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::registry::{Registry, Unit};
+
+use super::series::{Count, Level, Seconds, SubscriptionLabels};
+use crate::api::subscription_status;
+use crate::catalog::Queue;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct StateLabels {
+    queue: String,
+    subscriber: String,
+    state: &'static str,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ResultLabels {
+    queue: String,
+    subscriber: String,
+    result: &'static str,
+}
+
+#[derive(Default)]
+pub(super) struct SubscriptionMetrics {
+    lag: Level<SubscriptionLabels>,
+    lag_seconds: Seconds<SubscriptionLabels>,
+    in_flight: Level<SubscriptionLabels>,
+    delivered: Count<SubscriptionLabels>,
+    expired: Count<SubscriptionLabels>,
+    damaged: Count<SubscriptionLabels>,
+    dead_lettered: Count<SubscriptionLabels>,
+    states: Level<StateLabels>,
+    calls: Count<ResultLabels>,
+    call_time: Count<SubscriptionLabels>,
+    last_error: Seconds<SubscriptionLabels>,
+}
+
+impl SubscriptionMetrics {
+    pub(super) fn register(registry: &mut Registry) -> Self {
+        let metrics = Self::default();
+        registry.register("lag_messages", "Matching messages not yet consumed", metrics.lag.clone());
+        registry.register_with_unit("lag", "Age of the oldest unconsumed message", Unit::Seconds, metrics.lag_seconds.clone());
+        registry.register("in_flight_messages", "Messages in calls in flight", metrics.in_flight.clone());
+        registry.register("delivered_messages", "Messages that the subscriber consumed", metrics.delivered.clone());
+        registry.register("expired_unread_messages", "Messages that expired before they were consumed", metrics.expired.clone());
+        let help = "Messages that could not be delivered since their bytes are damaged";
+        registry.register("damaged_unread_messages", help, metrics.damaged.clone());
+        registry.register("dead_lettered_messages", "Messages that became dead letters", metrics.dead_lettered.clone());
+        let help = "1 for the subscription's current state";
+        registry.register("subscription_state", help, metrics.states.clone());
+        registry.register("calls", "Calls to the subscriber by result", metrics.calls.clone());
+        registry.register("call_microseconds", "Duration of answered calls", metrics.call_time.clone());
+        let help = "Unix time of the last failed call, or 0 if none failed";
+        registry.register("last_error_timestamp_seconds", help, metrics.last_error.clone());
+        metrics
+    }
+
+    pub(super) async fn record(&self, queue: &Queue, room: &mut usize) -> u64 {
+        let mut left_out = 0;
+        for subscription in queue.subscriptions() {
+            if *room == 0 {
+                left_out += 1;
+                continue;
+            }
+            *room -= 1;
+            let shared = subscription.shared();
+            let labels = SubscriptionLabels::new(&shared.queue, &shared.name);
+            let counters = &shared.counters;
+            // One unreadable queue must not fail the whole scrape.
+            if let Ok(status) = subscription_status(queue, &subscription).await {
+                self.lag.get_or_create(&labels).set(status.lag_messages.unwrap_or_default());
+                self.lag_seconds.get_or_create(&labels).set(status.lag_seconds.map_or(0.0, f64::from));
+                self.in_flight.get_or_create(&labels).set(status.in_flight.unwrap_or_default());
+            }
+            self.delivered.get_or_create(&labels).inc_by(counters.delivered.load(Ordering::Relaxed));
+            self.expired.get_or_create(&labels).inc_by(counters.expired.load(Ordering::Relaxed));
+            self.damaged.get_or_create(&labels).inc_by(counters.damaged.load(Ordering::Relaxed));
+            self.dead_lettered.get_or_create(&labels).inc_by(counters.dead_lettered.load(Ordering::Relaxed));
+            let state = subscription.state().name();
+            let of_state = StateLabels { queue: shared.queue.clone(), subscriber: shared.name.clone(), state };
+            self.states.get_or_create(&of_state).set(1);
+            self.call_time.get_or_create(&labels).inc_by(counters.call_micros.load(Ordering::Relaxed));
+            let failed = counters.failed.load(Ordering::Relaxed);
+            let consumed = counters.consumed.load(Ordering::Relaxed);
+            let busy = counters.busy.load(Ordering::Relaxed);
+            for (result, value) in [("consumed", consumed), ("failed", failed), ("busy", busy)] {
+                let labels = ResultLabels { queue: shared.queue.clone(), subscriber: shared.name.clone(), result };
+                self.calls.get_or_create(&labels).inc_by(value);
+            }
+            let at = shared.last_error().map_or(0.0, |e| std::time::Duration::from_millis(e.at.0.unsigned_abs()).as_secs_f64());
+            self.last_error.get_or_create(&labels).set(at);
+        }
+        left_out
+    }
+}
