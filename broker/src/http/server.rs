@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,11 +42,16 @@ pub(super) struct Peer {
     pub is_tls: bool,
 }
 
-/// When a connection is closed unless its peer acts. `None` while a request is being handled.
-type Deadline = Arc<Mutex<Option<Instant>>>;
+/// From when a connection has been waiting for its peer, until when it may. `None` while a request is being handled.
+type Idle = Arc<Mutex<Option<Range<Instant>>>>;
+
+fn idle_for(timeout: Duration) -> Option<Range<Instant>> {
+    let now = Instant::now();
+    Some(now..now + timeout)
+}
 
 pub(super) async fn serve(listener: TcpListener, routes: Router, tls: Option<TlsAcceptor>, stop: CancellationToken) {
-    let (mut tasks, mut open) = (JoinSet::new(), HashMap::<Id, (AbortHandle, Deadline)>::new());
+    let (mut tasks, mut open) = (JoinSet::new(), HashMap::<Id, (AbortHandle, Idle)>::new());
     let mut sweeps = interval(SWEEP_INTERVAL);
     sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
@@ -54,13 +60,14 @@ pub(super) async fn serve(listener: TcpListener, routes: Router, tls: Option<Tls
             () = stop.cancelled() => break,
             Some(ended) = tasks.join_next_with_id() => drop(open.remove(&ended.map_or_else(|error| error.id(), |(id, _)| id))),
             now = sweeps.tick(), if !open.is_empty() => {
-                open.values().filter(|(_, deadline)| deadline.lock().is_some_and(|at| at <= now)).for_each(|(task, _)| task.abort());
+                let expired = open.values().filter(|(_, idle)| idle.lock().as_ref().is_some_and(|idle| idle.end <= now));
+                expired.for_each(|(task, _)| task.abort());
             }
             accepted = listener.accept() => match accepted {
                 Ok((socket, _)) if open.len() < MAX_CONNECTIONS || evict(&mut open) => {
-                    let deadline = Arc::new(Mutex::new(Some(Instant::now() + HEADER_TIMEOUT)));
-                    let task = tasks.spawn(connection(socket, routes.clone(), tls.clone(), Arc::clone(&deadline), stop.clone()));
-                    open.insert(task.id(), (task, deadline));
+                    let idle = Arc::new(Mutex::new(idle_for(HEADER_TIMEOUT)));
+                    let task = tasks.spawn(connection(socket, routes.clone(), tls.clone(), Arc::clone(&idle), stop.clone()));
+                    open.insert(task.id(), (task, idle));
                 }
                 Ok((_, peer)) => tracing::debug!(%peer, "HTTP connection rejected: {MAX_CONNECTIONS} are busy"),
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
@@ -76,10 +83,10 @@ pub(super) async fn serve(listener: TcpListener, routes: Router, tls: Option<Tls
     tasks.shutdown().await;
 }
 
-/// Closes the idle connection that is closest to its deadline, so that idle peers cannot lock out a health check.
-fn evict(open: &mut HashMap<Id, (AbortHandle, Deadline)>) -> bool {
-    let idle = open.iter().filter_map(|(id, (_, deadline))| Some((*id, (*deadline.lock())?)));
-    let first = idle.min_by_key(|(_, deadline)| *deadline);
+/// Closes the connection that has been idle longest, so that idle peers cannot lock out a health check.
+fn evict(open: &mut HashMap<Id, (AbortHandle, Idle)>) -> bool {
+    let idle = open.iter().filter_map(|(id, (_, idle))| Some((*id, idle.lock().as_ref()?.start)));
+    let first = idle.min_by_key(|(_, since)| *since);
     first.and_then(|(id, _)| open.remove(&id)).inspect(|(task, _)| task.abort()).is_some()
 }
 
@@ -87,7 +94,7 @@ async fn connection(
     socket: TcpStream,
     routes: Router,
     tls: Option<TlsAcceptor>,
-    deadline: Deadline,
+    idle: Idle,
     stop: CancellationToken,
 ) -> io::Result<()> {
     let address = socket.peer_addr()?;
@@ -95,10 +102,10 @@ async fn connection(
     let mut stream = stream.inspect_err(|error| tracing::debug!(peer = %address, "HTTP connection failed: {error}"))?;
     let (peer, routes) = (Peer { address, is_tls: stream.is_tls() }, TowerToHyperService::new(routes));
     let service = service_fn(move |mut request: Request<Incoming>| {
-        let deadline = Arc::clone(&deadline);
-        *deadline.lock() = None;
+        let idle = Arc::clone(&idle);
+        *idle.lock() = None;
         request.extensions_mut().insert(peer);
-        routes.call(request).inspect(move |_| *deadline.lock() = Some(Instant::now() + IDLE_TIMEOUT))
+        routes.call(request).inspect(move |_| *idle.lock() = idle_for(IDLE_TIMEOUT))
     });
     let mut builder = http1::Builder::new();
     // `half_close` lets a command finish after its client has gone. `writev` keeps a body in the memory that is reserved for it.

@@ -19,10 +19,16 @@ fn connect(broker: &Broker, request: &str) -> TcpStream {
 #[ignore = "slow"]
 fn idle_connections_make_room_and_unfinished_headers_time_out() {
     let (broker, http) = start(1);
-    let mut idle: Vec<_> = (0..520).map(|_| connect(&broker, "")).collect();
+    let served = |mut stream: TcpStream| {
+        stream.write_all(b"GET /healthz HTTP/1.1\r\n\r\n").unwrap();
+        assert!(stream.peek(&mut [0]).unwrap() > 0);
+        stream
+    };
+    let idle: Vec<_> = (0..512).map(|_| served(connect(&broker, ""))).collect();
+    let newcomer = connect(&broker, "");
     assert_eq!(http.send("GET", "/healthz", "").status, 200);
-    idle[0].set_read_timeout(Some(Duration::from_secs(5))).unwrap();
-    assert_eq!(idle[0].read(&mut [0]).unwrap(), 0);
+    served(newcomer);
+    assert!(std::io::read_to_string(&idle[0]).unwrap().ends_with("ok\n"), "the oldest is closed");
     drop(idle);
     assert_eq!(connect(&broker, "GET /healthz HTTP/1.1\r\nHost: loc").read(&mut [0]).unwrap(), 0);
 }
