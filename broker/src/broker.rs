@@ -114,6 +114,7 @@ impl Broker {
             router: Arc::clone(&services.router),
             store: Arc::clone(&store) as _,
             server: server.counters(),
+            http_responses: Default::default(),
             memory,
             dropped_log_lines: process.dropped_log_lines,
             started: false.into(),

@@ -18,6 +18,7 @@ fn other_sites_get_only_the_monitoring_routes() {
         assert_eq!(["/", "/metrics", "/readyz"].map(|path| http.send("GET", path, "").status), [403, 200, 200]);
     }
     assert!(broker.scan("q", 0).is_empty());
+    assert_eq!(broker.metrics().sum("hqueue_http_responses_total", &["4xx"]), 6.0);
     for path in ["/", "/app.js", "/app.css"] {
         let reply = http.send("GET", path, "");
         assert!(

@@ -4,6 +4,7 @@ mod cluster;
 mod dead_letters;
 mod delayed;
 mod queues;
+mod responses;
 mod security;
 mod series;
 mod subscriptions;
@@ -21,6 +22,7 @@ use self::cluster::cluster_metrics;
 use self::dead_letters::DeadLetterMetrics;
 use self::delayed::DelayedMetrics;
 use self::queues::QueueMetrics;
+use self::responses::ResponseCounters;
 use self::security::security_metrics;
 use self::series::{Level, count, level};
 use self::subscriptions::SubscriptionMetrics;
@@ -44,6 +46,7 @@ pub struct MetricsSource {
     pub router: Arc<Router>,
     pub store: Arc<dyn MessageStore>,
     pub server: Arc<ServerCounters>,
+    pub http_responses: ResponseCounters,
     pub memory: MemoryBudgets,
     pub dropped_log_lines: Option<fn() -> u64>,
     /// Set once every queue found at startup is open or has failed to open.
@@ -56,6 +59,7 @@ impl MetricsSource {
         let mut registry = Registry::with_prefix("hqueue");
         self.store_metrics(&mut registry);
         self.server_metrics(&mut registry);
+        self.http_responses.register(&mut registry);
         self.process_metrics(&mut registry);
         cluster_metrics(&mut registry, &self.registry, &self.router);
         security_metrics(&mut registry, &self.access);
