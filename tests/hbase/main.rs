@@ -13,6 +13,7 @@ mod delayed;
 mod distributed;
 mod foreign_tools;
 mod gateways;
+mod http;
 mod monitoring;
 mod operators;
 mod producers;
