@@ -11,7 +11,7 @@ const COLUMNS: Column<Broker>[] = [
     title: "Address",
     cell: ({ address, balancer }) => (
       <>
-        {address} {balancer && <Badge state="balancer" />}
+        {address || "Unknown"} {balancer && <Badge state="balancer" />}
       </>
     ),
     sortBy: ({ address }) => address,

@@ -22,7 +22,8 @@ export function diagnose(subscriber: Subscription): string {
   return warnings?.[0] ?? ADVICE[state] ?? (blocked_keys?.length ? `${plural(blocked_keys.length, "key")} blocked.` : "");
 }
 
-export const lagText = ({ lag_messages, lag_exact }: Subscription) => (lag_exact === false ? "≤ " : "") + count(lag_messages);
+/** An inexact lag can be too high (topic filters) or too low (offline partitions). */
+export const lagText = ({ lag_messages, lag_exact }: Subscription) => (lag_exact === false ? "~" : "") + count(lag_messages);
 
 export function oldestText(lagging: { lag_seconds: number }[]): string | undefined {
   const seconds = lagging.reduce((oldest, { lag_seconds }) => Math.max(oldest, lag_seconds), 0);
