@@ -18,11 +18,13 @@ use crate::store::{IdRuns, QueueStore, StoreError};
 
 /// The largest delayed put in stored form. It has to fit into one journal block and one HBase cell.
 pub const MAX_PUT_BYTES: usize = 6 << 20;
-/// The most puts that are written or released together.
+/// The most puts that are written together.
 pub const GROUP_PUTS: usize = 1024;
 /// The size limit of a group with more than one put.
 pub const GROUP_BYTES: usize = 1 << 20;
 
+/// A release of several puts fits one call to HBase, because an interruption can reorder separate calls.
+const RELEASE_MESSAGES: usize = 1000;
 /// Expired idempotency keys are collected for this long, to delete many at once.
 const KEY_SWEEP_MS: i64 = 5_000;
 
@@ -139,15 +141,15 @@ impl Schedule {
         self.store.sync().await?;
         let puts = self.rows.puts(self.state.head, NEVER, intent.puts as usize).await?;
         let appended = Appended::read(&*self.store, self.rows.partition(), intent).await?;
-        // Retention may have removed the evidence. It would have removed these messages too, so they count as released.
-        let is_past_retention = self.failed_append.is_none()
-            && (intent.at_ms <= expired_before_ms || appended.has_dropped)
+        // Expiry may have removed the evidence. It would have removed these messages too, so they count as released.
+        let is_expired = self.failed_append.is_none()
+            && intent.at_ms <= expired_before_ms
             && appended.unreadable >= puts.iter().map(|put| u64::from(put.messages)).sum();
         let mut update = Update::of(State { intent: None, ..self.state });
         for (put, body) in puts.iter().zip(self.rows.bodies(&puts).await?) {
             let (mut rest, mut messages) = (Vec::new(), 0);
             self.for_each_message(body, |message| {
-                if !is_past_retention && !message.header(HEADER).is_some_and(|stamp| appended.stamps.contains(stamp)) {
+                if !is_expired && !message.header(HEADER).is_some_and(|stamp| appended.stamps.contains(stamp)) {
                     rest.extend_from_slice(message.raw);
                     messages += 1;
                 }
@@ -231,9 +233,14 @@ impl Schedule {
 
     /// Appends the first due put, and further ones up to `max_bytes`, as one batch. Returns the number of messages.
     pub async fn release(&mut self, now_ms: i64, max_bytes: usize) -> Result<usize, StoreError> {
-        let mut puts = self.rows.puts(self.state.head, now_ms, GROUP_PUTS).await?;
-        let mut room = max_bytes.min(GROUP_BYTES);
-        let fitting = puts.iter().map_while(|put| room.checked_sub(put.bytes as usize).map(|rest| room = rest)).count();
+        let mut puts = self.rows.puts(self.state.head, now_ms, RELEASE_MESSAGES).await?;
+        let (mut count, mut bytes) = (0, 0);
+        let fits = |put: &&DelayedPut| {
+            count += put.messages as usize;
+            bytes += put.bytes as usize;
+            count <= RELEASE_MESSAGES && bytes <= max_bytes.min(GROUP_BYTES)
+        };
+        let fitting = puts.iter().take_while(fits).count();
         puts.truncate(fitting.max(1));
         let messages = if puts.is_empty() { 0 } else { self.append(&puts, now_ms).await? };
         let mut update = Update::of(State { intent: None, ..self.state });

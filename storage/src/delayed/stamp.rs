@@ -8,7 +8,7 @@ use hqueue_protocol::wire::{Encode, Encoding, Kind, WireError, skip};
 
 use super::handle::Handle;
 use super::rows::Intent;
-use crate::store::{Cursor, MissingReason, QueueStore, StoreError};
+use crate::store::{Cursor, QueueStore, StoreError};
 
 /// Its value is `HANDLE.N`, where N counts the messages of the put from 0.
 pub const HEADER: &str = "hq-delayed";
@@ -55,20 +55,17 @@ pub(super) struct Appended {
     pub(super) stamps: HashSet<Vec<u8>>,
     /// Messages, delayed or not, that can no longer be read.
     pub(super) unreadable: u64,
-    /// Whether the size limit removed any of those.
-    pub(super) has_dropped: bool,
 }
 
 impl Appended {
     pub(super) async fn read(store: &dyn QueueStore, partition: i16, intent: Intent) -> Result<Self, StoreError> {
         let committed = store.committed(partition)?;
         let unreadable = committed.next_number.saturating_sub(intent.next_number);
-        let mut found = Self { stamps: HashSet::new(), unreadable, has_dropped: false };
+        let mut found = Self { stamps: HashSet::new(), unreadable };
         let ids = intent.after.successor()..=committed.last.unwrap_or(intent.after);
         let mut cursor = Cursor::at(*ids.start());
         while ids.contains(&cursor.from) {
             let batch = store.read(partition, cursor, READ_BYTES).await?;
-            found.has_dropped |= batch.missing.iter().any(|missing| missing.why == MissingReason::Dropped);
             for part in batch.blocks.iter().flat_map(|block| &block.parts) {
                 for message in part.messages().map_while(Result::ok).filter(|message| ids.contains(&message.id)) {
                     found.unreadable = found.unreadable.saturating_sub(1);

@@ -114,3 +114,28 @@ async fn a_full_queue_holds_a_put_and_a_partial_append_is_completed() {
     owner.release_due().await.unwrap();
     assert_eq!(owner.texts().await, ["b", "c"]);
 }
+
+#[tokio::test]
+async fn a_release_of_several_puts_has_at_most_a_thousand_messages() {
+    let rig = Rig::simulated();
+    let mut owner = Owner::start(&rig).await;
+    for _ in 0..3 {
+        owner.put(0, &["v"; 400]).await.unwrap();
+    }
+    assert_eq!(owner.schedule.release(START_MS + 1, usize::MAX).await.unwrap(), 800);
+}
+
+#[tokio::test]
+async fn other_messages_that_were_dropped_do_not_count_as_the_release() {
+    let mut rig = Rig::simulated();
+    rig.spec.limit = Some(SizeLimit { max_bytes: 1000, when_full: WhenFull::DropOldest, keep_unread: false });
+    let mut owner = Owner::start(&rig).await;
+    owner.put(0, &[&"x".repeat(2000)]).await.unwrap();
+    rig.clock.advance(1);
+    assert!(owner.release_due().await.is_err());
+    owner.schedule.reset();
+    for _ in 0..5 {
+        owner.queue.put(PARTITION, &[&"x".repeat(600)]).await;
+    }
+    assert_eq!(owner.ready().await.unwrap().totals().messages, 1);
+}
