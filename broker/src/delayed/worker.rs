@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_storage::delayed::{Cancellation, Handle, NewPut, Rejection, Schedule, Scheduled};
+use hqueue_storage::store::StoreError;
 use tokio::time::{Instant, sleep};
 
 use super::context::Context;
@@ -170,6 +171,7 @@ impl Worker {
                     format!("{} bytes of delayed messages are pending, the limit is {limit}", pending_bytes.load(Relaxed));
                 Refusal::new(TErrorCode::NO_SPACE, format!("queue {queue} is full: {rejection}; {usage}"))
             }
+            Rejection::TooLarge(_) => Refusal::new(TErrorCode::TOO_LARGE, rejection),
             _ => Refusal::invalid(rejection),
         };
         Ok(results.into_iter().map(|result| result.map_err(refusal)).collect())
@@ -196,6 +198,11 @@ impl Worker {
         if released.is_err() {
             // Only this process knows that the append failed, so record that now if possible.
             drop(self.prepare().await);
+        }
+        if let Err(error @ StoreError::QueueFull { .. }) = &released
+            && let Some(next) = self.schedule.list(None, 1).await?.pop()
+        {
+            return Err(Refusal::new(TErrorCode::NO_SPACE, format!("put {} and later ones wait: {error}", next.handle)));
         }
         context.released.fetch_add(released? as u64, Relaxed);
         Ok(())
