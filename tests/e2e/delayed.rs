@@ -1,8 +1,11 @@
 //! Delayed messages on a standalone broker.
 
+use std::io::Write;
+use std::process::{Command, Stdio};
+
 use hqueue_protocol::generated::{TErrorCode, THQueueAdminServiceSyncClient, THQueueServiceSyncClient};
 use hqueue_tests::delayed::{HOUR_MS, handles, now_ms, put_at, texts, wait_for_pending};
-use hqueue_tests::{Broker, Consumer, PATIENCE, long_form, refusal, wait};
+use hqueue_tests::{Broker, Consumer, PATIENCE, hqueue, long_form, refusal, wait};
 
 fn broker() -> Broker {
     let broker = Broker::start();
@@ -129,8 +132,8 @@ fn the_size_limit_bounds_pending_messages_and_a_full_queue_holds_them() {
     broker.run(&["pause", "q", "s"]).text();
     let (mut gateway, value) = (broker.gateway(), "x".repeat(60_000));
     broker.put("q", 0, &[&value]);
-    put_at(&mut gateway, 0, now_ms(), &value).unwrap();
-    wait("the status says why", PATIENCE, || has_warning(&broker, "cannot release delayed messages"));
+    let handle = put_at(&mut gateway, 0, now_ms(), &value).unwrap();
+    wait("the status says why", PATIENCE, || has_warning(&broker, &handle));
     assert_eq!(refusal(put_at(&mut gateway, 1, now_ms(), &value)).code, TErrorCode::NO_SPACE);
     broker.run(&["resume", "q", "s"]).text();
     wait("both are pushed", PATIENCE, || consumer.count() == 2 && !has_warning(&broker, "delayed"));
@@ -173,4 +176,25 @@ fn a_missing_directory_is_reported_until_it_is_restored() {
     broker.put("q", 0, &["other puts are not affected"]);
     std::fs::rename(&aside, &dir).unwrap();
     wait("it is loaded", PATIENCE, || broker.status("q").delayed_messages == Some(1) && !has_warning(&broker, "missing"));
+}
+
+#[test]
+fn put_splits_lines_to_fit_the_limit_unless_they_share_a_key() {
+    let (broker, lines) = (broker(), "x\n".repeat(70_000));
+    let put = ["put", "q", "--topic", "t", "--delay", "1h", "-"];
+    broker.run_with(&put, lines.as_bytes()).text();
+    broker.run_with(&[&put[..6], &["--idempotency-key", "k", "-"]].concat(), lines.as_bytes()).refused(1, &["too large"]);
+    assert_eq!(broker.status("q").delayed_messages, Some(70_000));
+}
+
+#[test]
+fn put_sends_lines_that_arrive_without_a_pause() {
+    let broker = broker();
+    let words = broker.words(&["put", "q", "--topic", "t", "--delay", "1h", "-"]);
+    let mut put = Command::new(hqueue()).args(words).stdin(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
+    wait("some are stored", PATIENCE, || {
+        put.stdin.as_mut().unwrap().write_all(b"line\n").unwrap();
+        broker.status("q").delayed_messages > Some(0)
+    });
+    assert!(put.wait().unwrap().success());
 }

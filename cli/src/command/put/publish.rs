@@ -9,16 +9,16 @@ use hqueue::{NewMessage, PublishOptions, Published, Queue, Target};
 use hqueue_protocol::limits::{MAX_IDEMPOTENCY_KEY_BYTES, MAX_REQUEST_BYTES};
 use hqueue_protocol::position::{BadPosition, Position};
 use serde_json::json;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 
 use super::{Source, read_whole};
 use crate::failure::Failure;
 use crate::input::{Mode, read_lines};
 use crate::output::say;
 
-/// Delayed lines without an idempotency key are sent at this size, or when the input pauses.
-const BATCH_BYTES: usize = 1 << 20;
-const PAUSE: Duration = Duration::from_millis(200);
+/// Delayed lines without an idempotency key are sent at this size, or after `LINGER`. Tiny messages grow sevenfold when stored.
+const BATCH_BYTES: usize = 512 << 10;
+const LINGER: Duration = Duration::from_millis(200);
 /// The encoded size of an empty message.
 const MESSAGE_OVERHEAD: usize = 15;
 
@@ -101,9 +101,15 @@ impl Publisher {
             Source::Reader(reader, _) if whole => self.add(vec![read_whole(reader).await?]).await?,
             Source::Reader(reader, _) => {
                 let (mut lines, _reading) = read_lines(reader, mode, MAX_REQUEST_BYTES);
+                let mut send_at: Option<Instant> = None;
                 loop {
                     let can_send = !self.is_single && !self.batch.is_empty();
-                    match if can_send { timeout(PAUSE, lines.recv()).await } else { Ok(lines.recv().await) } {
+                    send_at = can_send.then(|| send_at.unwrap_or_else(|| Instant::now() + LINGER));
+                    match if let Some(deadline) = send_at {
+                        timeout_at(deadline, lines.recv()).await
+                    } else {
+                        Ok(lines.recv().await)
+                    } {
                         Ok(Some(values)) => self.add(values.map_err(Failure::failed)?).await?,
                         Ok(None) => break,
                         Err(_) => self.send().await?,
