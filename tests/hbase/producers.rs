@@ -51,6 +51,8 @@ fn the_next_owner_knows_every_key() {
             results.into_iter().filter(|result| result.as_ref().unwrap().is_ok()).count()
         };
         assert_eq!(stored(&first).await, 1200);
+        // A shorter window must not hide the earlier keys.
+        put(&first, Tag::key(9999, 0, 1)).await.unwrap().unwrap();
         put(&first, Tag::producer(1, 1, false)).await.unwrap().unwrap();
         std::mem::forget(store);
         let store = open(options, Arc::new(SystemClock::default())).await.unwrap();

@@ -59,6 +59,8 @@ pub(super) struct Intents {
     /// See `Record::key_window_ms`.
     key_window_ms: Option<i64>,
     recorded_window_ms: Option<i64>,
+    /// After the window was shortened: when the keys of the longer one have expired.
+    shrink_at_ms: Option<i64>,
 }
 
 #[derive(Debug)]
@@ -79,12 +81,22 @@ impl Intents {
         let end = oldest.map(|intent| intent.receipt.first).min().unwrap_or(receipt.first);
         let intent = Intent { receipt, arrival_ms: pending.arrival_ms, resolved: *self.first.get_or_insert(receipt.first)..end };
         self.key_window_ms = Some(match tag.identity {
-            Identity::Key { .. } => tag.window_ms,
+            Identity::Key { .. } => self.covering_window(tag.window_ms, now_ms),
             Identity::Producer { .. } => self.key_window_ms.unwrap_or(0),
         });
         pending.set_blocked(true);
         self.open.push_back(Open { intent, pending, was_sent: false });
         receipt
+    }
+
+    fn covering_window(&mut self, window_ms: i64, now_ms: i64) -> i64 {
+        if let Some(longer) = self.key_window_ms.filter(|known| *known > window_ms)
+            && now_ms < *self.shrink_at_ms.get_or_insert(now_ms.saturating_add(longer))
+        {
+            return longer;
+        }
+        self.shrink_at_ms = None;
+        window_ms
     }
 
     /// The append in flight that starts at `first`.

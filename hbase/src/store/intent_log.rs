@@ -76,9 +76,15 @@ impl IntentLog<'_> {
         let since = |window_ms| record.gone.begin(MessageId::new(now_ms.saturating_sub(window_ms).max(0), 0));
         let mut intents = self.latest(partition, PRODUCER_INTENT, since(PRODUCER_EXPIRY_MS), RECOVERED_BATCHES).await?;
         if key_window_ms > 0 {
-            intents.extend(self.latest(partition, KEY_INTENT, since(key_window_ms), MAX_KEYS).await?);
+            // The latest puts may need a rollback even if their keys have expired.
+            let last_page = self.latest(partition, KEY_INTENT, since(key_window_ms.max(PRODUCER_EXPIRY_MS)), 1).await?;
+            if last_page.len() >= KEYS_PER_CALL as usize {
+                intents.extend(self.latest(partition, KEY_INTENT, since(key_window_ms), MAX_KEYS).await?);
+            }
+            intents.extend(last_page);
         }
         intents.sort_by_key(|intent| intent.receipt.first);
+        intents.dedup_by_key(|intent| intent.receipt.first);
         let mut resolved = BTreeMap::new();
         resolved.extend(intents.iter().map(|intent| (intent.resolved.start, intent.resolved.end)));
         let (mut stored, mut incomplete) = (Vec::new(), Vec::<Intent>::new());
@@ -96,6 +102,7 @@ impl IntentLog<'_> {
             tracing::info!(queue = self.0.spec.name, partition, puts = incomplete.len(), "rolling back unacknowledged puts");
             self.roll_back(&incomplete, session).await?;
         }
+        stored.retain(|receipt| receipt.expires_ms > now_ms);
         Ok(stored)
     }
 
