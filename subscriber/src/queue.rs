@@ -22,6 +22,7 @@ use crate::put::{
 use crate::scan::{CombinedPartitionScanner, PartitionScanner, QueueScanner, Scan};
 use crate::subscriber::{HQueueSubscriber, Subscription};
 
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 const PARTITIONS_MAX_AGE: Duration = Duration::from_secs(1);
 
 /// A handle to a queue. Cloning is cheap.
@@ -31,11 +32,12 @@ pub struct Queue {
     name: Arc<str>,
     /// The count, and when it was read.
     partitions: Arc<Mutex<Option<(u16, Instant)>>>,
+    refreshing: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Queue {
     pub(crate) fn new(hqueue: HQueue, name: QueueName) -> Self {
-        Self { hqueue, name: name.as_str().into(), partitions: Arc::default() }
+        Self { hqueue, name: name.as_str().into(), partitions: Arc::default(), refreshing: Arc::default() }
     }
 
     #[must_use]
@@ -45,20 +47,30 @@ impl Queue {
 
     /// The number of partitions. It is cached for a second, and for as long as no broker can be reached.
     pub async fn partitions(&self) -> Result<u16, Error> {
-        match self.known_partitions() {
-            Some((count, read)) if read.elapsed() < PARTITIONS_MAX_AGE => Ok(count),
-            Some((count, _)) => {
-                // Concurrent callers use the cached count meanwhile.
-                self.set_partitions(count);
-                // Unlike a description, the locations cost the broker no call to HBase.
-                match self.hqueue.admin().locations(self.name()).await {
-                    Ok(owners) => Ok(u16::try_from(owners.len()).unwrap_or(count)).inspect(|count| self.set_partitions(*count)),
-                    Err(error) if error.is_retryable() => Ok(count),
-                    Err(error) => Err(error),
-                }
-            }
-            None => self.read_partitions().await,
+        match self.fresh_partitions() {
+            Some(count) => Ok(count),
+            None => Box::pin(self.refresh_partitions()).await,
         }
+    }
+
+    fn fresh_partitions(&self) -> Option<u16> {
+        self.known_partitions().filter(|(_, read)| read.elapsed() < PARTITIONS_MAX_AGE).map(|(count, _)| count)
+    }
+
+    async fn refresh_partitions(&self) -> Result<u16, Error> {
+        let Some((cached, _)) = self.known_partitions() else { return self.read_partitions().await };
+        let _one_at_a_time = self.refreshing.lock().await;
+        if let Some(count) = self.fresh_partitions() {
+            return Ok(count);
+        }
+        // Unlike a description, the locations cost the broker no call to HBase.
+        let count = match tokio::time::timeout(REFRESH_TIMEOUT, self.hqueue.admin().locations(self.name())).await {
+            Ok(Ok(owners)) => u16::try_from(owners.len()).unwrap_or(cached),
+            Ok(Err(error)) if !error.is_retryable() => return Err(error),
+            _ => cached,
+        };
+        self.set_partitions(count);
+        Ok(count)
     }
 
     async fn read_partitions(&self) -> Result<u16, Error> {

@@ -1,5 +1,6 @@
 //! Idempotent puts and retrying producers across brokers.
 
+use hqueue::{HQueue, NewMessage, ProducerOptions, Target};
 use hqueue_protocol::generated::{THQueueServiceSyncClient, TPublishRequest};
 use hqueue_tests::cluster::SESSION;
 use hqueue_tests::message::to_put;
@@ -99,4 +100,25 @@ fn puts_are_forwarded_to_an_owner_that_the_producer_cannot_reach() {
     puts.iter().for_each(StreamingPut::wait_for_progress);
     proxy.set(Way::Open);
     StreamingPut::verify_all(puts, gateway, 2);
+}
+
+#[test]
+fn a_frozen_owner_does_not_stall_the_other_partitions() {
+    let cluster = cluster();
+    let [healthy, frozen] = [0, 1].map(|broker| Target::Partition(cluster.partition_of("q", broker)));
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let queue = HQueue::connect(&cluster.brokers[0].url()).await.unwrap().queue("q").unwrap();
+        let producer = queue.producer(ProducerOptions { batch_messages: 1, ..ProducerOptions::default() }).unwrap();
+        // Long enough for the direct connections to be made.
+        for _ in 0..500 {
+            producer.put(frozen.clone(), NewMessage::new("t", "v")).await.unwrap();
+        }
+        cluster.brokers[1].freeze();
+        for _ in 0..10 {
+            drop(producer.enqueue(frozen.clone(), NewMessage::new("t", "v")).await.unwrap());
+        }
+        producer.put(healthy, NewMessage::new("t", "v")).await.unwrap();
+        assert_eq!(producer.retrying(), None, "no call has timed out yet");
+    });
+    cluster.brokers[1].thaw();
 }

@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_protocol::key::partition_of_key;
 use hqueue_protocol::limits::PRODUCER_EXPIRY_MS;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
@@ -73,7 +72,6 @@ pub struct Producer {
     queue: Queue,
     buffer: Arc<Buffer>,
     sender: Arc<SenderTask>,
-    retries: bool,
 }
 
 /// Ends with the last clone of its producer, or when that is closed.
@@ -106,7 +104,7 @@ impl Producer {
         let gathering = Gathering::new(queue.name().to_owned(), options.batch_messages, options.batch_bytes);
         let buffer = Arc::new(Buffer::new(gathering, options.pending_messages, options.pending_bytes as usize));
         let task = runtime.spawn(Sender::new(Arc::clone(&buffer), Routes::new(hqueue, queue.clone()), retry_for).run());
-        Ok(Self { queue, buffer, sender: Arc::new(SenderTask(task)), retries: !retry_for.is_zero() })
+        Ok(Self { queue, buffer, sender: Arc::new(SenderTask(task)) })
     }
 
     /// Puts a message and returns when it is durable.
@@ -121,11 +119,7 @@ impl Producer {
         let (partition, message) = match target {
             Target::Any => (ANY_PARTITION, message),
             Target::Partition(partition) => (self.queue.check_target(partition)?, message),
-            // A retrying sender keeps the count current, so this need not wait for a broker.
-            Target::Key(key) => match self.queue.known_partitions().filter(|_| self.retries) {
-                Some((count, _)) => (partition_of_key(&key, count), message.with_key(key)),
-                None => (Box::pin(self.queue.partition_of_key(&key)).await?, message.with_key(key)),
-            },
+            Target::Key(key) => (self.queue.partition_of_key(&key).await?, message.with_key(key)),
         };
         self.buffer.push(partition, &message).await
     }

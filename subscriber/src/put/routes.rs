@@ -68,6 +68,10 @@ impl Routes {
         self.owners.len()
     }
 
+    pub(super) fn connections(&self) -> usize {
+        self.links.len() + 1
+    }
+
     pub(super) fn gateway(&self) -> &RpcClient {
         self.hqueue.client()
     }
@@ -105,6 +109,10 @@ impl Routes {
             *known = until;
         } else if !owner.is_empty() {
             self.healthy_until.insert(owner.to_owned(), until);
+        }
+        // Spares a busy producer the wait for a refresh. A lower count may come from a broker that lags.
+        if self.queue.known_partitions().is_some_and(|(known, _)| result.partitions >= known) {
+            self.queue.set_partitions(result.partitions);
         }
         self.wants_links |= result.forwarded;
         if is_outdated {
@@ -156,7 +164,7 @@ impl Routes {
         self.owners = owners;
     }
 
-    fn owner(&self, partition: i16) -> &str {
+    pub(super) fn owner(&self, partition: i16) -> &str {
         owner_of(&self.owners, partition)
     }
 

@@ -26,6 +26,7 @@ use super::result::{lacks_publish, read_published};
 use super::routes::Routes;
 use crate::error::{Error, ErrorCode};
 
+/// Per owner, so that one that hangs does not stall the others.
 const MAX_IN_FLIGHT: usize = 4;
 
 struct Reply {
@@ -44,6 +45,10 @@ pub(super) struct Sender {
     /// The partitions whose lanes have waiting batches.
     stalled: HashSet<i16>,
     in_flight: FuturesUnordered<BoxFuture<'static, Reply>>,
+    /// The requested and the chosen partition of each batch in flight.
+    busy: Vec<(i16, i16)>,
+    /// The latest error that was retried.
+    last_failure: Option<(Instant, Error)>,
 }
 
 impl Sender {
@@ -59,6 +64,8 @@ impl Sender {
             lanes: HashMap::new(),
             stalled: HashSet::new(),
             in_flight: FuturesUnordered::new(),
+            busy: Vec::new(),
+            last_failure: None,
         }
     }
 
@@ -73,8 +80,8 @@ impl Sender {
             self.buffer.changed().await;
         }
         loop {
-            while self.in_flight.len() < MAX_IN_FLIGHT && self.advance().await {}
-            let has_room = self.in_flight.len() < MAX_IN_FLIGHT;
+            while self.has_room() && self.advance().await {}
+            let has_room = self.has_room();
             let due = self.next_due().filter(|_| has_room).map(|(due, _)| due);
             tokio::select! {
                 Some(reply) = self.in_flight.next() => self.receive(reply),
@@ -85,9 +92,32 @@ impl Sender {
         }
     }
 
+    fn has_room(&self) -> bool {
+        self.busy.len() < MAX_IN_FLIGHT * self.routes.connections()
+    }
+
+    fn has_room_for(&self, partition: i16) -> bool {
+        let competes = |(requested, chosen): &&(i16, i16)| match partition {
+            ANY_PARTITION => *requested == ANY_PARTITION,
+            _ => self.routes.owner(*chosen) == self.routes.owner(partition),
+        };
+        self.busy.iter().filter(competes).count() < MAX_IN_FLIGHT
+    }
+
+    /// The error for an unsent batch whose time ran out while others were failing.
+    fn expired(&self, batch: &Batch) -> Option<Error> {
+        let (_, error) =
+            self.last_failure.as_ref().filter(|(at, _)| *at >= batch.created && batch.created.elapsed() >= self.retry_for)?;
+        Some(Error::NotSent(format!("not sent within {:?}, because an earlier batch failed: {error}", self.retry_for)))
+    }
+
     fn next_due(&self) -> Option<(Instant, i16)> {
         let now = (!self.stalled.is_empty()).then(Instant::now)?;
-        self.stalled.iter().filter_map(|partition| Some((self.lanes.get(partition)?.due(now)?, *partition))).min()
+        self.stalled
+            .iter()
+            .filter(|partition| self.has_room_for(**partition))
+            .filter_map(|partition| Some((self.lanes.get(partition)?.due(now)?, *partition)))
+            .min()
     }
 
     /// Handles one retry or one new batch. Returns false if there is none.
@@ -97,6 +127,7 @@ impl Sender {
             return true;
         }
         let batch = self.buffer.pop(|partition| match partition {
+            _ if !self.has_room_for(partition) => false,
             ANY_PARTITION => self.stalled.len() < self.routes.partitions().max(1),
             _ => self.lanes.get(&partition).is_none_or(Lane::is_ready),
         });
@@ -106,6 +137,9 @@ impl Sender {
     }
 
     async fn start(&mut self, batch: Batch) {
+        if let Some(error) = self.expired(&batch) {
+            return self.buffer.settle(batch, Err(error));
+        }
         let picks = batch.partition == ANY_PARTITION && !self.retry_for.is_zero();
         let partition = match if picks { self.routes.pick().await } else { Ok(batch.partition) } {
             Ok(partition) => partition,
@@ -122,7 +156,7 @@ impl Sender {
         if !lane.has_waiting() {
             self.stalled.remove(&partition);
         }
-        match next.last_error.take() {
+        match next.last_error.take().or_else(|| self.expired(&next.batch)) {
             Some(error) if next.batch.created.elapsed() >= self.retry_for => self.fail(next, error),
             _ => self.send(next).await,
         }
@@ -140,10 +174,14 @@ impl Sender {
             (self.routes.client(sent.partition), Publish::NAME, sent.batch.args.as_publish(Some(sent.partition), &self.options))
         };
         let call = client.start(method, args).await;
+        self.busy.push((sent.batch.partition, sent.partition));
         self.in_flight.push(Box::pin(async move { Reply { sent, is_plain, body: async { call?.reply().await }.await } }));
     }
 
     fn receive(&mut self, Reply { mut sent, is_plain, body }: Reply) {
+        if let Some(index) = self.busy.iter().position(|entry| *entry == (sent.batch.partition, sent.partition)) {
+            self.busy.swap_remove(index);
+        }
         let lane = self.lanes.entry(sent.partition).or_default();
         if body.as_ref().is_err_and(lacks_publish) && !sent.may_be_stored {
             lane.finish(sent.sequence, false);
@@ -167,6 +205,7 @@ impl Sender {
                 tracing::debug!(partition = sent.partition, %error, "retrying a put");
                 self.buffer.set_retrying(Some(error.clone()));
                 sent.may_be_stored |= is_uncertain(&error);
+                self.last_failure = Some((Instant::now(), error.clone()));
                 sent.last_error = Some(error);
                 self.defer(sent);
             }
@@ -182,7 +221,7 @@ impl Sender {
     }
 
     fn fail(&self, failed: Sequenced, mut error: Error) {
-        if failed.may_be_stored && !is_uncertain(&error) {
+        if failed.may_be_stored && !error.may_have_been_carried_out() {
             error = Error::Unknown(format!("{error}; an earlier attempt may have been carried out"));
         }
         self.buffer.set_retrying(None);

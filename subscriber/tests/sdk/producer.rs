@@ -129,3 +129,18 @@ async fn options_have_limits() {
     }
     broker.stop().await;
 }
+
+#[tokio::test]
+async fn an_idle_producer_maps_keys_by_the_new_partition_count() {
+    let mut broker = Broker::start().await;
+    let producer = broker.queue("q", 2).await.producer(ProducerOptions::default()).unwrap();
+    let put = async || producer.put(Target::Key("a".into()), NewMessage::new("t", "v")).await.unwrap().partition;
+    assert_eq!(put().await, 0);
+    let mut changes = hqueue::QueueChanges::default();
+    changes.partitions = Some(8);
+    broker.connect().await.admin().alter_queue("q", &changes).await.unwrap();
+    // The lifetime of the cached count.
+    tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    assert_eq!(put().await, 4);
+    broker.stop().await;
+}

@@ -237,7 +237,7 @@ impl Printer {
     async fn print(self, mut receiver: mpsc::Receiver<PendingPut>) -> Result<(), Failure> {
         let mut out = Some(BufWriter::with_capacity(64 * 1024, io::stdout()));
         let mut first_error: Option<(usize, Error)> = None;
-        let (mut number, mut lost) = (0, 0);
+        let (mut number, mut lost, mut is_uncertain) = (0, 0, false);
         while let Some(pending) = self.receive(&mut receiver, &mut out).await {
             number += 1;
             let result = if pending.is_settled() {
@@ -255,6 +255,7 @@ impl Printer {
                 }
                 Err(error) => {
                     self.failed.cancel();
+                    is_uncertain |= error.may_have_been_carried_out();
                     first_error.get_or_insert((number, error));
                     lost += 1;
                 }
@@ -265,7 +266,7 @@ impl Printer {
             None => Ok(()),
             Some((_, error)) if number == 1 => Err(error.into()),
             Some((first, error)) => {
-                let unknown = if error.may_have_been_carried_out() { "may not have been put" } else { "were not put" };
+                let unknown = if is_uncertain { "may not have been put" } else { "were not put" };
                 Err(Failure::failed(format!("message {first}: {error}\n{lost} of the first {number} messages {unknown}")))
             }
         }
