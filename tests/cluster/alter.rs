@@ -99,3 +99,15 @@ fn no_keyed_put_fails_while_partitions_are_added() {
     growth.join().unwrap();
     assert_eq!(cluster.scan_all("q", 64).len(), count);
 }
+
+#[test]
+fn a_topic_change_that_a_broker_has_not_confirmed_is_reported() {
+    let mut cluster = Cluster::with_session(2, "30s");
+    cluster.brokers[0].create("q", 2);
+    cluster.brokers[0].run(&["add_subscriber", "q", "s", "--topic", "a"]).text();
+    cluster.brokers[1].kill();
+    let change = ["set_subscriber", "q", "s", "--topic", "b"];
+    cluster.brokers[0].run(&change).refused(1, &["is changed, but not every broker has confirmed it"]);
+    cluster.brokers[1].restart();
+    wait("a repeat succeeds", PATIENCE, || cluster.brokers[0].run(&change).code == Some(0));
+}

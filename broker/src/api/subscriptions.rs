@@ -152,16 +152,20 @@ impl SubscriptionAdmin {
             apply_options(record, &options).map_err(|error| Refusal::invalid(format!("nothing is changed: {error}")))
         };
         let updated = self.records.update(&queue, name, change).await;
+        let mut applied = Ok(());
         if let Ok(SubscriptionRecord { addresses, .. }) = &updated {
-            self.update_local(context, args.clone()).await?;
+            let local = self.update_local(context, args.clone()).await;
             if !only_options {
-                // A broker with the old topics would skip a message that is put after we return.
-                self.router.broadcast_any::<rpc::UpdateSubscriber>(&args, RESUME_TIMEOUT).await;
+                // A broker with the old topics would skip a message that is put after we report success.
+                applied = local.and(self.router.broadcast_all::<rpc::UpdateSubscriber>(&args, RESUME_TIMEOUT).await);
             }
             tracing::info!(queue = %queue.name, subscriber = name, ?options, ?addresses, "options set by command");
         }
         self.endpoints.prune(queue.name.as_str(), name).await;
-        updated.map(drop)
+        updated?;
+        applied.map_err(|why| {
+            Refusal::in_progress(format!("subscriber {name} is changed, but not every broker has confirmed it: {why}"))
+        })
     }
 
     /// Waits until this broker has applied the stored record.
@@ -169,8 +173,7 @@ impl SubscriptionAdmin {
         let (queue, name) = (self.registry.find(&args.queue_name).await?, check_name(&args.subscriber)?);
         let stored = self.records.require(&queue, &name).await?;
         let is_applied = || queue.subscription(&name).map_or(true, |s| s.is_retiring() || s.record().has_settings_of(&stored));
-        self.registry.wait_until(APPLY_TIMEOUT, is_applied).await;
-        Ok(())
+        self.registry.wait_until(APPLY_TIMEOUT, is_applied).await.then_some(()).ok_or_else(|| Refusal::busy("timed out"))
     }
 
     pub async fn pause(&self, _: RequestContext, args: rpc::PauseSubscriberArgs) -> Result<(), Refusal> {
