@@ -146,6 +146,7 @@ impl<'a, E: Source> Reader<'a, E> {
         while let Some(field) = E::field(self.args, &mut self.at, last)? {
             last = field.id;
             match (field.id, field.kind) {
+                (1, Kind::String) if queue.is_some() => return Err(PutError::ArgumentTwice { name: "queueName" }),
                 (1, Kind::String) => queue = Some(E::string(self.args, &mut self.at)?),
                 (2, Kind::I16) if shape.has_partition() => partition = Some(E::i16(self.args, &mut self.at)?),
                 (id, kind) if (id, kind) == (messages_id, messages_kind) => {
@@ -176,6 +177,7 @@ impl<'a, E: Source> Reader<'a, E> {
         while let Some(field) = E::field(self.args, &mut self.at, last)? {
             last = field.id;
             match (field.id, field.kind) {
+                (1, Kind::String) if queue.is_some() => return Err(PutError::ArgumentTwice { name: "queueName" }),
                 (1, Kind::String) => queue = Some(E::string(self.args, &mut self.at)?),
                 (2, _) if request.is_some() => return Err(PutError::ArgumentTwice { name: "request" }),
                 (2, Kind::Struct) => request = Some(self.publish_request()?),

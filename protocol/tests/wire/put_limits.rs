@@ -164,3 +164,12 @@ fn memory_follows_what_is_there_and_not_what_is_announced() {
     let error = read_put(Protocol::Compact, &args, PutShape::List, MAX).unwrap_err();
     assert_eq!(error, PutError::Malformed(WireError::Truncated));
 }
+
+/// Found by fuzzing: `queue_of_put` took the first name and `read_put` the last.
+#[test]
+fn a_put_cannot_name_two_queues() {
+    let args = b"\x0b\0\x01\0\0\0\x01a\x0b\0\x01\0\0\0\x01b\0";
+    let twice = Some(PutError::ArgumentTwice { name: "queueName" });
+    assert_eq!(read_put(Protocol::Binary, args, PutShape::List, 100).err(), twice);
+    assert_eq!(hqueue_protocol::stored::read_publish(Protocol::Binary, args, 100).err(), twice);
+}
