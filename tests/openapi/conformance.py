@@ -18,7 +18,10 @@ import schemathesis
 from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis import strategies as st
 from schemathesis.checks import not_a_server_error
-from schemathesis.specs.openapi.checks import content_type_conformance, response_schema_conformance
+from schemathesis.specs.openapi.checks import (
+    content_type_conformance,
+    response_schema_conformance,
+)
 
 SEED = int(os.environ.get("HQUEUE_TEST_SEED", "1"))
 REQUESTS = int(os.environ.get("HQUEUE_LONG_REQUESTS", "50"))
