@@ -6,6 +6,7 @@ use hqueue_protocol::generated::{TPartitionStatus, TQueueChanges, TQueueDescript
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::patch::not_null;
 use crate::subscriber::Subscription;
 use crate::text::{list, name, rfc3339};
 
@@ -193,9 +194,13 @@ pub struct QueueChanges {
     partitions: Option<i32>,
     ttl_seconds: Option<i64>,
     /// 0 removes the limit.
+    #[serde(default, deserialize_with = "not_null")]
+    #[schema(nullable = false)]
     max_bytes: Option<i64>,
     when_full: Option<String>,
     keep_unread: Option<bool>,
+    #[serde(default, deserialize_with = "not_null")]
+    #[schema(nullable = false)]
     dedup_window_ms: Option<i64>,
 }
 

@@ -8,6 +8,7 @@ use hqueue_protocol::generated::{
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::patch::not_null;
 use crate::text::{escaped, list, name};
 
 #[derive(Debug, Serialize, ToSchema)]
@@ -189,9 +190,15 @@ impl From<NewSubscriber> for TSubscriberSpec {
 #[serde(deny_unknown_fields)]
 #[expect(missing_debug_implementations, reason = "holds secrets")]
 pub struct SubscriberChanges {
+    #[serde(default, deserialize_with = "not_null")]
+    #[schema(nullable = false)]
     addresses: Option<Vec<String>>,
+    #[serde(default, deserialize_with = "not_null")]
+    #[schema(nullable = false)]
     topics: Option<Vec<String>>,
     options: Option<BTreeMap<String, String>>,
+    #[serde(default, deserialize_with = "not_null")]
+    #[schema(nullable = false)]
     secrets: Option<Vec<String>>,
 }
 

@@ -39,6 +39,12 @@ fn a_queue_is_truncated_dropped_and_created() {
     http.post("queues/q/enable", "");
     http.post(MESSAGES, ONE_MESSAGE);
     http.send("POST", "queues/q/truncate?dry_run=true", "").problem(400, "dry_run");
+    for (method, path) in
+        [("POST", "queues/q/truncate"), ("DELETE", "queues/q"), ("DELETE", SUBSCRIBER), ("POST", "brokers/b/decommission")]
+    {
+        http.send(method, path, json!({"dry_run": true})).problem(400, "no body");
+    }
+    http.send("PATCH", "queues/q", json!({"max_bytes": null})).problem(400, "null");
     http.send("GET", "queues/q/truncate", "").problem(405, "method");
     assert_eq!(broker.scan("q", 0).len(), 1);
     http.post("queues/q/truncate", "");
@@ -61,6 +67,8 @@ fn a_pull_consumer_commits_and_seeks_as_previewed() {
     let preview = |position| http.get(&format!("{SUBSCRIBER}/seek?position={position}"));
     assert_eq!(preview("earliest"), json!({"replayed": 2, "skipped": 0, "exact": true}));
     assert_eq!(preview("latest"), json!({"replayed": 0, "skipped": 3, "exact": true}));
+    assert_eq!(preview("2020-01-01T00:00:00+02:00"), preview("earliest"));
+    http.send("POST", &format!("{SUBSCRIBER}/seek"), json!({"position": "latest", "partitions": []})).problem(400, "empty");
     assert_eq!(values(&fetch()), ["c", "d"]);
     http.post(&format!("{SUBSCRIBER}/seek"), json!({"position": "earliest"}));
     assert_eq!(values(&fetch()), ["a", "b"]);

@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::extract::{Backend, Client, DryRun, JsonBody, NoQuery, Query, QueuePath, Result, call};
+use super::extract::{Backend, Client, DryRun, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, call};
 use crate::time::Moment;
 
 pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
@@ -107,7 +107,12 @@ async fn move_partition(
     params(("broker" = String, Path), DryRun),
     responses((status = 200, body = Decommissioned))
 )]
-async fn decommission(client: Client, Path(broker): Path<String>, Query(query): Query<DryRun>) -> Result<Json<Decommissioned>> {
+async fn decommission(
+    client: Client,
+    Path(broker): Path<String>,
+    Query(query): Query<DryRun>,
+    _: NoBody,
+) -> Result<Json<Decommissioned>> {
     let args = rpc::DecommissionBrokerArgs { broker: broker.clone(), dry_run: query.dry_run };
     let partitions = call!(client.cluster.decommission(args))?.into_iter().map(|lost| {
         (String::from_utf8_lossy(&lost.queue_name.unwrap_or_default()).into_owned(), lost.partitions.unwrap_or_default())

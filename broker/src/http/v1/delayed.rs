@@ -12,7 +12,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::extract::{Backend, Client, NoQuery, Query, QueuePath, Result, call, page_size};
+use super::extract::{Backend, Client, NoBody, NoQuery, Query, QueuePath, Result, call, page_size};
 
 pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
     OpenApiRouter::default().routes(routes!(list_delayed)).routes(routes!(cancel_delayed))
@@ -58,7 +58,12 @@ async fn list_delayed(client: Client, Path(path): Path<QueuePath>, Query(query):
     params(QueuePath, ("handle" = String, Path)),
     responses((status = 204))
 )]
-async fn cancel_delayed(client: Client, Path((queue, handle)): Path<(String, String)>, _: NoQuery) -> Result<StatusCode> {
+async fn cancel_delayed(
+    client: Client,
+    Path((queue, handle)): Path<(String, String)>,
+    _: NoQuery,
+    _: NoBody,
+) -> Result<StatusCode> {
     let args = rpc::CancelDelayedArgs { queue_name: queue.into(), handle };
     call!(client.delayed.cancel(args))?;
     Ok(StatusCode::NO_CONTENT)

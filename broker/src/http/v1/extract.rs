@@ -105,6 +105,12 @@ pub(super) fn parse<T: FromStr<Err: Display>>(text: &str) -> Result<T> {
     text.parse().map_err(Problem::invalid)
 }
 
+/// Restores the `+` of a time's offset, which becomes a space in a query unless it is encoded.
+pub(super) fn restore_offset(position: String) -> String {
+    let restored = position.rsplit_once(' ').map(|(time, offset)| format!("{time}+{offset}"));
+    restored.filter(|time| time.parse::<jiff::Timestamp>().is_ok()).unwrap_or(position)
+}
+
 pub(super) fn page_size(limit: Option<u16>) -> Result<u16> {
     match limit.unwrap_or(DEFAULT_PAGE_SIZE) {
         limit @ 1..=MAX_PAGE_SIZE => Ok(limit),
@@ -140,3 +146,16 @@ pub(super) struct DryRun {
 pub(super) struct NoParameters {}
 
 pub(super) type NoQuery = Query<NoParameters>;
+
+/// Like [`NoQuery`], for a command that takes no body. An empty object is accepted.
+#[derive(Debug)]
+pub(super) struct NoBody;
+
+impl FromRequest<Arc<Backend>> for NoBody {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, backend: &Arc<Backend>) -> Result<Self> {
+        let body = backend.bodies.read(request.into_body(), MAX_COMMAND_BYTES).await?;
+        if matches!(body.bytes.trim_ascii(), b"" | b"{}") { Ok(Self) } else { Err(Problem::invalid("this route takes no body")) }
+    }
+}

@@ -14,7 +14,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::extract::{Backend, Client, NoQuery, Query, QueuePath, Result, call, page_size, parse};
+use super::extract::{Backend, Client, NoQuery, Query, QueuePath, Result, call, page_size, parse, restore_offset};
 use crate::api::{BrowseQuery, Browsed};
 use crate::refusal::Refusal;
 use crate::wire::wire_id;
@@ -80,8 +80,8 @@ async fn browse_messages(client: Client, Path(path): Path<QueuePath>, Query(quer
         partitions: query.partition,
         topics: query.topic.into_iter().map(String::into_bytes).collect(),
         key: query.key.map(String::into_bytes),
-        from: query.from.as_deref().map(parse).transpose()?,
-        to: query.to.as_deref().map(parse).transpose()?,
+        from: query.from.map(restore_offset).as_deref().map(parse).transpose()?,
+        to: query.to.map(restore_offset).as_deref().map(parse).transpose()?,
         newest_first: query.order == Order::Newest,
         limit: page_size(query.limit)?.into(),
         cursor: query.cursor,

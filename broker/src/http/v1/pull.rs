@@ -18,7 +18,7 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::extract::{Backend, Client, JsonBody, NoQuery, Query, Result, SubscriberPath, call, page_size, parse};
+use super::extract::{Backend, Client, JsonBody, NoQuery, Query, Result, SubscriberPath, call, page_size, parse, restore_offset};
 use crate::api::Messages;
 use crate::http::problem::Problem;
 use crate::refusal::Refusal;
@@ -58,7 +58,7 @@ struct Fetched<'a> {
 async fn fetch(client: Client, Path(path): Path<SubscriberPath>, Query(query): Query<FetchQuery>) -> Result<Response> {
     let wait = query.wait.as_deref().map(duration::parse).transpose().map_err(Problem::invalid)?.unwrap_or_default();
     let what = TFetch {
-        position: query.from,
+        position: query.from.map(restore_offset),
         subscriber: Some(path.subscriber.into()),
         max_messages: Some(page_size(query.limit)?.into()),
         wait_ms: Some(to_i64(wait.as_millis())),

@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::extract::{Backend, Client, DryRun, JsonBody, NoQuery, Query, QueuePath, Result, call};
+use super::extract::{Backend, Client, DryRun, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, call};
 
 pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
     OpenApiRouter::default()
@@ -71,7 +71,7 @@ async fn alter_queue(
 
 /// Delete a disabled queue with its messages and subscribers
 #[utoipa::path(delete, path = "/queues/{queue}", params(QueuePath), responses((status = 204)))]
-async fn drop_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery) -> Result<StatusCode> {
+async fn drop_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery, _: NoBody) -> Result<StatusCode> {
     let args = rpc::DropQueueArgs { queue_name: path.queue.into() };
     call!(client.queues.drop_queue(args))?;
     Ok(StatusCode::NO_CONTENT)
@@ -79,7 +79,7 @@ async fn drop_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery) -> 
 
 /// Resume puts and delivery
 #[utoipa::path(post, path = "/queues/{queue}/enable", params(QueuePath), responses((status = 204)))]
-async fn enable_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery) -> Result<StatusCode> {
+async fn enable_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery, _: NoBody) -> Result<StatusCode> {
     let args = rpc::EnableQueueArgs { queue_name: path.queue.into() };
     call!(client.queues.enable(args))?;
     Ok(StatusCode::NO_CONTENT)
@@ -87,7 +87,7 @@ async fn enable_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery) -
 
 /// Reject puts and suspend delivery
 #[utoipa::path(post, path = "/queues/{queue}/disable", params(QueuePath), responses((status = 204)))]
-async fn disable_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery) -> Result<StatusCode> {
+async fn disable_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery, _: NoBody) -> Result<StatusCode> {
     let args = rpc::DisableQueueArgs { queue_name: path.queue.into() };
     call!(client.queues.disable(args))?;
     Ok(StatusCode::NO_CONTENT)
@@ -95,7 +95,7 @@ async fn disable_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery) 
 
 /// Delete all messages
 #[utoipa::path(post, path = "/queues/{queue}/truncate", params(QueuePath), responses((status = 204)))]
-async fn truncate_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery) -> Result<StatusCode> {
+async fn truncate_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery, _: NoBody) -> Result<StatusCode> {
     let args = rpc::TruncateQueueArgs { queue_name: path.queue.into() };
     call!(client.queues.truncate(args))?;
     Ok(StatusCode::NO_CONTENT)

@@ -12,7 +12,9 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::extract::{Backend, Client, JsonBody, NoQuery, Query, QueuePath, Result, SubscriberPath, call};
+use super::extract::{
+    Backend, Client, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, SubscriberPath, call, restore_offset,
+};
 use crate::refusal::Refusal;
 
 pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
@@ -94,7 +96,7 @@ async fn update_subscriber(
 
 /// Delete a subscriber and its checkpoints
 #[utoipa::path(delete, path = "/queues/{queue}/subscribers/{subscriber}", params(SubscriberPath), responses((status = 204)))]
-async fn delete_subscriber(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery) -> Result<StatusCode> {
+async fn delete_subscriber(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery, _: NoBody) -> Result<StatusCode> {
     let args = rpc::DeleteSubscriberArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into() };
     call!(client.subscriptions.delete(args))?;
     Ok(StatusCode::NO_CONTENT)
@@ -102,7 +104,7 @@ async fn delete_subscriber(client: Client, Path(path): Path<SubscriberPath>, _: 
 
 /// Suspend delivery
 #[utoipa::path(post, path = "/queues/{queue}/subscribers/{subscriber}/pause", params(SubscriberPath), responses((status = 204)))]
-async fn pause(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery) -> Result<StatusCode> {
+async fn pause(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery, _: NoBody) -> Result<StatusCode> {
     let args = rpc::PauseSubscriberArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into() };
     call!(client.subscriptions.pause(args))?;
     Ok(StatusCode::NO_CONTENT)
@@ -110,7 +112,7 @@ async fn pause(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery) -> 
 
 /// Resume delivery, and retry a message that blocks it
 #[utoipa::path(post, path = "/queues/{queue}/subscribers/{subscriber}/resume", params(SubscriberPath), responses((status = 204)))]
-async fn resume(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery) -> Result<StatusCode> {
+async fn resume(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery, _: NoBody) -> Result<StatusCode> {
     let args = rpc::ResumeSubscriberArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into() };
     call!(client.subscriptions.resume(args))?;
     Ok(StatusCode::NO_CONTENT)
@@ -141,7 +143,7 @@ async fn preview_seek(
     let args = rpc::PreviewSeekArgs {
         queue_name: path.queue.into(),
         subscriber: path.subscriber.into(),
-        position: query.position,
+        position: restore_offset(query.position),
         partitions: query.partition,
     };
     Ok(Json(call!(client.positions.preview_seek(args))?.into()))
@@ -153,8 +155,7 @@ struct Seek {
     #[schema(example = "-10m")]
     position: String,
     /// The default is all.
-    #[serde(default)]
-    partitions: Vec<i16>,
+    partitions: Option<Vec<i16>>,
 }
 
 /// Move a subscriber to the first message at or after a position
@@ -171,11 +172,14 @@ async fn seek(
     _: NoQuery,
     JsonBody(body): JsonBody<Seek>,
 ) -> Result<StatusCode> {
+    if body.partitions.as_ref().is_some_and(Vec::is_empty) {
+        return Err(Refusal::invalid("`partitions` is empty: omit it to move all partitions").into());
+    }
     let args = rpc::SeekSubscriberArgs {
         queue_name: path.queue.into(),
         subscriber: path.subscriber.into(),
         position: body.position,
-        partitions: body.partitions,
+        partitions: body.partitions.unwrap_or_default(),
     };
     call!(client.positions.seek(args))?;
     Ok(StatusCode::NO_CONTENT)
