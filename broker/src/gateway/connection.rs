@@ -1,7 +1,7 @@
 //! One client connection and its authentication.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use hqueue_protocol::rpc;
 use hqueue_protocol::server::{Call, ReplyFuture, Service, Session};
@@ -20,6 +20,7 @@ pub(super) struct Connection {
     client: Caller,
     broker: Caller,
     failures: AtomicU32,
+    has_served: AtomicBool,
 }
 
 impl Connection {
@@ -28,7 +29,14 @@ impl Connection {
         if client.is_authenticated() {
             session.set_authenticated();
         }
-        Self { gateway, session: session.clone(), broker: client.forwarding(), client, failures: AtomicU32::new(0) }
+        Self {
+            gateway,
+            session: session.clone(),
+            broker: client.forwarding(),
+            client,
+            failures: AtomicU32::new(0),
+            has_served: AtomicBool::new(false),
+        }
     }
 
     /// A wrong token closes the connection, so each guess costs a handshake.
@@ -53,8 +61,10 @@ impl Service for Connection {
 
     fn call(&self, call: Call) -> ReplyFuture {
         if self.client.is_authenticated() {
-            // A reload may have added its certificate.
-            self.session.set_authenticated();
+            // A reload may have added its certificate. This wakes the connection's task, so it is done once.
+            if !self.has_served.swap(true, Ordering::Relaxed) {
+                self.session.set_authenticated();
+            }
             self.failures.store(0, Ordering::Relaxed);
         } else if self.failures.fetch_add(1, Ordering::Relaxed) + 1 >= MAX_FAILURES {
             self.session.close();

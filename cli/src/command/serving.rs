@@ -142,7 +142,6 @@ impl Serving {
     pub(crate) async fn run(self, coordination: Coordination, advertise: Option<String>) -> Result<(), Failure> {
         let (store, mut process) = (self.kept()?, self.process_options()?);
         let _reloads = self.security.apply(&mut process)?;
-        let scheme = if process.security.is_some() { "https" } else { "http" };
         let options = Options {
             coordination,
             store,
