@@ -1,5 +1,6 @@
 //! The flags that say where a subscriber's messages go.
 
+use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ use crate::values;
 
 const MAX_LINE: usize = 4096;
 
-#[derive(Args, Debug)]
+#[derive(Args)]
 pub(super) struct Endpoints {
     /// A Thrift server (HOST:PORT or tls://HOST:PORT) or a webhook (an http:// or https:// URL). Partitions are divided among
     /// several, which can be repeated or comma-separated.
@@ -46,6 +47,13 @@ impl Endpoints {
             return Err(Failure::usage("--secret-file takes the name of a file that contains the secret"));
         }
         read_secrets(path).await.map_err(|error| Failure::failed(format!("{}: {error}", path.display())))
+    }
+}
+
+impl fmt::Debug for Endpoints {
+    /// Shows one list, whether the flag was repeated or comma-separated.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Endpoints").field("addresses", &self.addresses()).field("secret_file", &self.secret_file).finish()
     }
 }
 
