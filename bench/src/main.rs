@@ -51,6 +51,8 @@ const SHORT_PUTS: u64 = 200;
 const MORE_SCENARIOS: &[(&str, &str)] = &[
     ("handlers", "Handlers of 1, 5 and 50 ms, in the SDK and in a stock Java server"),
     ("headline", "The published comparison: the SDK against warm, tuned peers"),
+    ("features", "The cost of TLS, idempotency keys, HTTP puts and webhooks"),
+    ("delayed", "A million pending delayed messages"),
     ("soak", "One broker at full speed with retention active"),
 ];
 
@@ -223,6 +225,8 @@ async fn run(options: RunOptions) -> Outcome<()> {
         let began = Instant::now();
         report.scenarios.extend(match scenario.as_str() {
             "headline" => scenarios::run_headline(&bench, &options.case).await?,
+            "features" => scenarios::run_features(&bench).await?,
+            "delayed" => scenarios::run_delayed(&bench).await?,
             "soak" => scenarios::run_soak(&bench, Duration::from_secs(options.soak_seconds)).await?,
             "handlers" => scenarios::run_handlers(&bench).await?,
             name => scenarios::run(Scenario::from_str(name, false).map_err(Failure::Usage)?, &bench).await?,

@@ -1,5 +1,7 @@
 //! The values of a put without any wrapping, for clients that wrap them themselves.
 
+use bytes::Bytes;
+
 use super::stamp::{STAMP_BYTES, Stamp};
 use super::template::PutShape;
 
@@ -26,6 +28,13 @@ impl BareValues {
             }
         }
         self.bytes.chunks(self.value_bytes)
+    }
+
+    /// The same for clients that take owned values: slices of one copy.
+    pub fn stamped_shared(&mut self, first: Stamp) -> impl ExactSizeIterator<Item = Bytes> + use<> {
+        let count = self.stamped(first).len();
+        let (mut all, length) = (Bytes::copy_from_slice(&self.bytes), self.value_bytes);
+        (0..count).map(move |_| all.split_to(length))
     }
 }
 

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use async_nats::jetstream::consumer::{AckPolicy, DeliverPolicy, push};
 use async_nats::jetstream::{self, Context, stream};
 use async_nats::{Client, ConnectOptions, HeaderMap, header};
-use bytes::Bytes;
 use futures_util::future::{BoxFuture, try_join_all};
 use futures_util::{FutureExt, StreamExt};
 use tokio::task::JoinSet;
@@ -178,9 +177,9 @@ impl Link for NatsLink {
         Box::pin(async move {
             let subject = async_nats::Subject::from(name(place.queue, place.partition));
             let mut answers = Vec::new();
-            let values = self.values.stamped(first);
+            let values = self.values.stamped_shared(first);
             let (last, batch) = (values.len(), format!("{}-{}", first.producer, first.number));
-            for (sequence, value) in (1..).zip(values.map(Bytes::copy_from_slice)) {
+            for (sequence, value) in (1..).zip(values) {
                 let publish = if self.is_batched {
                     let mut headers = HeaderMap::new();
                     headers.insert(header::NATS_BATCH_ID, batch.as_str());

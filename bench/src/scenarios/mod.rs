@@ -6,6 +6,7 @@ mod catch_up;
 mod delayed;
 mod end_to_end;
 mod fanout;
+mod features;
 mod file_queue;
 mod flow;
 mod goals;
@@ -30,6 +31,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 
 pub use self::delayed::run_delayed;
+pub use self::features::run_features;
 pub use self::handlers::run_handlers;
 pub use self::headline::run_headline;
 pub use self::soak::run_soak;

@@ -52,8 +52,8 @@ impl Link for SdkLink {
             let (queue, producer) = queue.ok_or_else(|| Failure::Side(format!("no queue {}", place.queue)))?;
             let target = Target::Partition(place.partition.cast_signed());
             let topic = Bytes::from_static(b"t");
-            let message = |value| NewMessage::new(topic.clone(), Bytes::copy_from_slice(value));
-            let mut messages: Vec<_> = self.values.stamped(first).map(message).collect();
+            let message = |value| NewMessage::new(topic.clone(), value);
+            let mut messages: Vec<_> = self.values.stamped_shared(first).map(message).collect();
             let put: BoxFuture<'static, Outcome<()>> = match (messages.len(), messages.pop()) {
                 (1, Some(message)) => {
                     let pending = producer.enqueue(target, message).await.map_err(failed("a put"))?;
