@@ -81,7 +81,7 @@ struct RunOptions {
     /// How long `soak` runs, in seconds
     #[arg(long, default_value_t = 600)]
     soak_seconds: u64,
-    /// Run only the `headline` cases whose name starts with this
+    /// Run only the `headline` or `handlers` cases whose name starts with this
     #[arg(long, default_value = "")]
     case: String,
     /// GiB that `restart`, `catchup`, `backlog` and the last step of `growth` store
@@ -228,7 +228,7 @@ async fn run(options: RunOptions) -> Outcome<()> {
             "features" => scenarios::run_features(&bench).await?,
             "delayed" => scenarios::run_delayed(&bench).await?,
             "soak" => scenarios::run_soak(&bench, Duration::from_secs(options.soak_seconds)).await?,
-            "handlers" => scenarios::run_handlers(&bench).await?,
+            "handlers" => scenarios::run_handlers(&bench, &options.case).await?,
             name => scenarios::run(Scenario::from_str(name, false).map_err(Failure::Usage)?, &bench).await?,
         });
         report.took.push(Took { scenario, minutes: began.elapsed().as_secs_f64() / 60.0 });

@@ -23,12 +23,13 @@ impl Rounds {
         self.rounds.push(Round::default());
     }
 
-    /// Begins the next round, and says in which order its sides take turns: every second time backwards, so that nobody always comes
-    /// behind the same one.
+    /// Begins the next round, and says in which order its sides take turns: reversed in every second round. The floor always
+    /// runs first, because the side after it is slower, and that position has to alternate too.
     pub(super) fn begin_with(&mut self, mut sides: Vec<Side>) -> Vec<Side> {
         self.begin();
         if self.rounds.len().is_multiple_of(2) {
             sides.reverse();
+            sides.sort_by_key(|side| *side != Side::Floor);
         }
         sides
     }
@@ -52,5 +53,17 @@ impl Rounds {
                 Ok(())
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn two_builds_take_turns_following_the_floor() {
+        let (mut rounds, sides) = (Rounds::of("pair"), vec![Side::Floor, Side::HQueue, Side::Other]);
+        assert_eq!(rounds.begin_with(sides.clone()), sides);
+        assert_eq!(rounds.begin_with(sides), [Side::Floor, Side::Other, Side::HQueue]);
     }
 }

@@ -38,11 +38,14 @@ const LAYOUTS: [Layout; 2] = [
     Layout { name: "1,000 keys", partitions: 1, lanes: 1000, order: DeliveryOrder::Key },
 ];
 
-/// Runs the scenario `handlers`.
-pub async fn run_handlers(bench: &Bench) -> Outcome<Vec<ScenarioReport>> {
+/// Runs the cases of `handlers` whose name starts with `prefix`.
+pub async fn run_handlers(bench: &Bench, prefix: &str) -> Outcome<Vec<ScenarioReport>> {
     let mut reports = Vec::new();
     for (layout, ms) in LAYOUTS.into_iter().flat_map(|layout| HANDLER_MS.map(|ms| (layout, ms))) {
         let name = format!("handlers, {ms} ms, {}", layout.name);
+        if !name.starts_with(prefix) {
+            continue;
+        }
         let mut rounds = Rounds::of(&name);
         for _ in 0..bench.rounds {
             rounds.begin();
@@ -57,7 +60,7 @@ pub async fn run_handlers(bench: &Bench) -> Outcome<Vec<ScenarioReport>> {
         let goals = [SDK, JAVA].map(|side| Goal { side, figure: SHARE, over: None, bound: Bound::AtLeast(85.0) });
         reports.push(ScenarioReport::new(&name, settings, rounds.rounds, rounds.failures, &goals));
     }
-    Ok(reports)
+    if reports.is_empty() { Err(Failure::Usage(format!("no handlers case starts with {prefix:?}"))) } else { Ok(reports) }
 }
 
 async fn measure(bench: &Bench, side: &str, layout: Layout, handler: Duration) -> Outcome<Figures> {
