@@ -29,6 +29,10 @@ pub fn alter_queue(old: &QueueRecord, changes: &TQueueChanges, now_ms: i64) -> R
         })?;
         new.grow(count, now_ms);
     }
+    if changes.dedup_window_ms.is_some_and(|window| window < old.dedup_window_ms()) {
+        // Existing keys keep the longer window, which a later growth would not know.
+        new.keep_partition_count(now_ms);
+    }
     new.dedup_window_ms = changes.dedup_window_ms.map(check_dedup_window).transpose()?.or(old.dedup_window_ms);
     if new.partitions > old.partitions {
         new.growing_from.get_or_insert(old.partitions);
@@ -77,6 +81,14 @@ mod tests {
 
     fn unchanged() -> TQueueChanges {
         TQueueChanges::new(None, None, None, None, None, None)
+    }
+
+    #[test]
+    fn a_growth_covers_the_keys_of_an_earlier_longer_window() {
+        let window = |record, ms| alter_queue(&record, &TQueueChanges { dedup_window_ms: Some(ms), ..unchanged() }, 0).unwrap();
+        let mut record = window(window(queue(), 86_400_000), 1000);
+        record.grow(8, 5000);
+        assert!(matches!(&record.former_partitions[..], [former] if former.count == 2 && former.until_ms >= 86_400_000));
     }
 
     #[test]

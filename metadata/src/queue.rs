@@ -191,10 +191,18 @@ impl QueueRecord {
     /// Raises the partition count. Keys then map to other partitions, so the former count is kept for one deduplication window.
     pub fn grow(&mut self, partitions: i16, now_ms: i64) {
         if partitions > self.partitions {
-            let until_ms = now_ms.saturating_add(self.dedup_window_ms()).saturating_add(CHANGE_MARGIN_MS);
-            self.former_partitions.retain(|former| former.until_ms > now_ms);
-            self.former_partitions.push(FormerPartitions { count: self.partitions, until_ms });
+            self.keep_partition_count(now_ms);
             self.partitions = partitions;
+        }
+    }
+
+    /// Keeps the current count until the keys that were placed by it have expired.
+    pub(crate) fn keep_partition_count(&mut self, now_ms: i64) {
+        let until_ms = now_ms.saturating_add(self.dedup_window_ms()).saturating_add(CHANGE_MARGIN_MS);
+        self.former_partitions.retain(|former| former.until_ms > now_ms);
+        match self.former_partitions.iter_mut().find(|former| former.count == self.partitions) {
+            Some(former) => former.until_ms = until_ms.max(former.until_ms),
+            None => self.former_partitions.push(FormerPartitions { count: self.partitions, until_ms }),
         }
     }
 
