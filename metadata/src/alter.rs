@@ -15,7 +15,8 @@ pub struct FormerTtl {
 }
 
 impl FormerTtl {
-    const fn cutoff(&self) -> i64 {
+    /// Messages from before this time have expired.
+    pub const fn cutoff(&self) -> i64 {
         self.until.saturating_sub(self.seconds.saturating_mul(1000))
     }
 }

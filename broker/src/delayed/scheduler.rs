@@ -80,6 +80,7 @@ impl Scheduler {
             steps: tokio::sync::RwLock::default(),
             releases: Semaphore::new(CONCURRENT_PARTITIONS),
             ttl_ms: i64::MAX.into(),
+            former_cutoff_ms: i64::MIN.into(),
             max_bytes: u64::MAX.into(),
             pending_bytes: 0.into(),
             released: 0.into(),
@@ -156,8 +157,9 @@ impl Scheduler {
     }
 
     /// Applies the queue's settings and state. This broker serves `served` of its partitions.
-    pub fn configure(&self, spec: &QueueSpec, served: usize) {
+    pub fn configure(&self, spec: &QueueSpec, former_cutoff_ms: Option<i64>, served: usize) {
         let served = i16::try_from(served).unwrap_or(i16::MAX);
+        self.context.former_cutoff_ms.store(former_cutoff_ms.unwrap_or(i64::MIN), Relaxed);
         self.context.ttl_ms.store(spec.ttl_ms, Relaxed);
         self.context.max_bytes.store(spec.limit.map_or(u64::MAX, |limit| limit.share(served, spec.partitions)), Relaxed);
         self.wake_all();

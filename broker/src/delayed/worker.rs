@@ -103,7 +103,8 @@ impl Worker {
         self.check_owned()?;
         self.schedule.load().await?;
         self.check_owned()?;
-        let recovered = self.schedule.recover(Moment::now().0.saturating_sub(self.context.ttl_ms.load(Relaxed))).await;
+        let cutoff = Moment::now().0.saturating_sub(self.context.ttl_ms.load(Relaxed));
+        let recovered = self.schedule.recover(cutoff.max(self.context.former_cutoff_ms.load(Relaxed))).await;
         self.report();
         Ok(recovered?)
     }

@@ -75,7 +75,8 @@ impl<'a> Partitions<'a> {
                 (all.filter(|p| session.is_some() && queue.ownership.claim_of(*p) == session).collect(), claimed)
             }
         };
-        queue.delayed.configure(&store_spec(name, &queue.record().0), outcome.0.len());
+        let record = queue.record().0;
+        queue.delayed.configure(&store_spec(name, &record), record.former_ttl.map(|former| former.cutoff()), outcome.0.len());
         if (0..queue.partitions()).zip(&before).any(|(p, before)| queue.ownership.claim_of(p) != *before) {
             queue.delayed.discover();
         }
