@@ -175,8 +175,11 @@ impl Router {
 /// The answer to a request that was forwarded to the wrong broker, which has done nothing. Part of the protocol between brokers:
 /// the sender recognizes this exact value and routes a put again.
 pub fn not_owner(queue: &Queue, partition: i16) -> Refusal {
-    let name = &queue.name;
-    Refusal::offline(format!("partition {partition} of queue {name} is offline: the broker that was asked does not own it"))
+    not_owner_of(queue.name.as_str(), partition)
+}
+
+fn not_owner_of(name: &str, partition: i16) -> Refusal {
+    Refusal::offline(format!("partition {partition} of queue {name} is offline: the broker that was asked does not hold it"))
 }
 
 /// A connection to another broker. Calls use the `owner:` method names.
@@ -233,5 +236,14 @@ impl PeerError {
 impl From<PeerError> for Refusal {
     fn from(error: PeerError) -> Self {
         error.refusal
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn released_brokers_recognize_a_misrouted_put() {
+        let released = "partition 3 of queue q is offline: the broker that was asked does not hold it";
+        assert_eq!(super::not_owner_of("q", 3).message, released);
     }
 }
