@@ -192,7 +192,7 @@ fn a_handler_that_closes_is_not_hammered() {
     broker.subscribe("q", "s", &consumer.address(), &[("retry-min", "500ms"), ("retry-max", "10s")]);
     wait("it is called again", PATIENCE, || consumer.calls().len() > 1);
     let calls = consumer.calls().len();
-    // Waits of 1 s and more follow.
+    // Backoffs of 0.5 s, 1 s and 2 s follow, with one call after each.
     std::thread::sleep(Duration::from_secs(2));
-    assert!(consumer.calls().len() <= calls + 3, "{} calls in 2 s", consumer.calls().len() - calls);
+    assert!(consumer.calls().len() <= calls + 2, "{} calls in 2 s", consumer.calls().len() - calls);
 }

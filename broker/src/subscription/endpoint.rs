@@ -190,7 +190,7 @@ impl Endpoint {
         timeout(at_most, self.idle()).await.is_ok()
     }
 
-    fn connection(&self) -> Connection {
+    pub(super) fn connection(&self) -> Connection {
         Connection::new(match &self.webhook {
             Some(webhook) => Caller::Webhook(WebhookCaller::new(Arc::clone(webhook))),
             None => Caller::new(self.options.clone(), Arc::clone(&self.memory)),

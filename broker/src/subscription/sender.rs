@@ -198,7 +198,14 @@ impl MessageSender {
             self.endpoint.reroute();
             sleep(STANDBY_INTERVAL).await;
         }
-        let Err(error) = self.connection.caller.ping().await else { return self.endpoint.pool().on_ping_answered() };
+        let Err(error) = self.connection.caller.ping().await else {
+            // A call that breaks an idle connection is resent at once. If this one were kept during a backoff, a handler that
+            // fails by closing it would get each attempt twice.
+            if self.endpoint.pool().ready().is_empty() {
+                self.connection = self.endpoint.connection();
+            }
+            return self.endpoint.pool().on_ping_answered();
+        };
         let (failures, has_answered, waiting) = {
             let mut pool = self.endpoint.pool();
             (pool.health.on_ping_failed(), pool.health.has_answered(), pool.ready().clone())
