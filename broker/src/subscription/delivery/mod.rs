@@ -3,6 +3,7 @@
 //! [`Delivery::handle`] takes an [`Event`] and may return an [`Effect`]. [`Delivery::poll`] returns the next [`Action`] for a free
 //! connection. There is no I/O, lock or clock in here: the `SubscriptionWorker` supplies those.
 
+mod key_set;
 mod machine;
 mod ordering;
 mod pending;

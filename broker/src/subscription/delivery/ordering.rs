@@ -6,14 +6,14 @@
 //! | `key`       | earlier messages with its key     | one per connection            |
 //! | `none`      | nothing                           | `--calls`                     |
 
-use std::collections::HashSet;
-use std::hash::{BuildHasherDefault, DefaultHasher, Hasher};
+use std::hash::{DefaultHasher, Hasher};
 
 use hqueue_metadata::{Ordering, SubscriptionOptions};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{StoredMessage, StoredSlice};
 
 use super::Capacity;
+use super::key_set::KeySet;
 use super::pending::{History, MessageState, Pending, Run};
 
 const KEY_HEADER: &str = "hq-key";
@@ -75,7 +75,7 @@ impl OrderingPolicy {
         }
         let mut hasher = DefaultHasher::new();
         hasher.write(first_key(slice));
-        hasher.finish()
+        hasher.finish().max(1)
     }
 
     pub fn key_name(self, slice: &StoredSlice) -> Option<Box<[u8]>> {
@@ -84,12 +84,8 @@ impl OrderingPolicy {
 
     /// The runs that wait for no other, with their indexes.
     pub fn heads(self, runs: &[Run]) -> impl Iterator<Item = (usize, &Run)> {
-        let mut seen = KeySet::default();
-        if self.ordering == Ordering::Key {
-            seen.reserve(runs.len());
-        }
         let most = if self.ordering == Ordering::Partition { 1 } else { usize::MAX };
-        self.within_span(runs).take(most).filter(move |(_, run)| self.ordering != Ordering::Key || seen.insert(run.key))
+        self.within_span(runs).take(most).filter(move |(_, run)| self.ordering != Ordering::Key || run.is_first_of_key)
     }
 
     /// The run that has to finish first for a message to be sent. `own` is the message's run, if it has been read.
@@ -133,24 +129,26 @@ impl OrderingPolicy {
     /// Chooses the runs of a call that starts at index `head`, splitting the last one to fit.
     pub fn select(self, pending: &mut Pending, head: usize, capacity: Capacity, may_join: impl Fn(&Run) -> bool) -> Vec<usize> {
         let Capacity { mut messages, mut bytes, connections } = capacity;
-        let (mut included, mut excluded, mut max_keys) = (KeySet::default(), KeySet::default(), 0);
+        // `open`: the keys whose earlier runs are all in the call.
+        let (mut open, mut keys_left) = (KeySet::default(), 0);
         if self.ordering == Ordering::Key {
             // A call locks its keys, so leave enough keys and enough of the span for the other connections.
             let shares = connections + connections / 4 + 1;
-            excluded.reserve(head);
-            max_keys = self.heads(pending.runs()).count().div_ceil(shares as usize);
+            keys_left = self.heads(pending.runs()).count().div_ceil(shares as usize);
             messages = messages.min(self.max_span.div_ceil(shares));
         }
         let mut selected = Vec::new();
         let mut overflow = None;
-        for (index, run) in self.within_span(pending.runs()) {
-            if self.ordering == Ordering::Key && included.len() >= max_keys && !included.contains(&run.key) {
+        for (index, run) in self.within_span(pending.runs()).skip(head) {
+            let is_keyed = self.ordering == Ordering::Key;
+            if is_keyed && if run.is_first_of_key { keys_left == 0 } else { !open.contains(&run.key) } {
                 continue;
             }
-            let mut joins = index == head || (index > head && run.body.is_some() && may_join(run));
-            if self.ordering == Ordering::Key {
-                joins &= !excluded.contains(&run.key);
-                if joins { &mut included } else { &mut excluded }.insert(run.key);
+            let joins = index == head || (run.body.is_some() && may_join(run));
+            if is_keyed && joins {
+                keys_left -= usize::from(open.insert(run.key));
+            } else if is_keyed {
+                open.remove(&run.key);
             }
             if messages == 0 || (!joins && self.ordering == Ordering::Partition) {
                 break;
@@ -185,20 +183,4 @@ fn key_of<'a>(message: &StoredMessage<'a>) -> &'a [u8] {
 
 fn first_key(slice: &StoredSlice) -> &[u8] {
     slice.messages().flatten().next().map(|message| key_of(&message)).unwrap_or_default()
-}
-
-type KeySet = HashSet<u64, BuildHasherDefault<Prehashed>>;
-
-/// Keys are hashed once, when they are read.
-#[derive(Default)]
-struct Prehashed(u64);
-
-impl Hasher for Prehashed {
-    fn finish(&self) -> u64 {
-        self.0
-    }
-
-    fn write(&mut self, bytes: &[u8]) {
-        self.0 = bytes.first_chunk().copied().map_or(0, u64::from_ne_bytes);
-    }
 }

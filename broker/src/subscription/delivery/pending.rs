@@ -9,6 +9,7 @@ use hqueue_protocol::stored::StoredSlice;
 use tokio::time::Instant;
 
 use super::CallId;
+use super::key_set::KeySet;
 
 /// A point between two messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,6 +76,8 @@ pub struct Run {
     pub start: Position,
     /// The hash of the ordering key, or 0.
     pub key: u64,
+    /// It has an ordering key, and no earlier run has the same one.
+    pub is_first_of_key: bool,
     /// The key itself, kept for runs that have led a call.
     pub key_name: Option<Box<[u8]>>,
     pub body: Option<Bytes>,
@@ -163,6 +166,7 @@ impl Pending {
                 offset: self.end_offset,
                 start: self.end,
                 key: key_of(&slice),
+                is_first_of_key: false,
                 key_name: None,
                 body: Some(slice.bytes),
                 state: MessageState::Ready,
@@ -174,11 +178,28 @@ impl Pending {
                 Position { id: last, number: self.end.number.filter(|_| !chunk.is_filtered).map(|n| n + u64::from(count)) };
         }
         self.end = Position { id: chunk.end.id.max(self.end.id), ..chunk.end };
+        self.mark_first_of_keys();
+    }
+
+    fn mark_first_of_keys(&mut self) {
+        let mut seen = KeySet::default();
+        for run in &mut self.runs {
+            run.is_first_of_key = run.key != 0 && seen.insert(run.key);
+        }
     }
 
     /// Removes the runs that are finished.
     pub fn finish(&mut self, mut is_finished: impl FnMut(&Run) -> bool) {
-        self.runs.retain(|run| !is_finished(run));
+        let mut released = KeySet::default();
+        self.runs.retain_mut(|run| {
+            let is_kept = !is_finished(run);
+            if !is_kept && run.is_first_of_key {
+                released.insert(run.key);
+            } else if is_kept && !run.is_first_of_key && !released.is_empty() {
+                run.is_first_of_key = released.remove(&run.key);
+            }
+            is_kept
+        });
         if self.runs.is_empty() {
             self.runs.shrink_to(1);
         }
@@ -207,7 +228,7 @@ impl Pending {
 
     fn split(&mut self, index: usize, count: u32, last: MessageId, next: MessageId, bytes: usize) {
         let Some(front) = self.runs.get_mut(index) else { return };
-        let mut rest = front.clone();
+        let mut rest = Run { is_first_of_key: false, ..front.clone() };
         rest.advance(count, last, next);
         rest.start.number.take_if(|_| self.is_filtered);
         rest.body = front.body.as_mut().map(|body| body.split_off(bytes));
@@ -239,6 +260,7 @@ impl Pending {
                 lost += u64::from(run.count);
             }
         }
+        self.mark_first_of_keys();
         lost
     }
 }
