@@ -6,6 +6,7 @@
 //! headers     qualifier: the topic    value: a Thrift struct (binary protocol) of the message's fields from 5 on; only if it has any
 //! index       qualifier: n            value: an anchor, every thousand rows or so (below)
 //! index       qualifier: k or p       value: the intent of a deduplicated put, in its first row (`store::intent`)
+//! index       qualifier: v            value: whether that put counts, after a failure or a takeover (`store::verdict`)
 //! ```
 //!
 //! Cells carry the time at which the broker took the message, so that HBase's TTL goes by it, and so that a row that is put twice is

@@ -2,7 +2,8 @@
 //!
 //! No row of a tagged append is sent before its intent, and all earlier intents of the partition, are stored. A new owner therefore
 //! knows every row that can still arrive. An append whose rows are all there counts as stored. Any other is deleted, along with its
-//! producer's later batches, and the tombstones also hide rows that arrive late.
+//! producer's later batches, and the tombstones also hide rows that arrive late. Either decision is first stored as a
+//! [verdict](super::verdict), which binds every other owner.
 //!
 //! An intent is a cell in the row of the first message: `index:k` for an idempotency key, `index:p` for a producer. Its value is the
 //! [`Receipt`], followed by the row keys of the start and end of [`Intent::resolved`].
@@ -32,12 +33,16 @@ pub(super) struct Intent {
 }
 
 impl Intent {
+    pub(super) const fn qualifier(&self) -> &'static [u8] {
+        if matches!(self.receipt.identity, Identity::Key { .. }) { KEY_INTENT } else { PRODUCER_INTENT }
+    }
+
     pub(super) fn write(&self, call: &mut PutCall) {
-        let Receipt { identity, partition, first, .. } = self.receipt;
+        let Receipt { partition, first, .. } = self.receipt;
         let mut value = Vec::new();
         self.receipt.encode(&mut value);
         value.extend([self.resolved.start, self.resolved.end].map(|id| row_key(partition, id)).as_flattened());
-        let qualifier = if matches!(identity, Identity::Key { .. }) { KEY_INTENT } else { PRODUCER_INTENT };
+        let qualifier = self.qualifier();
         call.row(&row_key(partition, first), self.arrival_ms, std::iter::once(Cell { family: INDEX, qualifier, value: &value }));
     }
 

@@ -13,6 +13,7 @@ use super::pending::Chunk;
 use super::queue::HBaseQueue;
 use super::record::Record;
 use super::shared::failed;
+use super::verdict::Verdict;
 use crate::gateway::{Column, PutCall, Scan, Values};
 use crate::schema::{INDEX, parse_row_key, row_key};
 use crate::table;
@@ -30,7 +31,7 @@ impl IntentLog<'_> {
             let due =
                 queue.with(partition, |held| (held.session, held.intents.aborted().to_vec(), held.intents.unrecorded_window()));
             let Some((session, aborted, window)) = due.ok().filter(|(session, ..)| self.is_current(*session)) else { continue };
-            self.roll_back(&aborted, session).await?;
+            self.abort(&aborted, session).await?;
             if let Some(window_ms) = window {
                 queue.keep([partition].into_iter(), false).await?;
                 let _ = queue.with(partition, |held| held.intents.window_recorded(window_ms));
@@ -87,20 +88,30 @@ impl IntentLog<'_> {
         intents.dedup_by_key(|intent| intent.receipt.first);
         let mut resolved = BTreeMap::new();
         resolved.extend(intents.iter().map(|intent| (intent.resolved.start, intent.resolved.end)));
-        let (mut stored, mut incomplete) = (Vec::new(), Vec::<Intent>::new());
+        let (mut stored, mut aborted) = (Vec::new(), Vec::<Intent>::new());
         for intent in intents {
             let (receipt, owner) = (intent.receipt, intent.resolved.start);
-            let is_orphan = incomplete.iter().any(|earlier| earlier.resolved.start == owner && receipt.follows(&earlier.receipt));
-            if resolved.get(&owner).is_some_and(|end| receipt.first < *end) || (!is_orphan && self.is_complete(&receipt).await?) {
+            if resolved.get(&owner).is_some_and(|end| receipt.first < *end) {
                 stored.push(receipt);
-            } else if intent.arrival_ms >= self.0.cut_ms() {
-                // Rows that have expired may be missing although they were written.
-                incomplete.push(intent);
+                continue;
+            }
+            let is_orphan = aborted.iter().any(|earlier| earlier.resolved.start == owner && receipt.follows(&earlier.receipt));
+            let proposal = if !is_orphan && self.is_complete(&receipt).await? { Verdict::Commit } else { Verdict::Abort };
+            // Rows that have expired may be missing although they were written.
+            if proposal == Verdict::Abort && intent.arrival_ms < self.0.cut_ms() {
+                continue;
+            }
+            // Still being the owner proves that the intent is not a later owner's.
+            self.check_current(partition, session)?;
+            match proposal.propose(self.0, &intent).await? {
+                Some(Verdict::Commit) => stored.push(receipt),
+                Some(Verdict::Abort) => aborted.push(intent),
+                None => {}
             }
         }
-        if !incomplete.is_empty() {
-            tracing::info!(queue = self.0.spec.name, partition, puts = incomplete.len(), "rolling back unacknowledged puts");
-            self.roll_back(&incomplete, session).await?;
+        if !aborted.is_empty() {
+            tracing::info!(queue = self.0.spec.name, partition, puts = aborted.len(), "rolling back unacknowledged puts");
+            self.roll_back(&aborted).await?;
         }
         stored.retain(|receipt| receipt.expires_ms > now_ms);
         Ok(stored)
@@ -130,22 +141,40 @@ impl IntentLog<'_> {
         Ok(rows >= u64::from(receipt.count))
     }
 
-    /// Deletes the latest append first and each intent last, so that the next owner can finish an interrupted rollback.
-    async fn roll_back(&self, intents: &[Intent], session: u64) -> Result<(), StoreError> {
+    /// Rolls back this owner's failed appends, unless a later owner has accepted one.
+    async fn abort(&self, intents: &[Intent], session: u64) -> Result<(), StoreError> {
+        let Some(partition) = intents.first().map(|intent| intent.receipt.partition) else { return Ok(()) };
+        let mut aborted = Vec::new();
+        for intent in intents {
+            match Verdict::Abort.propose(self.0, intent).await? {
+                Some(Verdict::Commit) => return Err(lost(partition)),
+                Some(Verdict::Abort) => aborted.push(intent.clone()),
+                None => {}
+            }
+        }
+        self.roll_back(&aborted).await?;
+        // A later owner may have read these intents, and would count them as stored if they were reported as resolved.
+        self.check_current(partition, session)
+    }
+
+    /// Deletes appends whose verdict is to abort: the latest first and each intent last, so that the next owner can finish an
+    /// interrupted rollback.
+    async fn roll_back(&self, intents: &[Intent]) -> Result<(), StoreError> {
         let shared = &self.0.shared;
         for Intent { receipt, arrival_ms, .. } in intents.iter().rev() {
             let keys: Vec<_> = receipt.ids().iter().map(|id| row_key(receipt.partition, id).to_vec()).collect();
             let Some((first, rest)) = keys.split_at_checked(1) else { continue };
             for keys in rest.chunks(KEYS_PER_CALL as usize).chain([first]) {
-                if !self.is_current(session) {
-                    return Err(lost(receipt.partition));
-                }
                 let deleted =
                     table::delete_cells(&shared.gateways, &self.0.rows_table, keys, Some(*arrival_ms), shared.write_deadline());
                 deleted.await.map_err(failed("rolling back a put in HBase"))?;
             }
         }
         Ok(())
+    }
+
+    fn check_current(&self, partition: i16, session: u64) -> Result<(), StoreError> {
+        if self.is_current(session) { Ok(()) } else { Err(lost(partition)) }
     }
 
     fn is_current(&self, session: u64) -> bool {

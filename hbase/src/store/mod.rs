@@ -27,6 +27,7 @@ mod shared;
 mod simulation;
 mod tables;
 mod truncate;
+mod verdict;
 
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;

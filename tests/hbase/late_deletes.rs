@@ -1,0 +1,63 @@
+//! Only a partition's owner decides which rows are deleted, however late HBase applies the calls of others.
+
+use std::sync::Arc;
+
+use hqueue_hbase::store::{HBaseOptions, HBaseStore};
+use hqueue_protocol::id::MessageId;
+use hqueue_storage::clock::SystemClock;
+use hqueue_storage::conformance::{Queue, batch};
+use hqueue_storage::dedup::{Skipped, Tag, TaggedAppend};
+
+use crate::gate::Gate;
+use crate::support::{open, options, queue};
+
+const VALUE: &str = "a message value";
+
+fn put(queue: &Queue) -> TaggedAppend {
+    queue.store.append_tagged(0, batch("t", &[VALUE; 3]), Tag::key(1, 0, 600_000)).unwrap()
+}
+
+/// Earlier owners do not notice, and keep running.
+async fn take_over(options: &HBaseOptions, queue: &Queue) -> (HBaseStore, Queue) {
+    let store = open(options.clone(), Arc::new(SystemClock::default())).await.unwrap();
+    let queue = Queue::open(&store, queue.spec.clone()).await.unwrap();
+    (store, queue)
+}
+
+async fn stored_ids(options: &HBaseOptions, queue: &Queue) -> Vec<MessageId> {
+    let (_store, queue) = take_over(options, queue).await;
+    queue.all(0).await.ids()
+}
+
+/// The second owner finds a put incomplete and stalls in `method`. Then the rows arrive, and the put is retried at a third owner.
+async fn retry_during_a_rollback(method: &'static str, expect_duplicate: bool) {
+    let options = options();
+    let (rows, rollback) = (Gate::new(&options, VALUE).await, Gate::new(&options, method).await);
+    let (_store, first) = queue(rows.options.clone(), 1).await;
+    let original = put(&first);
+    rows.reached().await;
+    let retry = async {
+        rows.open();
+        original.await.unwrap().unwrap();
+        let (_store, third) = take_over(&options, &first).await;
+        put(&third).await.unwrap()
+    };
+    let (_second, retried) = rollback.interleave(take_over(&rollback.options, &first), retry).await;
+    let (acknowledged, is_duplicate) = match retried {
+        Ok(ids) => (ids, false),
+        Err(Skipped::Duplicate(receipt)) => (receipt.ids(), true),
+        Err(other) => panic!("{other:?}"),
+    };
+    assert_eq!(stored_ids(&options, &first).await, acknowledged.iter().collect::<Vec<_>>());
+    assert_eq!(is_duplicate, expect_duplicate);
+}
+
+#[tokio::test]
+async fn a_put_that_is_being_deleted_is_not_accepted() {
+    retry_during_a_rollback("deleteMultiple", false).await;
+}
+
+#[tokio::test]
+async fn a_put_that_was_accepted_is_not_deleted() {
+    retry_during_a_rollback("checkAndPut", true).await;
+}
