@@ -7,6 +7,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::clock::SystemClock;
 use hqueue_storage::conformance::{Queue, batch};
 use hqueue_storage::dedup::{Skipped, Tag, TaggedAppend};
+use hqueue_storage::store::MessageStore;
 
 use crate::gate::Gate;
 use crate::support::{open, options, queue};
@@ -60,4 +61,15 @@ async fn a_put_that_is_being_deleted_is_not_accepted() {
 #[tokio::test]
 async fn a_put_that_was_accepted_is_not_deleted() {
     retry_during_a_rollback("checkAndPut", true).await;
+}
+
+#[tokio::test]
+async fn describing_a_table_does_not_roll_back_its_owners_put() {
+    let options = options();
+    let rows = Gate::new(&options, VALUE).await;
+    let (_store, owner) = queue(rows.options.clone(), 1).await;
+    let other = open(options.clone(), Arc::new(SystemClock::default())).await.unwrap();
+    let (acknowledged, found) = rows.interleave(put(&owner), other.leftover("orders")).await;
+    assert!(found.unwrap().is_some());
+    assert_eq!(stored_ids(&options, &owner).await, acknowledged.unwrap().unwrap().iter().collect::<Vec<_>>());
 }

@@ -1,5 +1,6 @@
 //! Acquiring partitions, giving them up, and the records of what lasts.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -60,6 +61,20 @@ impl HBaseQueue {
         let mut all = stream::iter(all).buffer_unordered(AT_A_TIME);
         while let Some(taken) = all.next().await {
             taken?;
+        }
+        Ok(())
+    }
+
+    /// Loads every partition for reading only. Intents stay unresolved, because their owner may still be writing.
+    pub(super) async fn inspect_all(&self) -> Result<(), StoreError> {
+        let (session, partitions) = (self.session(0)?.session, self.spec.partitions());
+        let mut kept: BTreeMap<i16, Kept> = self.records(0, partitions - 1).await?.into_iter().collect();
+        for partition in 0..partitions {
+            let (mut record, version) = kept.remove(&partition).unwrap_or_default();
+            if !record.clean {
+                self.recount(partition, &mut record).await?;
+            }
+            self.hold(partition, Some(Partition::new(partition, session, record, None, version)));
         }
         Ok(())
     }

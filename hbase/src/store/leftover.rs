@@ -30,7 +30,7 @@ pub(super) async fn find(shared: &Arc<Shared>, table: TableName) -> Result<Optio
     let spec = QueueSpec { name: table.name.clone(), uid: identity.uid, partitions, ttl_ms: i64::MAX, limit: None };
     let policy = TablePolicy::read(shared, &table, spec.ttl_ms).await.map_err(failed(what))?;
     let queue = HBaseQueue::new(spec, identity, table.clone(), policy, Arc::clone(shared), partitions, Arc::new(NoListener));
-    queue.acquire_all().await?;
+    queue.inspect_all().await?;
     let (mut messages, mut bytes, mut oldest_ms) = (0, 0, shared.clock.now_ms());
     for partition in 0..partitions {
         let statistics = queue.statistics(partition).await?;
