@@ -73,3 +73,28 @@ async fn describing_a_table_does_not_roll_back_its_owners_put() {
     assert!(found.unwrap().is_some());
     assert_eq!(stored_ids(&options, &owner).await, acknowledged.unwrap().unwrap().iter().collect::<Vec<_>>());
 }
+
+/// Recovery counts the rows that it finds as released, so they must not be deleted afterwards.
+#[tokio::test]
+async fn a_late_retraction_is_either_completed_or_fenced_by_the_next_owner() {
+    for (method, is_retracted) in [("deleteMultiple", true), ("checkAndPut", false)] {
+        let options = options();
+        let gate = Gate::new(&options, method).await;
+        let (_store, first) = queue(gate.options.clone(), 2).await;
+        let append = first.store.append(0, batch("t", &[VALUE])).unwrap();
+        append.done.await.unwrap().unwrap();
+        let (_next_store, next) = take_over(&options, &first).await;
+        let (old, new) = (first.store.delay_table().unwrap(), next.store.delay_table().unwrap());
+        // Creates the shared table, which can take longer than the gate waits.
+        new.write(1, Vec::new()).await.unwrap();
+        let recover = async {
+            new.acquire(0).await.unwrap();
+            let found = stored_ids(&options, &first).await;
+            new.write(0, Vec::new()).await.unwrap();
+            found
+        };
+        let (retracted, found) = gate.interleave(old.retract(0, &append.ids), recover).await;
+        assert_eq!(stored_ids(&options, &first).await, found, "{method}");
+        assert_eq!((retracted.is_ok(), found.is_empty()), (is_retracted, is_retracted), "{method}");
+    }
+}

@@ -135,7 +135,9 @@ impl Schedule {
     pub async fn recover(&mut self, expired_before_ms: i64) -> Result<(), StoreError> {
         let Some(intent) = self.state.intent else { return Ok(()) };
         if let Some(ids) = &self.failed_append {
+            self.is_loaded = false;
             self.rows.table().retract(self.rows.partition(), ids).await?;
+            self.is_loaded = true;
         }
         // This fails until the log is reopened, which may bring a failed append to light.
         self.store.sync().await?;

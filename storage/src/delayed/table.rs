@@ -11,7 +11,7 @@ use crate::store::{IdRuns, StoreError};
 /// A key and its value.
 pub type Row = (Bytes, Bytes);
 
-/// One ordered map per partition of a queue. Rows never expire, and keys have at most 64 bytes.
+/// One ordered map per partition of a queue. Rows never expire, and keys have 1 to 64 bytes.
 pub trait DelayTable: Debug + Send + Sync + 'static {
     /// The partitions that may have rows. Creates nothing.
     fn partitions(&self) -> BoxFuture<'_, Result<Vec<i16>, StoreError>>;
@@ -28,7 +28,8 @@ pub trait DelayTable: Debug + Send + Sync + 'static {
     /// Deletes all rows, even if they are damaged or missing. Must not overlap with other calls.
     fn clear(&self) -> BoxFuture<'_, Result<(), StoreError>>;
 
-    /// Removes what a failed append left in the queue, if readers could otherwise find it only later.
+    /// Removes what a failed append left in the queue, if readers could otherwise find it only later. This counts as a write for
+    /// [`acquire`](Self::acquire).
     fn retract<'a>(&'a self, partition: i16, ids: &'a IdRuns) -> BoxFuture<'a, Result<(), StoreError>>;
 }
 

@@ -10,6 +10,9 @@
 //! HBase changes only single rows atomically. A write therefore commits by a compare-and-set on the partition's head row, which also
 //! fences former owners. Its changes are then applied with the version as their timestamp, so applying them late or twice is harmless,
 //! and each new owner applies the last write again. Rows older than the floor are truncated.
+//!
+//! Retracting a failed append is such a write too. A new owner thus either fences it or completes it before it reads the partition,
+//! and never counts a message as released that a late delete then removes.
 
 mod head;
 mod rows;

@@ -6,16 +6,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use hqueue_storage::delayed::{Change, DelayTable, Row};
+use hqueue_storage::delayed::{Change, DelayTable, Row, Value};
 use hqueue_storage::store::{IdRuns, StoreError};
 use parking_lot::Mutex;
 
 use super::head::Head;
 use super::rows::{DelayedRows, FOREVER, unreadable};
 use crate::gateway::GatewayError;
-use crate::schema::row_key;
+use crate::schema::{KEY_LEN, row_key};
 use crate::store::queue::HBaseQueue;
 use crate::store::shared::failed;
+
+/// The key of a change that deletes rows of the queue's table. Its value is their row keys.
+const RETRACTION: &[u8] = b"";
 
 #[derive(Debug)]
 pub(in crate::store) struct HBaseDelayTable {
@@ -37,7 +40,13 @@ impl HBaseDelayTable {
     async fn commit(&self, partition: i16, old: Option<Head>, changes: &[Change]) -> Result<Head, GatewayError> {
         let (new, durability) = (Head::after(old, self.queue.shared.clock.now_ms()), self.queue.policy.durability());
         self.rows.swap_head(partition, (old, new), changes, durability).await?;
-        self.rows.apply(partition, new.version, changes, durability).await?;
+        match changes {
+            [Change { key, value: Value::Present(rows), .. }] if *key == RETRACTION => {
+                let keys: Vec<_> = rows.chunks(KEY_LEN).map(<[u8]>::to_vec).collect();
+                self.rows.delete(&self.queue.rows_table, &keys, FOREVER, durability).await?;
+            }
+            _ => self.rows.apply(partition, new.version, changes, durability).await?,
+        }
         self.heads.lock().insert(partition, new);
         Ok(new)
     }
@@ -118,7 +127,7 @@ impl DelayTable for HBaseDelayTable {
     }
 
     fn retract<'a>(&'a self, partition: i16, ids: &'a IdRuns) -> BoxFuture<'a, Result<(), StoreError>> {
-        let keys: Vec<_> = ids.iter().map(|id| row_key(partition, id).to_vec()).collect();
-        self.run(async move { self.rows.delete(&self.queue.rows_table, &keys, FOREVER, self.queue.policy.durability()).await })
+        let rows: Vec<u8> = ids.iter().flat_map(|id| row_key(partition, id)).collect();
+        self.write(partition, vec![Change::put(Bytes::from_static(RETRACTION), rows)])
     }
 }
