@@ -6,6 +6,8 @@
 mod context;
 mod mailbox;
 mod scheduler;
+#[cfg(test)]
+mod tests;
 mod worker;
 
 pub use scheduler::Scheduler;
