@@ -17,6 +17,8 @@ use crate::refusal::Refusal;
 
 /// Smaller bodies need no reservation, so commands get through while large puts wait.
 const FREE_BYTES: usize = 16 << 10;
+/// A request is in memory twice: as its body and the parsed form, and later as a batch and its keyed or forwarded copy.
+const REQUEST_COPIES: usize = 2;
 /// For a request body to get its memory and arrive.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -47,7 +49,7 @@ impl BodyBudget {
         Self { requests: Arc::new(Semaphore::new(capacity)), responses: Arc::new(Semaphore::new(capacity)), capacity }
     }
 
-    /// Reads a request body. Its whole length is reserved at once, because bodies with partial reservations could deadlock.
+    /// Reads a request body. All its memory is reserved at once, because bodies with partial reservations could deadlock.
     pub(super) async fn read(&self, mut body: Body, limit: usize) -> Result<Reserved, Problem> {
         let too_large = || Refusal::new(TErrorCode::TOO_LARGE, format!("the request body is larger than {limit} bytes")).into();
         let too_slow = |_| Problem::new(StatusCode::REQUEST_TIMEOUT, "busy", "the request body did not arrive in time");
@@ -63,7 +65,7 @@ impl BodyBudget {
                 return Err(too_large());
             }
             if length > FREE_BYTES && permit.is_none() {
-                let reserve = Arc::clone(&self.requests).acquire_many_owned(self.permits(expected));
+                let reserve = Arc::clone(&self.requests).acquire_many_owned(self.permits(REQUEST_COPIES * expected));
                 permit = timeout_at(deadline, reserve).await.map_err(|_| busy())?.ok();
             }
             if bytes.is_empty() && body.is_end_stream() {
@@ -74,6 +76,11 @@ impl BodyBudget {
                 bytes.reserve_exact((8 * length).min(expected).saturating_sub(bytes.len()));
             }
             bytes.extend_from_slice(&data);
+        }
+        // A body of unknown length has reserved enough for the limit.
+        if let Some(permit) = &mut permit {
+            let unused = permit.num_permits().saturating_sub(REQUEST_COPIES * bytes.len());
+            drop(permit.split(unused));
         }
         Ok(Reserved { bytes: bytes.into(), permit })
     }
@@ -99,7 +106,7 @@ fn busy() -> Problem {
 #[cfg(test)]
 mod tests {
     use axum::response::IntoResponse;
-    use futures_util::stream;
+    use futures_util::{StreamExt, stream};
 
     use super::*;
 
@@ -119,6 +126,17 @@ mod tests {
         assert_eq!((status(read(100).await), status(write(100).await)), (200, 200));
         drop(held);
         assert_eq!((status(read(MIB).await), status(write(MIB).await)), (200, 200));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_holds_twice_its_length() {
+        let budget = BodyBudget::new(16 * MIB);
+        let chunks = stream::repeat_with(|| std::io::Result::Ok(vec![0_u8; MIB / 4])).take(4);
+        for body in [Body::from(vec![0_u8; MIB]), Body::from_stream(chunks)] {
+            let held = budget.read(body, 4 * MIB).await.unwrap();
+            assert_eq!((held.bytes.len(), budget.requests.available_permits()), (MIB, 14 * MIB));
+        }
+        assert_eq!(budget.requests.available_permits(), 16 * MIB);
     }
 
     #[tokio::test(start_paused = true)]
