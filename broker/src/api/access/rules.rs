@@ -87,13 +87,13 @@ macro_rules! rules {
         impl Guarded for rpc::$ty {
             const METHOD: &'static str = rpc::$method::NAME;
 
-            #[allow(unused_variables)]
+            #[allow(unused_variables, reason = "a cluster-wide rule names its arguments only for the audit details")]
             fn rule(&self) -> Rule<'_> {
                 let $args = self;
                 $rule
             }
 
-            $(#[allow(unused_variables)]
+            $(#[allow(unused_variables, reason = "some methods are audited without details")]
             fn audit(&self) -> Option<String> {
                 let $args = self;
                 Some($details.to_owned())
