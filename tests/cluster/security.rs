@@ -1,5 +1,7 @@
 //! Secured clusters, and the rolling path from a plaintext one.
 
+use hqueue::tls::{ClientAuth, Identity, Roots, TlsAcceptor};
+use hqueue::{ConnectOptions, HQueue, Listeners, Message, NewMessage, Position, Subscription, Target};
 use hqueue_coordination::zookeeper::{ZooKeeperCoordinator, ZooKeeperOptions};
 use hqueue_coordination::{Coordinator, child_of};
 use hqueue_protocol::client::Credentials;
@@ -146,4 +148,35 @@ fn ids_keep_their_principal_across_brokers() {
         assert_eq!(scanners.map(|id| code(read(&holder[0], id))), [expected; 2]);
     }
     assert_eq!([leave(&holder[1]), renew(&holder[0])], [None, Some(TErrorCode::NOT_FOUND)]);
+}
+
+#[test]
+fn the_sdk_puts_and_subscribes_over_tls_through_zookeeper() {
+    let security = Security::init();
+    let zookeeper = format!("{}{}", shared_zookeeper().host(), fresh_root());
+    let mut brokers = [(); 2].map(|()| prepared(&zookeeper, security.flags(STRICT)));
+    brokers.iter_mut().for_each(|broker| security.start(broker));
+    let admin = brokers.each_ref().map(|broker| security.client(broker, "admin"));
+    wait_until_online(&admin);
+    admin[0].create("q", 2);
+
+    let [chain, key] = security.certificate("s", "subscriber");
+    let brokers_only = ClientAuth::Brokers { roots: Roots::from_file(security.path("ca.pem")).unwrap(), names: Vec::new() };
+    let acceptor = TlsAcceptor::new(&Identity::from_files(chain, key).unwrap(), brokers_only).unwrap();
+    let credentials = Credentials::tls(security.connector(None)).with_token(security.token("admin"));
+    let zookeeper_auth = Some(("hqueue".to_owned(), "password".to_owned()));
+    let options = ConnectOptions { connect_timeout: PATIENCE, zookeeper_auth, ..ConnectOptions::default() };
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = HQueue::connect_secured(&format!("zk://{zookeeper}"), options, credentials).await.unwrap();
+        let queue = client.queue("q").unwrap();
+        let (sender, mut values) = tokio::sync::mpsc::unbounded_channel();
+        let listeners = Listeners::one(move |message: &Message| sender.send(message.value.clone()));
+        let mut subscriber = queue.create_subscriber(Subscription::new("s").from(Position::Earliest), listeners).tls(acceptor);
+        subscriber.start().await.unwrap();
+        for (partition, value) in [(0, "first"), (1, "second")] {
+            queue.put_all(Target::Partition(partition), &[NewMessage::new("t", value)]).await.unwrap();
+            assert_eq!(tokio::time::timeout(PATIENCE, values.recv()).await.unwrap().unwrap(), value);
+        }
+        subscriber.stop("the test is over").await;
+    });
 }
