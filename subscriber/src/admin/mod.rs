@@ -1,27 +1,31 @@
 //! Administration: queues, subscribers, status.
 
 mod changes;
+mod dead_letters;
 mod delayed;
 mod description;
 mod explanation;
 mod report;
+mod spec;
 mod status;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use hqueue_protocol::client::RpcClient;
-use hqueue_protocol::generated::{TDeadLetterID, TMessageID, TQueueSpec, TSubscriberSpec};
+use hqueue_protocol::generated::{TMessageID, TQueueSpec, TSubscriberSpec};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc;
 
 pub use self::changes::{QueueChanges, SubscriberChanges};
+pub use self::dead_letters::Redriven;
+use self::dead_letters::letter_ids;
 pub use self::delayed::DelayedPut;
 pub use self::description::QueueDescription;
 pub use self::explanation::{CallDetails, Explanation, MessageStanding};
 pub use self::report::{ClusterReport, PartitionReport, QueueReport, SubscriptionReport};
+pub use self::spec::{CreateOptions, QueueSpec, SubscriberSpec, WhenFull};
 pub use self::status::{BrokerStatus, ClusterStatus, PartitionStatus, QueueStatus, QueueSummary, SubscriptionStatus};
 use crate::error::Error;
 use crate::subscriber::position_text;
@@ -29,71 +33,6 @@ use crate::subscriber::position_text;
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// Extra time for creating a queue. It is generous, because the broker itself reports a creation that has stalled.
 const CREATE_TIMEOUT_PER_PARTITION: Duration = Duration::from_millis(100);
-
-/// The settings of a new queue.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct QueueSpec {
-    pub name: String,
-    /// 1 to 32,767.
-    pub partitions: i32,
-    /// How long a message is kept, in whole seconds, 1 or more.
-    pub ttl_seconds: i64,
-    /// Configuration keys of the original HQueue, such as `hbase.hqueue.compression`.
-    pub configuration: BTreeMap<String, String>,
-    /// The size limit in message bytes over all partitions, 1 or more. `None`: no limit.
-    pub max_bytes: Option<i64>,
-    /// The policy at the size limit.
-    pub when_full: WhenFull,
-    /// With `DropOldest`: keep unconsumed messages until they expire, and reject puts instead.
-    pub keep_unread: bool,
-}
-
-/// What happens to a put when a queue is at its size limit.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum WhenFull {
-    /// Puts are rejected until messages expire or are truncated.
-    #[default]
-    Reject,
-    /// The oldest messages are deleted to make room.
-    DropOldest,
-}
-
-impl WhenFull {
-    /// As on the command line.
-    #[must_use]
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::Reject => "reject",
-            Self::DropOldest => "drop_oldest",
-        }
-    }
-}
-
-/// A subscriber to be added.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SubscriberSpec {
-    pub name: String,
-    /// Thrift addresses or webhook URLs, called until the subscriber is deleted. Empty: it waits for one that registers.
-    pub addresses: Vec<String>,
-    /// Only messages of these topics. Empty: all.
-    pub topics: Vec<Bytes>,
-    /// Only these partitions. Empty: all.
-    pub partitions: Vec<i16>,
-    /// The start position. `None`: after the newest message.
-    pub start: Option<Position>,
-    /// Options as on the command line, without the dashes: `call-timeout` is `5s`.
-    pub options: BTreeMap<String, String>,
-}
-
-/// Settings for [`Admin::create_queue_with`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct CreateOptions {
-    /// See [`Admin::adopt_queue`].
-    pub adopt: bool,
-    /// How long idempotency keys are remembered: 1 s to 24 h, by default 2 minutes.
-    pub dedup_window: Option<Duration>,
-}
 
 /// Administers the queues of a broker.
 #[derive(Clone, Debug)]
@@ -393,20 +332,4 @@ impl Admin {
 /// A name as a broker sends it.
 fn text(name: Option<Vec<u8>>) -> String {
     name.map(|n| String::from_utf8_lossy(&n).into_owned()).unwrap_or_default()
-}
-
-/// The result of a redrive.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Redriven {
-    /// How many dead letters the subscriber accepted. They are removed.
-    pub accepted: u32,
-    /// There are more: call again.
-    pub more: bool,
-    /// Why the redrive stopped early. Dead letters that were not accepted are kept.
-    pub error: Option<String>,
-}
-
-fn letter_ids(ids: &[(i16, MessageId)]) -> Vec<TDeadLetterID> {
-    let id = |id: &MessageId| TMessageID { timestamp: Some(id.timestamp), sequence_i_d: Some(id.sequence) };
-    ids.iter().map(|(partition, at)| TDeadLetterID { partition: Some(*partition), id: Some(id(at)) }).collect()
 }

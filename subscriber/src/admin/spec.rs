@@ -1,0 +1,72 @@
+//! The settings of new queues and subscribers.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use hqueue_protocol::position::Position;
+
+/// The settings of a new queue.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct QueueSpec {
+    pub name: String,
+    /// 1 to 32,767.
+    pub partitions: i32,
+    /// How long a message is kept, in whole seconds, 1 or more.
+    pub ttl_seconds: i64,
+    /// Configuration keys of the original HQueue, such as `hbase.hqueue.compression`.
+    pub configuration: BTreeMap<String, String>,
+    /// The size limit in message bytes over all partitions, 1 or more. `None`: no limit.
+    pub max_bytes: Option<i64>,
+    /// The policy at the size limit.
+    pub when_full: WhenFull,
+    /// With `DropOldest`: keep unconsumed messages until they expire, and reject puts instead.
+    pub keep_unread: bool,
+}
+
+/// What happens to a put when a queue is at its size limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum WhenFull {
+    /// Puts are rejected until messages expire or are truncated.
+    #[default]
+    Reject,
+    /// The oldest messages are deleted to make room.
+    DropOldest,
+}
+
+impl WhenFull {
+    /// As on the command line.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Reject => "reject",
+            Self::DropOldest => "drop_oldest",
+        }
+    }
+}
+
+/// A subscriber to be added.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SubscriberSpec {
+    pub name: String,
+    /// Thrift addresses or webhook URLs, called until the subscriber is deleted. Empty: it waits for one that registers.
+    pub addresses: Vec<String>,
+    /// Only messages of these topics. Empty: all.
+    pub topics: Vec<Bytes>,
+    /// Only these partitions. Empty: all.
+    pub partitions: Vec<i16>,
+    /// The start position. `None`: after the newest message.
+    pub start: Option<Position>,
+    /// Options as on the command line, without the dashes: `call-timeout` is `5s`.
+    pub options: BTreeMap<String, String>,
+}
+
+/// Settings for [`Admin::create_queue_with`](super::Admin::create_queue_with).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct CreateOptions {
+    /// See [`Admin::adopt_queue`](super::Admin::adopt_queue).
+    pub adopt: bool,
+    /// How long idempotency keys are remembered: 1 s to 24 h, by default 2 minutes.
+    pub dedup_window: Option<Duration>,
+}
