@@ -18,7 +18,9 @@ use crate::store::Durability;
 
 /// A smaller group that grows its file also preallocates. Bytes.
 const LARGE_GROUP: u64 = 64 << 10;
-const MAX_PREALLOCATION: u64 = 1 << 20;
+/// Puts wait for these zeros to be synced, so more would raise tail latency. Less would slow over 1% of 1 KiB puts.
+const SYNC_PREALLOCATION: u64 = 256 << 10;
+const ASYNC_PREALLOCATION: u64 = 1 << 20;
 
 #[derive(Debug)]
 pub(super) struct ActiveSegment {
@@ -72,7 +74,7 @@ impl ActiveSegment {
         let path = &self.segment.path;
         let file = log.open_segment(&self.segment).map_err(|error| log.rejected("open", path, &error))?;
         let end = self.end + group.len();
-        let padding = self.padding(group, end, log.shared.options.segment_bytes);
+        let padding = self.padding(log, group, end);
         let grows = end + padding > self.segment.file_len();
         let mut written = self.write_padded(&*file, group, padding);
         if grows && written.as_ref().is_err_and(is_no_space) {
@@ -103,11 +105,13 @@ impl ActiveSegment {
     /// How many zeros follow a group that ends at `end`. Syncing a new file length waits for the file system's journal, so small
     /// groups grow the file in larger steps, at most doubling it. `fallocate` does not help, because the first write to a reserved block
     /// still changes the extents. For large groups, zeros cost more disk bandwidth than they save, even when written in the background.
-    fn padding(&self, group: &Group, end: u64, segment_bytes: u64) -> u64 {
+    fn padding(&self, log: &LogState, group: &Group, end: u64) -> u64 {
         if end < self.segment.file_len() || group.len() >= LARGE_GROUP {
             return self.page_rest(end);
         }
-        (end + end.min(MAX_PREALLOCATION)).next_multiple_of(PAGE).min(segment_bytes).saturating_sub(end)
+        let options = &log.shared.options;
+        let most = if options.durability == Durability::Sync { SYNC_PREALLOCATION } else { ASYNC_PREALLOCATION };
+        (end + end.min(most)).next_multiple_of(PAGE).min(options.segment_bytes).saturating_sub(end)
     }
 
     /// Filling the page hides stale bytes of a recycled file, and saves the kernel from reading the page first.
