@@ -48,7 +48,7 @@ pub(super) async fn connect(broker: SocketAddr, load: &Load) -> Outcome<Box<dyn 
 impl Link for SdkLink {
     fn send(&mut self, place: Place, first: Stamp) -> BoxFuture<'_, Outcome<()>> {
         Box::pin(async move {
-            let queue = self.queues.get(usize::from(place.queue)).cloned();
+            let queue = self.queues.get(usize::from(place.queue));
             let (queue, producer) = queue.ok_or_else(|| Failure::Side(format!("no queue {}", place.queue)))?;
             let target = Target::Partition(place.partition.cast_signed());
             let topic = Bytes::from_static(b"t");
@@ -61,6 +61,7 @@ impl Link for SdkLink {
                 }
                 (_, last) => {
                     messages.extend(last);
+                    let queue = queue.clone();
                     Box::pin(async move { queue.put_all(target, &messages).await.map(drop).map_err(failed("a put")) })
                 }
             };

@@ -62,11 +62,14 @@ impl Pool {
     /// Gives the threads something to do. False if they are stopping: it is not done then.
     pub(super) fn submit(&self, job: impl FnOnce() + Send + 'static) -> bool {
         let mut state = self.shared.lock();
-        if !state.stopping {
-            state.jobs.push_back(Box::new(job));
-            self.shared.wake.notify_one();
+        if state.stopping {
+            return false;
         }
-        !state.stopping
+        state.jobs.push_back(Box::new(job));
+        // Otherwise the woken thread may preempt this one only to wait for the lock.
+        drop(state);
+        self.shared.wake.notify_one();
+        true
     }
 
     /// The same, not before a moment. What is not due when the threads stop is not done.

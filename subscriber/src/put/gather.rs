@@ -41,6 +41,9 @@ impl Settler {
 
 impl Drop for Settler {
     fn drop(&mut self) {
+        if self.outcome.is_settled() {
+            return;
+        }
         let unknown = || Error::Unknown("the producer ended before the reply came; the messages may have been put".to_owned());
         self.settle(Err(if self.sent { unknown() } else { Error::Closed }));
     }
