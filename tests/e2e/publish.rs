@@ -79,6 +79,11 @@ fn invalid_options_store_nothing() {
     for request in [
         TPublishRequest { idempotency_key: Some(vec![1; 256]), ..request("v") },
         TPublishRequest { delay_ms: Some(1), deliver_at_ms: Some(1), ..request("v") },
+        TPublishRequest {
+            key: Some(vec![1; 100_000]),
+            messages: request("v").messages.map(|one| vec![one; 11].concat()),
+            ..request("v")
+        },
         TPublishRequest { delay_ms: Some(-1), ..request("v") },
         TPublishRequest { producer_i_d: Some("p".into()), sequence_number: Some(1), ..request("v") },
         TPublishRequest { sequence_number: Some(1), ..request("v") },

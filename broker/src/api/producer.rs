@@ -285,7 +285,20 @@ enum Placed {
 fn prepare(request: &mut PutRequest<'_>, options: &PublishOptions) -> Result<(), Refusal> {
     options.check(request.partition).map_err(Refusal::invalid)?;
     if let Some(key) = &options.key {
+        check_key_copies(&request.batch, key)?;
         request.batch = with_key_header(&request.batch, key).map_err(|error| Refusal::new(error.code(), error))?;
+    }
+    Ok(())
+}
+
+/// Memory is reserved by the size of a request, so copying its key into each message must not multiply that size.
+fn check_key_copies(batch: &PutBatch, key: &[u8]) -> Result<(), Refusal> {
+    let (count, length) = (batch.count(), key.len());
+    let limit = batch.byte_len().saturating_mul(4).max(1 << 20);
+    if count > 1 && count.saturating_mul(length) > limit {
+        return Err(Refusal::invalid(format!(
+            "{count} copies of a key of {length} bytes exceed the limit of {limit} bytes; use a shorter key or a smaller batch"
+        )));
     }
     Ok(())
 }
