@@ -31,19 +31,19 @@ public class Handlers implements HQueueSubscriberService.Iface {
 
   @Override
   public int consumeMessages(List<TMessage> messages) throws TException {
-    for (TMessage message : messages) {
-      slots.acquireUninterruptibly();
-      long took = -System.nanoTime();
-      try {
+    // A call keeps its slot, as in a worker pool. Handing it over after each message would leave it idle for a thread wakeup each time.
+    slots.acquireUninterruptibly();
+    try {
+      for (TMessage message : messages) {
+        long began = System.nanoTime();
         Thread.sleep(millis);
-        took += System.nanoTime();
-      } catch (InterruptedException error) {
-        throw new TException(error);
-      } finally {
-        slots.release();
+        ByteBuffer value = message.bufferForValue();
+        record(value.getInt(), value.getInt(), System.nanoTime() - began);
       }
-      ByteBuffer value = message.bufferForValue();
-      record(value.getInt(), value.getInt(), took);
+    } catch (InterruptedException error) {
+      throw new TException(error);
+    } finally {
+      slots.release();
     }
     return 0;
   }
