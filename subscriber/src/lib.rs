@@ -107,7 +107,7 @@
 //! |---|---|
 //! | consume a whole batch at once | [`BatchListener`] with [`Listeners::batch`] |
 //! | run a handler that blocks | [`Listeners::blocking`] |
-//! | answer "busy", or reject a message for good | [`ConsumeError`] |
+//! | answer "busy", or reject a message permanently | [`ConsumeError`] |
 //! | consume different keys of one partition in parallel | [`Queue::put_keyed`] and [`HQueueSubscriber::ordering`] |
 //! | limit the number of parallel calls | [`HQueueSubscriber::connections`] |
 //!
