@@ -114,6 +114,9 @@ pub trait DiskFile: Debug + Send + Sync + 'static {
     /// Says that these bytes, which are durable, are not going to be read soon: whatever keeps them in memory may let go of them.
     fn let_go(&self, _bytes: Range<u64>) {}
 
+    /// Advises that these bytes will be synced soon. It does not make them durable.
+    fn start_writeback(&self, _bytes: Range<u64>) {}
+
     /// Advises that these bytes will be read soon.
     fn prefetch(&self, _bytes: Range<u64>) {}
 

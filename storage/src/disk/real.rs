@@ -126,6 +126,11 @@ impl DiskFile for RealFile {
         page_cache::evict(&self.file, bytes);
     }
 
+    fn start_writeback(&self, bytes: Range<u64>) {
+        // Linux starts writing dirty pages that it is asked to evict, and the next sync reports any error.
+        page_cache::evict(&self.file, bytes);
+    }
+
     fn prefetch(&self, bytes: Range<u64>) {
         page_cache::prefetch(&self.file, bytes);
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::group::Group;
 use super::recycler::Recycler;
+use super::streaming::write_streaming;
 use super::syncer::Syncer;
 use crate::disk::{DiskFile, is_no_space, write_all_at};
 use crate::log::folder;
@@ -21,6 +22,7 @@ const LARGE_GROUP: u64 = 64 << 10;
 /// Puts wait for these zeros to be synced, so more would raise tail latency. Less would slow over 1% of 1 KiB puts.
 const SYNC_PREALLOCATION: u64 = 256 << 10;
 const ASYNC_PREALLOCATION: u64 = 1 << 20;
+const WRITEBACK_STEP: u64 = 256 << 10;
 
 #[derive(Debug)]
 pub(super) struct ActiveSegment {
@@ -76,10 +78,10 @@ impl ActiveSegment {
         let end = self.end + group.len();
         let padding = self.padding(log, group, end);
         let grows = end + padding > self.segment.file_len();
-        let mut written = self.write_padded(&*file, group, padding);
+        let mut written = self.write_padded(log, &*file, group, padding);
         if grows && written.as_ref().is_err_and(is_no_space) {
             // It may fit without preallocation.
-            written = self.write_padded(&*file, group, self.page_rest(end));
+            written = self.write_padded(log, &*file, group, self.page_rest(end));
         }
         match written {
             Ok(()) => {}
@@ -94,8 +96,13 @@ impl ActiveSegment {
         Ok(())
     }
 
-    fn write_padded(&self, file: &dyn DiskFile, group: &Group, padding: u64) -> io::Result<()> {
-        let written = write_all_at(file, &mut group.slices(padding), self.end);
+    fn write_padded(&self, log: &LogState, file: &dyn DiskFile, group: &Group, padding: u64) -> io::Result<()> {
+        let mut slices = group.slices(padding);
+        let written = if log.shared.options.durability == Durability::Sync && group.len() > WRITEBACK_STEP {
+            write_streaming(file, &slices, self.end, WRITEBACK_STEP)
+        } else {
+            write_all_at(file, &mut slices, self.end)
+        };
         // A partial write grows the file too, and the next group must put zeros between itself and those bytes.
         let len = if written.is_ok() { self.end + group.len() + padding } else { file.len().unwrap_or(0) };
         self.segment.set_file_len(self.segment.file_len().max(len));

@@ -3,6 +3,7 @@
 mod active;
 mod group;
 mod recycler;
+mod streaming;
 mod syncer;
 
 use std::io;
