@@ -32,7 +32,7 @@ from thrift.protocol import TBinaryProtocol
 class Printer:
     def consumeMessages(self, messages):
         for m in messages or []:
-            print(m.partitionID, m.topic, m.value, flush=True)
+            print(f"{m.partitionID} {m.topic} {m.value}\n", end="", flush=True)
         return 0
 TThreadedServer(HQueueSubscriberService.Processor(Printer()), TSocket.TServerSocket("127.0.0.1", 9500),
                 TTransport.TBufferedTransportFactory(), TBinaryProtocol.TBinaryProtocolFactory()).serve()
