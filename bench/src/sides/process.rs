@@ -103,6 +103,12 @@ impl Process {
     }
 }
 
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _ = self.kill();
+    }
+}
+
 /// Waits until the process listens.
 pub async fn wait_for_port(process: &mut Process, address: SocketAddr) -> Outcome<()> {
     let deadline = Instant::now() + PATIENCE;
@@ -121,4 +127,19 @@ pub fn version_of(program: &Path) -> Outcome<String> {
     let output =
         Command::new(program).arg("--version").output().doing(|| format!("asking {} for its version", program.display()))?;
     Ok(String::from_utf8_lossy(&output.stdout).lines().next().unwrap_or_default().trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dropping_a_process_ends_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let process = Process::start(Path::new("sleep"), &[OsStr::new("60")], dir.path().join("out")).unwrap();
+        let entry = PathBuf::from(format!("/proc/{}", process.id()));
+        assert!(entry.exists());
+        drop(process);
+        assert!(!entry.exists());
+    }
 }
