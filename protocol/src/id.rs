@@ -8,7 +8,7 @@ use std::str::FromStr;
 pub struct MessageId {
     /// Milliseconds since 1970-01-01 UTC.
     pub timestamp: i64,
-    /// Counts within the millisecond, 0 to 32,767.
+    /// The sequence number within the millisecond, 0 to 32,767.
     pub sequence: i16,
 }
 
@@ -43,7 +43,7 @@ impl MessageId {
         }
     }
 
-    /// The id that follows `last` when the clock shows `now_ms`: the clock may stand still or step back, ids never do.
+    /// The id to assign after `last` at time `now_ms`. Ids increase even if the clock stalls or steps back.
     #[must_use]
     pub fn next(last: Option<Self>, now_ms: i64) -> Self {
         let by_clock = Self { timestamp: now_ms.max(0), sequence: 0 };
@@ -60,7 +60,7 @@ impl fmt::Display for MessageId {
     }
 }
 
-/// The text is no `milliseconds:sequence`.
+/// The text is not a valid message id (`milliseconds:sequence`).
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid message id {0:?}: expected milliseconds:sequence, such as 1700000000000:12")]
 pub struct BadMessageId(pub String);

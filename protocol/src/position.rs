@@ -23,11 +23,14 @@ use crate::duration;
 use crate::id::MessageId;
 use crate::text::{keyword, trim};
 
-/// Where reading begins: at the first message whose id is not below it.
+/// A position in a partition. Reading starts at the first message at or after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Position {
+    /// The oldest stored message.
     Earliest,
+    /// After the newest message, at the time when the position is resolved.
     Latest,
+    /// This id, inclusive.
     Id(MessageId),
     /// Milliseconds since 1970-01-01 UTC.
     Time(i64),
@@ -36,8 +39,8 @@ pub enum Position {
 }
 
 impl Position {
-    /// The id that is meant. `now_ms` is the clock in milliseconds since 1970 UTC, `last` the last id of the partition, if it has
-    /// ever had a message. Positions before 1970 are the earliest.
+    /// Converts the position to an id. `now_ms` is the current time in milliseconds since 1970 UTC, and `last` is the partition's
+    /// last id, if it has ever had a message. Times before 1970 resolve to [`MessageId::MIN`].
     #[must_use]
     pub fn resolve(self, now_ms: i64, last: Option<MessageId>) -> MessageId {
         match self {

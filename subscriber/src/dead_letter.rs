@@ -14,9 +14,9 @@ const FAILURE_HEADERS: [&str; 5] = ["hq-partition", "hq-id", "hq-topic", "hq-att
 /// A message that a subscriber could not consume, with details of the failure.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetter {
-    /// Partition, id, topic, value and headers as in the queue where it could not be consumed.
+    /// The original message, with its partition and id in the source queue.
     pub message: Message,
-    /// How often it was tried.
+    /// The number of delivery attempts.
     pub attempts: u32,
     /// The error of the last attempt.
     pub last_error: String,
@@ -83,7 +83,7 @@ impl DeadLetters {
     }
 }
 
-/// Where a dead letter was: what redrive and drop name it by.
+/// The original partition and id, which identify a dead letter to redrive or drop.
 impl From<&DeadLetter> for (i16, MessageId) {
     fn from(letter: &DeadLetter) -> Self {
         (letter.message.partition, letter.message.id)

@@ -18,7 +18,7 @@ pub enum Error {
     /// No broker, or no ZooKeeper, could be reached; nothing was sent.
     #[error("{0}")]
     Unreachable(String),
-    /// A request was sent, and its outcome is not known: the connection broke, or no reply came in time.
+    /// A request was sent, and its outcome is unknown: the connection broke, or the request timed out.
     #[error("{0}")]
     Unknown(String),
     /// The connection broke before the request was sent.
@@ -27,10 +27,10 @@ pub enum Error {
     /// The reply is invalid, so the peer may not be an HQueue broker.
     #[error("{0}")]
     Protocol(String),
-    /// A port cannot be listened on.
+    /// The listen address cannot be bound.
     #[error("cannot listen on {address}: {reason}")]
     Listen { address: String, reason: String },
-    /// The producer was closed, or dropped with messages in it that were not sent.
+    /// The producer was closed, or dropped with unsent messages.
     #[error("the producer is closed")]
     Closed,
 }
@@ -45,21 +45,21 @@ pub enum ErrorCode {
     NotFound,
     /// The queue or subscriber already exists.
     Exists,
-    /// The queue is disabled, or has to be for this.
+    /// The queue is disabled, or must be disabled for this operation.
     WrongState,
-    /// A limit is reached.
+    /// A size or count exceeds a limit, which the message names.
     TooLarge,
-    /// The partition cannot be served now.
+    /// The partition is unavailable, usually because its owner is down.
     Offline,
-    /// No space on the broker's disk.
+    /// The broker's disk is full, or the queue has reached its size limit.
     NoSpace,
     /// The broker is stopping or overloaded.
     Busy,
     /// An internal failure; see the broker's log. Also used for codes that this version does not know.
     Failed,
-    /// The broker requires TLS or credentials, or does not accept these.
+    /// The broker requires TLS or credentials, or rejected the given credentials.
     Unauthenticated,
-    /// The caller lacks a grant for this.
+    /// The caller lacks a grant for this request.
     Forbidden,
 }
 
@@ -93,7 +93,7 @@ impl Error {
         }
     }
 
-    /// The code, if the broker refused.
+    /// The error code, if the broker rejected the request.
     #[must_use]
     pub const fn code(&self) -> Option<ErrorCode> {
         match self {

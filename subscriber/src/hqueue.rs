@@ -80,12 +80,12 @@ impl HQueue {
         Self::connect_with(url, ConnectOptions { connect_timeout, ..ConnectOptions::default() }).await
     }
 
-    /// As [`connect`](Self::connect), with options.
+    /// Like [`connect`](Self::connect), with options.
     pub async fn connect_with(url: &str, options: ConnectOptions) -> Result<Self, Error> {
         Self::connect_secured(url, options, Credentials::default()).await
     }
 
-    /// As [`connect_with`](Self::connect_with), with TLS and a token or client certificate for every connection to a broker.
+    /// Like [`connect_with`](Self::connect_with), with TLS and a token or client certificate for every connection to a broker.
     ///
     /// ```no_run
     /// use hqueue::tls::{Roots, TlsConnector};
@@ -115,7 +115,7 @@ impl HQueue {
         Ok(Queue::new(self.clone(), name))
     }
 
-    /// Administration: queues, subscribers, status.
+    /// Returns a client for managing queues and subscribers and reading their status.
     #[must_use]
     pub fn admin(&self) -> Admin {
         Admin::new(self.client.clone())

@@ -1,7 +1,7 @@
 //! HQueue's SDK: put, scan, subscribe and fetch from Rust.
 //!
 //! HQueue is a persistent message queue that pushes: a put is durable when it returns, and within about a millisecond the broker calls
-//! every subscriber that wants the message.
+//! every subscriber whose filters match the message.
 //!
 //! # Putting and scanning
 //!
@@ -113,8 +113,8 @@
 //!
 //! # Fetching
 //!
-//! A [`PullConsumer`] sets the pace itself: it fetches, works and commits. The broker keeps its position under a name, or the consumer keeps
-//! it itself. A fetch that finds nothing waits for the next message, without polling.
+//! A [`PullConsumer`] sets its own pace: it fetches messages, processes them and commits. Its position is stored by the broker if it has
+//! a name, and in memory otherwise. A fetch that finds nothing waits for the next message, without polling.
 //!
 //! ```
 //! # async fn example(url: &str) -> Result<(), hqueue::Error> {
@@ -123,15 +123,15 @@
 //!
 //! let queue = HQueue::connect(url).await?.queue("q1")?;
 //! let consumer = queue.pull_consumer("archive")?;
-//! consumer.begin(Position::Earliest).await?; // where the position is kept, if the name is new
+//! consumer.begin(Position::Earliest).await?; // the start position, if the name is new
 //! queue.put_to(0, "orders", "one pair of boots").await?;
 //!
-//! // One partition, behind what was committed, waiting up to 10 s.
+//! // Fetch from one partition, starting at the committed position and waiting up to 10 s.
 //! let fetched = consumer.fetch(0, None, 100, Duration::from_secs(10)).await?;
 //! assert_eq!(fetched.messages[0].value, "one pair of boots");
 //! consumer.commit(0, fetched.next).await?;
 //!
-//! // All partitions, each with its share.
+//! // Poll all partitions. Each gets a share of the 100 messages.
 //! queue.put_to(1, "orders", "laces").await?;
 //! let polled = consumer.poll(&consumer.partitions().await?, 100, Duration::from_secs(10)).await?;
 //! for fetched in &polled.fetched {
@@ -140,7 +140,7 @@
 //! }
 //! assert_eq!(polled.messages().count(), 1);
 //!
-//! // With a position of its own: once more from the beginning.
+//! // A consumer without a name keeps its position in memory. This one rereads from the beginning.
 //! let again = queue.pull_consumer(None)?;
 //! again.seek(Position::Earliest, &[]).await?;
 //! assert_eq!(again.fetch(0, None, 100, Duration::ZERO).await?.messages, fetched.messages);

@@ -163,7 +163,7 @@ impl Listeners {
         Self::batch(Blocking(Arc::new(listener)))
     }
 
-    /// Adds a listener, called after the others. Several listeners get one message at a time, a batch listener too.
+    /// Adds a listener, called after the others. With several listeners, even a batch listener gets one message at a time.
     #[must_use]
     pub fn and(mut self, listener: impl MessageListener) -> Self {
         self.0.push(Arc::new(EachMessage(listener)));

@@ -25,7 +25,7 @@ pub struct Message {
 const FIELD_DEPTH: usize = 3;
 
 impl Message {
-    /// The key that it was put with: the header [`KEY_HEADER`].
+    /// The message's key, from the header [`KEY_HEADER`].
     #[must_use]
     pub fn key(&self) -> Option<&Bytes> {
         self.headers.iter().rfind(|(name, _)| name == KEY_HEADER).map(|(_, key)| key)
@@ -67,7 +67,7 @@ impl Message {
     }
 }
 
-/// From the generated struct: the way of the compact protocol, which copies.
+/// Converts from the generated Thrift struct. Used with the compact protocol, whose decoding copies the bytes.
 impl From<TMessage> for Message {
     fn from(message: TMessage) -> Self {
         let id = message

@@ -102,7 +102,7 @@ impl Queue {
         self.put_one(Target::Partition(partition), &NewMessage::new(topic, value)).await
     }
 
-    /// Puts a message into the partition of a key: messages of one key are in order.
+    /// Puts a message into the partition that `key` selects, so messages with the same key stay in order.
     pub async fn put_keyed(
         &self,
         key: impl Into<Bytes>,
@@ -112,17 +112,19 @@ impl Queue {
         self.put_one(Target::Key(key.into()), &NewMessage::new(topic, value)).await
     }
 
-    /// Puts messages into one random partition, in order: all of them or none. At most 16 MiB together.
+    /// Like [`put_all`](Self::put_all), into one random partition.
     pub async fn put_batch(&self, messages: &[NewMessage]) -> Result<PlacedBatch, Error> {
         self.put_all(Target::Any, messages).await
     }
 
-    /// Puts messages into a partition, in order: all of them or none. At most 16 MiB together.
+    /// Like [`put_all`](Self::put_all), into the given partition.
     pub async fn put_batch_to(&self, partition: i16, messages: &[NewMessage]) -> Result<PlacedBatch, Error> {
         self.put_all(Target::Partition(partition), messages).await
     }
 
-    /// Puts messages into the partition of a target, in order: all of them or none. At most 16 MiB together.
+    /// Puts up to 16 MiB of messages, in order, into the partition that `target` selects.
+    ///
+    /// With the log store, the batch is atomic. With HBase, a put that fails may have stored some of the messages.
     pub async fn put_all(&self, target: Target, messages: &[NewMessage]) -> Result<PlacedBatch, Error> {
         let partition = match target {
             Target::Any => crate::put::ANY_PARTITION,
@@ -183,13 +185,13 @@ impl Queue {
         Err(Error::Invalid(format!("queue {} has no partition {partition}: partitions are numbered from 0", self.name())))
     }
 
-    /// A producer that gathers the puts of many tasks into batches, and retries each for up to a minute.
+    /// Creates a producer that batches the puts of many tasks, and retries each batch for up to a minute.
     pub fn producer(&self, options: ProducerOptions) -> Result<Producer, Error> {
         self.producer_with_retries(options, Producer::DEFAULT_RETRY_FOR)
     }
 
-    /// A producer that retries a batch until `retry_for` after its first message, at most [`Producer::MAX_RETRY_FOR`]. With zero, it sends
-    /// each batch once, as a plain put to the configured broker.
+    /// Creates a producer that retries each batch for `retry_for` (at most [`Producer::MAX_RETRY_FOR`]), counted from its first
+    /// message. With zero, it sends each batch once, as a plain put to the configured broker.
     pub fn producer_with_retries(&self, options: ProducerOptions, retry_for: Duration) -> Result<Producer, Error> {
         Producer::new(self.clone(), self.hqueue.clone(), &options, retry_for)
     }
@@ -206,7 +208,7 @@ impl Queue {
         Ok(QueueScanner::new(self.combined_partition_scanner((0..partitions).map(|p| (p, scan.clone())).collect())))
     }
 
-    /// Reads some partitions, one after the other in the order of their numbers, each with a scan of its own.
+    /// Reads the given partitions in ascending order, each with its own [`Scan`].
     #[must_use]
     pub fn combined_partition_scanner(&self, scans: BTreeMap<i16, Scan>) -> CombinedPartitionScanner {
         CombinedPartitionScanner::new(self.hqueue.reader().clone(), self.name(), scans)
@@ -223,7 +225,7 @@ impl Queue {
         DeadLetters::open(self, &letters, subscriber).await
     }
 
-    /// A subscriber of this queue, not started yet.
+    /// Creates a push subscriber for this queue. Call [`HQueueSubscriber::start`] to run it.
     #[must_use]
     pub fn create_subscriber(&self, subscription: Subscription, listeners: Listeners) -> HQueueSubscriber {
         HQueueSubscriber::new(&self.hqueue, self.name(), subscription, listeners)

@@ -13,10 +13,10 @@ use super::WhenFull;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QueueChanges {
-    /// Can only grow.
+    /// The new number of partitions, which can only grow.
     pub partitions: Option<i32>,
     pub ttl_seconds: Option<i64>,
-    /// 0 removes the limit.
+    /// The size limit in message bytes. 0 removes the limit.
     pub max_bytes: Option<i64>,
     pub when_full: Option<WhenFull>,
     pub keep_unread: Option<bool>,

@@ -8,7 +8,7 @@ use hqueue_protocol::id::MessageId;
 pub struct Redriven {
     /// How many dead letters the subscriber accepted. They are removed.
     pub accepted: u32,
-    /// There are more: call again.
+    /// Whether dead letters remain to be redriven. If so, call again.
     pub more: bool,
     /// Why the redrive stopped early. Dead letters that were not accepted are kept.
     pub error: Option<String>,

@@ -32,7 +32,7 @@ pub struct MessageStanding {
     /// `before_start`, `not_read`, `expired`, `truncated`, `dropped`, `damaged`; `idl/hqueue.thrift` says what they mean. Later versions may
     /// have more.
     pub state: String,
-    /// Why it waits; `None`: it does not.
+    /// Why the message is waiting, or `None` if it is not.
     pub reason: Option<String>,
     /// A human-readable summary.
     pub text: String,
@@ -43,15 +43,15 @@ pub struct MessageStanding {
     /// The number of attempts, including a call in flight.
     pub attempts: Option<i32>,
     pub last_error: Option<String>,
-    /// The oldest message that it waits behind.
+    /// The oldest message that it is waiting for.
     pub behind: Option<MessageId>,
     /// An upper bound on the matching messages ahead of it.
     pub ahead: Option<i64>,
     /// The longest expected wait until the next attempt, in milliseconds.
     pub wait_ms: Option<i64>,
-    /// Its dead letter in the dead-letter queue.
+    /// Its id in the dead-letter queue.
     pub letter: Option<MessageId>,
-    /// The last calls that carried it, oldest first, as far as the broker has them in memory.
+    /// The most recent calls that included it, oldest first. Limited to those that the broker still has in memory.
     pub calls: Vec<CallDetails>,
 }
 

@@ -80,13 +80,13 @@ impl Admin {
         Ok(self.client.with_call_timeout(timeout).call::<rpc::CreateQueue>(&rpc::CreateQueueArgs { spec }).await?)
     }
 
-    /// All queues.
+    /// Lists the queues.
     pub async fn list_queues(&self) -> Result<Vec<QueueDescription>, Error> {
         let queues = self.client.call::<rpc::ListQueues>(&rpc::ListQueuesArgs {}).await?;
         Ok(queues.into_iter().map(QueueDescription::from).collect())
     }
 
-    /// One queue.
+    /// Returns a queue's settings and state.
     pub async fn describe_queue(&self, queue: &str) -> Result<QueueDescription, Error> {
         Ok(self.client.call::<rpc::DescribeQueue>(&rpc::DescribeQueueArgs { queue_name: queue.into() }).await?.into())
     }
@@ -278,7 +278,7 @@ impl Admin {
         Ok(self.client.call::<rpc::ResumeSubscriber>(&args).await?)
     }
 
-    /// Moves a subscriber, forward or back: its next message is the first at or after the position. No partitions: all.
+    /// Moves a subscriber, forward or back: its next message is the first at or after the position. Empty `partitions` means all.
     pub async fn seek_subscriber(
         &self,
         queue: &str,
@@ -309,7 +309,7 @@ impl Admin {
         Explanation::read(self.client.call::<rpc::ExplainMessage>(&args).await?)
     }
 
-    /// Pushes dead letters to their subscriber again and removes those that it accepts. No ids: all. Returns within a few seconds;
+    /// Pushes dead letters to their subscriber again and removes those that it accepts. Empty `ids` means all. Returns within a few seconds;
     /// call it again while [`Redriven::more`] is true.
     pub async fn redrive_dead_letters(&self, queue: &str, subscriber: &str, ids: &[(i16, MessageId)]) -> Result<Redriven, Error> {
         let args = rpc::RedriveDeadLettersArgs { queue_name: queue.into(), subscriber: subscriber.into(), ids: letter_ids(ids) };
@@ -321,7 +321,7 @@ impl Admin {
         })
     }
 
-    /// Removes dead letters; returns how many. No ids: all of the subscriber.
+    /// Removes dead letters; returns how many. If `ids` is empty, removes all of the subscriber's dead letters.
     pub async fn drop_dead_letters(&self, queue: &str, subscriber: &str, ids: &[(i16, MessageId)]) -> Result<u32, Error> {
         let args = rpc::DropDeadLettersArgs { queue_name: queue.into(), subscriber: subscriber.into(), ids: letter_ids(ids) };
         let dropped = self.client.call::<rpc::DropDeadLetters>(&args).await?;

@@ -10,7 +10,7 @@ use hqueue_protocol::position::Position;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueueSpec {
     pub name: String,
-    /// 1 to 32,767.
+    /// The number of partitions, 1 to 32,767.
     pub partitions: i32,
     /// How long a message is kept, in whole seconds, 1 or more.
     pub ttl_seconds: i64,
@@ -35,7 +35,7 @@ pub enum WhenFull {
 }
 
 impl WhenFull {
-    /// As on the command line.
+    /// The policy's name on the command line.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -49,7 +49,7 @@ impl WhenFull {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SubscriberSpec {
     pub name: String,
-    /// Thrift addresses or webhook URLs, called until the subscriber is deleted. Empty: it waits for one that registers.
+    /// Thrift addresses or webhook URLs, called until the subscriber is deleted. If empty, the subscriber pulls or registers.
     pub addresses: Vec<String>,
     /// Only messages of these topics. Empty: all.
     pub topics: Vec<Bytes>,

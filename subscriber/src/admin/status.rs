@@ -72,9 +72,9 @@ pub struct SubscriptionStatus {
     pub name: String,
     /// `active`, `waiting` (no endpoint), `retrying`, `failing`, `blocked`, `paused` or `broken`; later versions may have more.
     pub state: String,
-    /// `host:port` of each.
+    /// The address of each endpoint.
     pub endpoints: Vec<String>,
-    /// Empty: all.
+    /// The topic filter. Empty means all topics.
     pub topics: Vec<Bytes>,
     /// Matching messages that are not consumed yet.
     pub lag_messages: i64,
@@ -82,9 +82,9 @@ pub struct SubscriptionStatus {
     pub lag_exact: bool,
     /// Age of the oldest matching message that is not consumed yet.
     pub lag_seconds: f64,
-    /// Messages in calls that are not answered.
+    /// Messages that were sent and are not acknowledged yet.
     pub in_flight: i64,
-    /// How often the oldest unfinished batch was tried.
+    /// The number of delivery attempts of the oldest unfinished batch.
     pub attempts: i32,
     pub delivered: i64,
     pub failed: i64,
@@ -92,7 +92,7 @@ pub struct SubscriptionStatus {
     pub expired_messages: i64,
     pub dead_lettered: i64,
     pub last_error: Option<String>,
-    /// RFC 3339.
+    /// The time of the last error, in RFC 3339.
     pub last_error_time: Option<String>,
     /// In partition order. Every matching message up to a checkpoint is finished.
     pub checkpoints: Vec<(i16, MessageId)>,

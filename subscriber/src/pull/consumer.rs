@@ -73,7 +73,7 @@ impl PullConsumer {
         self.name.as_ref().map(SubscriberName::as_str)
     }
 
-    /// The partitions that the queue has now.
+    /// The queue's current partitions.
     pub async fn partitions(&self) -> Result<Vec<i16>, Error> {
         let count = i16::try_from(self.hqueue.admin().locations(self.queue.name()).await?.len()).unwrap_or(i16::MAX);
         Ok((0..count).collect())

@@ -23,7 +23,7 @@ use crate::message::Message;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fetched {
     pub partition: i16,
-    /// In order.
+    /// The messages, in id order.
     pub messages: Vec<Message>,
     /// Where the next fetch starts. Commit it after processing these messages. It can advance past filtered messages even if none
     /// were returned.

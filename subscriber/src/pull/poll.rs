@@ -22,7 +22,7 @@ const PARTITION_REFRESH: Duration = Duration::from_secs(5);
 /// The result of polling several partitions.
 #[derive(Clone, Debug, Default)]
 pub struct Polled {
-    /// One for each partition that answered, with messages or without.
+    /// One result for each partition that was read, even if it had no messages.
     pub fetched: Vec<Fetched>,
     /// Partitions that could not be read, with their errors.
     pub failed: Vec<(i16, Error)>,
@@ -45,7 +45,7 @@ impl PullConsumer {
     /// Fetches up to `max` messages in total (1 to 100,000) from several partitions, starting at their committed positions. Each
     /// partition gets a share, and unused shares go to the others. If there are no messages, waits up to `wait` for the first one.
     ///
-    /// Partitions that fail are named in the result; if all fail, that is an error.
+    /// Partitions that fail are listed in [`Polled::failed`]. Returns an error if all of them fail.
     pub async fn poll(&self, partitions: &[i16], max: u32, wait: Duration) -> Result<Polled, Error> {
         let deadline = Instant::now().checked_add(wait);
         let requests = partitions.iter().map(|&partition| self.request(partition, None, max)).collect::<Result<Vec<_>, _>>()?;

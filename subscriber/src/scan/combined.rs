@@ -9,7 +9,7 @@ use super::{PartitionScanner, Scan};
 use crate::error::Error;
 use crate::message::Message;
 
-/// Returns the messages of some partitions, one partition after the other, each up to what was its newest message when it was read.
+/// Reads several partitions in sequence. It moves to the next one on reaching a partition's current end, and does not go back.
 #[derive(Debug)]
 pub struct CombinedPartitionScanner {
     client: RpcClient,
@@ -34,7 +34,7 @@ impl CombinedPartitionScanner {
         Ok(None)
     }
 
-    /// The next messages, `max` at most and all of one partition; empty at the end, or if `max` is 0.
+    /// Returns up to `max` messages, all from the same partition. Empty at the end, or if `max` is 0.
     pub async fn next_batch(&mut self, max: usize) -> Result<Vec<Message>, Error> {
         while let Some(scanner) = self.scanner().filter(|_| max > 0) {
             let messages = scanner.next_batch(max).await?;
@@ -81,7 +81,7 @@ impl QueueScanner {
         self.0.next().await
     }
 
-    /// The next messages, `max` at most and all of one partition; empty at the end, or if `max` is 0.
+    /// Returns up to `max` messages, all from the same partition. Empty at the end, or if `max` is 0.
     pub async fn next_batch(&mut self, max: usize) -> Result<Vec<Message>, Error> {
         self.0.next_batch(max).await
     }

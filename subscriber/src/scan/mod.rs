@@ -28,14 +28,14 @@ impl Scan {
         Self::default()
     }
 
-    /// From this id on.
+    /// Sets the start of the range, inclusive.
     #[must_use]
     pub fn from(mut self, start: MessageId) -> Self {
         self.start = Some(start);
         self
     }
 
-    /// Up to the message before this id.
+    /// Sets the end of the range, exclusive.
     #[must_use]
     pub fn until(mut self, stop: MessageId) -> Self {
         self.stop = Some(stop);

@@ -55,7 +55,7 @@ impl PartitionScanner {
         Ok(self.buffer.pop_front())
     }
 
-    /// The next messages, `max` at most; empty at the end, or if `max` is 0.
+    /// Returns up to `max` messages. Empty at the end, or if `max` is 0.
     pub async fn next_batch(&mut self, max: usize) -> Result<Vec<Message>, Error> {
         if self.buffer.is_empty() && max > 0 {
             self.fill(max.min(BATCH)).await?;

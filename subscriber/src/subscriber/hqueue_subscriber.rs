@@ -124,7 +124,7 @@ impl HQueueSubscriber {
     }
 
     /// Serves TLS only, and registers a `tls://` address. The certificate must be valid for the host that is
-    /// [advertised](Self::advertise). With [`ClientAuth::Brokers`](crate::tls::ClientAuth::Brokers), nobody else can push.
+    /// [advertised](Self::advertise). With [`ClientAuth::Brokers`](crate::tls::ClientAuth::Brokers), only brokers can push.
     #[must_use]
     pub fn tls(mut self, acceptor: TlsAcceptor) -> Self {
         self.tls = Some(acceptor);
@@ -242,7 +242,7 @@ impl HQueueSubscriber {
         TcpListener::bind(address).await.map_err(|error| cannot_listen(&address.to_string(), &error))
     }
 
-    /// Where it listens, while it runs.
+    /// The listen address, or `None` if the subscriber is not running.
     #[must_use]
     pub fn address(&self) -> Option<SocketAddr> {
         self.running.as_ref().map(|running| running.bound)

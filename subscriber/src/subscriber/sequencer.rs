@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::message::Message;
 
-/// Which messages a subscriber consumes one after the other. The rest run in parallel.
+/// Which messages a subscriber consumes sequentially. All others can be consumed in parallel.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DeliveryOrder {
@@ -20,7 +20,7 @@ pub enum DeliveryOrder {
     Partition,
     /// The messages of a partition that have the same [key](Message::key). Messages without a key share one.
     Key,
-    /// No order.
+    /// Unordered delivery.
     None,
 }
 

@@ -14,9 +14,9 @@ pub struct Subscription {
     pub name: String,
     /// Only messages of these topics. Empty: all.
     pub topics: Vec<Bytes>,
-    /// Only these partitions, each with the position at which it begins if the name is new. Empty: all partitions.
+    /// Only these partitions, each with an optional start position for a new subscriber. Empty: all partitions.
     pub partitions: BTreeMap<i16, Option<Position>>,
-    /// Where partitions begin that have no position of their own, if the name is new. Default `latest`.
+    /// A new subscriber's start position in partitions that have none in `partitions`. Default `latest`.
     pub start: Position,
 }
 
