@@ -26,9 +26,7 @@ pub(crate) fn parse(url: &str) -> Result<Way, Error> {
     match scheme.to_ascii_lowercase().as_str() {
         "hqueue" => addresses(rest.trim_end_matches('/')).map(Way::Brokers).map_err(|why| wrong(&why)),
         "zk" => ZooKeeperOptions::parse(rest).map(Way::ZooKeeper).map_err(|error| wrong(&error.to_string())),
-        "tls" => {
-            Err(wrong("TLS to brokers is set apart from the URL; use host:port with --tls-ca, --tls or the SDK's Credentials"))
-        }
+        "tls" => Err(wrong("TLS is not configured in the URL; use host:port with --tls-ca, --tls or the SDK's Credentials")),
         _ => Err(wrong(&format!("unknown scheme {scheme:?}; {FORMS}"))),
     }
 }

@@ -91,5 +91,5 @@ fn limits(broker: &Broker, name: &str) -> String {
     let (_, wanted) = line.split_once("': ").unwrap_or_else(|| panic!("{name}: {line}"));
     // How a length of time is written is said once, below the table.
     let wanted = wanted.split(": ").next().unwrap_or_default();
-    wanted.trim_start_matches("it is ").to_owned()
+    wanted.trim_start_matches("expected ").to_owned()
 }

@@ -49,7 +49,7 @@ impl ClusterAdmin {
             return Err(Refusal::in_progress(format!("queue {name} is not assigned to brokers yet")));
         }
         self.wait_for_owner(name, partition, broker).await?;
-        tracing::info!(queue = %name, partition, broker, "moved by command");
+        tracing::info!(queue = %name, partition, broker, "partition moved on request");
         Ok(())
     }
 
@@ -133,7 +133,7 @@ impl ClusterAdmin {
     pub async fn switch_balancer(&self, _: RequestContext, args: rpc::SwitchBalancerArgs) -> Result<(), Refusal> {
         self.shared_cluster("the balancer of this cluster cannot be switched")?;
         self.metadata.switch_balancer(args.on).await?;
-        tracing::info!(on = args.on, "the balancer was switched by command");
+        tracing::info!(on = args.on, "balancer switched on request");
         Ok(())
     }
 

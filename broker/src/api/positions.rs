@@ -56,7 +56,7 @@ impl Positions {
         self.router.check_online(&queue, &args.partitions, "nothing is moved")?;
         self.seek_local(context, args.clone()).await?;
         self.router.broadcast_all::<rpc::SeekSubscriber>(&args, PEER_TIMEOUT).await?;
-        tracing::info!(queue = %queue.name, subscriber = &*name, position = args.position, "moved by command");
+        tracing::info!(queue = %queue.name, subscriber = &*name, position = args.position, "subscriber moved by a seek");
         Ok(())
     }
 

@@ -164,7 +164,7 @@ impl QueueAdmin {
     pub async fn truncate_local(&self, _: RequestContext, args: rpc::TruncateQueueArgs) -> Result<(), Refusal> {
         let queue = self.registry.find(&args.queue_name).await?;
         if self.router.placement().partitions_move() {
-            return Err(Refusal::invalid(format!("queue {} is truncated as a whole", queue.name)));
+            return Err(Refusal::invalid(format!("queue {} cannot be truncated on a single broker", queue.name)));
         }
         queue.delayed.clear().await?;
         queue.store.truncate().await?;

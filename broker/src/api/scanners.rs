@@ -141,7 +141,7 @@ struct LocalScanner {
 impl LocalScanner {
     async fn read(&mut self, budget: &ReplyBudget, count: i32) -> Result<Vec<StoredSlice>, Refusal> {
         if count < 1 {
-            return Err(Refusal::invalid(format!("{count} messages: ask for 1 or more")));
+            return Err(Refusal::invalid(format!("cannot read {count} messages: expected 1 or more")));
         }
         let reservation = budget.reserve().await?;
         self.scanner.fill_cold(count.unsigned_abs(), self.read_bytes).await?;

@@ -228,7 +228,7 @@ impl Status {
     fn down_warning(&self, broker: &str) -> Option<String> {
         let Placement::Pinned(cluster) = self.router.placement() else { return None };
         (self.router.has_session() && !broker.is_empty() && !cluster.members.brokers().contains_key(broker)).then(|| {
-            format!("{broker} is down: start it again or, if its data is lost for good, run: hqueue decommission {broker}")
+            format!("{broker} is down: start it again or, if its data is permanently lost, run: hqueue decommission {broker}")
         })
     }
 

@@ -159,7 +159,7 @@ impl SubscriptionAdmin {
                 // A broker with the old topics would skip a message that is put after we report success.
                 applied = local.and(self.router.broadcast_all::<rpc::UpdateSubscriber>(&args, RESUME_TIMEOUT).await);
             }
-            tracing::info!(queue = %queue.name, subscriber = name, ?options, ?addresses, "options set by command");
+            tracing::info!(queue = %queue.name, subscriber = name, ?options, ?addresses, "subscriber settings changed");
         }
         self.endpoints.prune(queue.name.as_str(), name).await;
         updated?;

@@ -36,7 +36,7 @@ pub async fn truncate_shared(
         queue.delayed.clear().await?;
         let has_lock = || cluster.claims.lease.session() == Some(session);
         let truncated = store.truncate_unowned(name, queue.uid, &has_lock).await.map_err(Refusal::from);
-        truncated.map_err(|refusal| Refusal::new(refusal.code, format!("some or all messages may be gone: {refusal}")))
+        truncated.map_err(|refusal| Refusal::new(refusal.code, format!("some or all messages may have been deleted: {refusal}")))
     };
     let result = truncate.await;
     if let Err(error) = metadata.delete(&path).await {

@@ -43,7 +43,7 @@ enum Action {
     List {
         /// The security directory.
         dir: PathBuf,
-        /// How data is printed.
+        /// Output format.
         #[arg(long, value_enum, ignore_case = true, default_value_t = Format::Text)]
         format: Format,
     },

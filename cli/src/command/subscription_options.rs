@@ -104,7 +104,7 @@ impl Options {
 fn option(name: &'static str) -> impl Fn(&str) -> Result<String, String> + Clone + Send + Sync {
     move |text| match SubscriptionConfig::default().set(name, text) {
         Ok(()) => Ok(text.to_owned()),
-        Err(OptionError::BadValue { wanted, .. }) => Err(format!("it is {wanted}")),
+        Err(OptionError::BadValue { wanted, .. }) => Err(format!("expected {wanted}")),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -74,7 +74,7 @@ pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &[Subscrib
                 (in_trouble.to_string(), all.iter().map(|s| s.status.dead_lettered).sum::<i64>().to_string())
             }
             Some(Err(error)) => {
-                lines.push(format!("queue {}: its subscribers are not known: {}", q.name, escaped(error.to_string().as_bytes())));
+                lines.push(format!("queue {}: cannot list its subscribers: {}", q.name, escaped(error.to_string().as_bytes())));
                 ("?".to_owned(), "?".to_owned())
             }
         };

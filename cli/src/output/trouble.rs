@@ -73,7 +73,7 @@ pub(super) fn of_letters(queue: &str, letters: &[OldestLetter]) -> Vec<String> {
             let (since, error) = (rfc3339(letter.since_ms), escaped(letter.last_error.as_bytes()));
             format!("subscriber {name}: has dead letters, see dlq list {queue} {name}; the oldest since {since}{expiry}: {error}")
         }
-        Err(error) => format!("subscriber {name}: its dead letters are not known: {}", escaped(error.to_string().as_bytes())),
+        Err(error) => format!("subscriber {name}: cannot read its dead letters: {}", escaped(error.to_string().as_bytes())),
     };
     letters.iter().map(line).collect()
 }

@@ -26,7 +26,7 @@ const KEPT: usize = 1000;
 pub(super) async fn run(mut runner: Runner) -> Result<(), Failure> {
     let terminal = Terminal::remember();
     let mut typing = Typing::new(&runner)?;
-    say("HQueue's shell. help lists the commands, TAB completes, ^D leaves.");
+    say("HQueue's shell. help lists the commands, TAB completes, ^D exits.");
     loop {
         let reading = typing.read();
         let read = tokio::select! {

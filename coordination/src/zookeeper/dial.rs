@@ -83,7 +83,7 @@ async fn resolve(hosts: &[String]) -> (Vec<SocketAddr>, Vec<String>) {
         match looked_up {
             Ok(Ok(found)) => addresses.extend(found),
             Ok(Err(error)) => failures.push(format!("{host}: {error}")),
-            Err(_) => failures.push(format!("{host}: the name is not resolved within {RESOLVE:?}")),
+            Err(_) => failures.push(format!("{host}: name resolution timed out after {RESOLVE:?}")),
         }
     }
     addresses.sort_unstable();

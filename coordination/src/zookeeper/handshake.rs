@@ -38,7 +38,7 @@ pub(super) async fn open_session(stream: &mut TcpStream, asked: Duration) -> Res
         ));
     };
     if !RESPONSE_BYTES.contains(&length) {
-        return Err(Error::new(ErrorKind::InvalidData, "it does not talk ZooKeeper's protocol"));
+        return Err(Error::new(ErrorKind::InvalidData, "it does not speak the ZooKeeper protocol"));
     }
     let body = read_body(stream, length).await?;
     match number_at(&body, 4) {

@@ -134,7 +134,7 @@ impl Sessions {
         let started = Client::start(task, move |event, path| events.watches.event(epoch, event, path));
         let (client, ready) = started.map_err(Failure::passing)?;
         let establishing = async {
-            let Ready { wire, runtime } = ready.await.map_err(|_| Failure::passing("the client does not start"))?;
+            let Ready { wire, runtime } = ready.await.map_err(|_| Failure::passing("the ZooKeeper client failed to start"))?;
             // In the client's thread, where the crate logs nothing, and not cancelled if it takes too long.
             let task = runtime.spawn({
                 let (wire, auth) = (Arc::clone(&wire), self.options.auth.clone());

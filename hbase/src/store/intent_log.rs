@@ -183,5 +183,5 @@ impl IntentLog<'_> {
 }
 
 const fn lost(partition: i16) -> StoreError {
-    StoreError::NotHeld { partition, reason: "it was lost during a write" }
+    StoreError::NotHeld { partition, reason: "ownership was lost during a write" }
 }

@@ -203,7 +203,7 @@ impl HBaseQueue {
         let shared = Arc::clone(shared);
         self.shared.runtime.spawn(async move {
             if let Err(error) = shared.marks.reserve(reserve_to(reach_ms, now_ms)).await {
-                tracing::debug!(%error, "the next put reserves ids");
+                tracing::debug!(%error, "cannot reserve ids in advance; the next put will reserve them");
             }
             shared.reserving.store(false, Relaxed);
         });

@@ -23,7 +23,7 @@ pub enum CallError {
     )]
     Reset { address: String, sent: usize, size: usize },
     /// A connection that had been idle ended with the call on it, and no other could be made.
-    #[error("{address} closed an idle connection when it was called ({reason}), and cannot be connected to again: {connect}")]
+    #[error("{address} closed an idle connection when it was called ({reason}), and reconnecting failed: {connect}")]
     Lost { address: String, reason: String, connect: String },
     /// Connections could be made, and an empty call was answered in no dialect. `silent`: in one of them at least nothing came in time.
     #[error("{address} does not answer consumeMessages with any Thrift transport and protocol ({tried})")]

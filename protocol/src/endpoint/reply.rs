@@ -71,7 +71,7 @@ impl ReplyReader {
             }
             MessageType::Reply => Ok(fields.into_result()),
             MessageType::Exception => Ok(Answer::Exception(fields.into_exception())),
-            MessageType::Call | MessageType::Oneway => Err("it is a call".to_owned()),
+            MessageType::Call | MessageType::Oneway => Err("received a call instead of a reply".to_owned()),
         }
     }
 }

@@ -179,7 +179,7 @@ impl Recovery<'_> {
             let torn = search.torn_bytes(end.offset)?;
             if torn > 0 {
                 let (path, offset) = (path.display(), end.offset);
-                tracing::warn!(%path, offset, bytes = torn, "cut the torn end of a file queue: an offer that was never synced");
+                tracing::warn!(%path, offset, bytes = torn, "truncated the torn end of a file queue: an offer that was never synced");
             }
             confirm(file, from.offset, end.offset, len)?;
         }

@@ -270,7 +270,7 @@ fn failure(disk: &dyn Disk, what: &'static str, path: &Path, error: &io::Error) 
 fn cut_torn_tail(file: &dyn DiskFile, path: &Path, end: u64, torn: Option<&str>) -> io::Result<()> {
     if let Some(why) = torn {
         let bytes = file.len()?.saturating_sub(end);
-        tracing::warn!(file = %path.display(), offset = end, bytes, why, "cut the torn tail of a journal: an unacknowledged append");
+        tracing::warn!(file = %path.display(), offset = end, bytes, why, "truncated the torn tail of a journal: an unacknowledged append");
     }
     // Also when nothing shows behind the end: the sync after an earlier cut may have failed.
     file.set_len(end)

@@ -58,7 +58,7 @@ pub(super) fn read(body: &Bytes, partition: i16) -> Result<Fetched, Error> {
         }
         _ => match Fetch::decode_result(Protocol::Binary, body).map_err(|error| bad(error.to_string()))? {
             Err(refusal) => Err(ClientError::from(refusal).into()),
-            Ok(_) => Err(bad("the result does not come first".to_owned())),
+            Ok(_) => Err(bad("the result is not the first field".to_owned())),
         },
     }
 }

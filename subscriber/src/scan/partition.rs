@@ -153,7 +153,7 @@ fn read_messages(body: &Bytes) -> Result<Vec<Message>, Error> {
         }
         _ => match MessageScannerGetList::decode_result(Protocol::Binary, body).map_err(|e| bad(e.to_string()))? {
             Err(refusal) => Err(hqueue_protocol::client::ClientError::from(refusal).into()),
-            Ok(_) => Err(bad("the result does not come first".to_owned())),
+            Ok(_) => Err(bad("the result is not the first field".to_owned())),
         },
     }
 }

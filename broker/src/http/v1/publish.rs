@@ -29,11 +29,11 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
     OpenApiRouter::default().routes(routes!(publish))
 }
 
-/// Store messages in one partition, all or none
+/// Store messages in one partition, in order
 #[utoipa::path(
     post,
     path = "/queues/{queue}/messages",
-    params(QueuePath, ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Makes a retry store nothing")),
+    params(QueuePath, ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Deduplicates retries of this request")),
     request_body = PublishRequest,
     responses((status = 200, body = Published))
 )]

@@ -114,7 +114,7 @@ impl Tree {
         let merger = self.writer.lock().merger.take();
         drop(merger.map(JoinHandle::join));
         if let Err(error) = self.writer.lock().journal.append(&RecordBatch::default()) {
-            tracing::debug!(%error, "the journal of delayed messages is left as after a crash");
+            tracing::debug!(%error, "cannot close the journal of delayed messages cleanly; the next start recovers it");
         }
     }
 
