@@ -9,13 +9,13 @@ import java.util.ArrayList;
 import java.util.List;
 import org.apache.hadoop.conf.Configuration;
 
-/** The settings of jobs. {@code docs/batch.md} explains each. */
+/** The names of the job settings. {@code docs/batch.md} describes each one. */
 public final class HQueueConfiguration {
-  /** host:port of brokers, separated by commas; the next one is asked when one does not answer. */
+  /** Comma-separated host:port of the brokers. If one does not respond, the next is tried. */
   public static final String CONNECT = "hqueue.connect";
-  /** Longest wait for the answer to a call: 30s. */
+  /** The timeout of one call. Default: 30s. */
   public static final String CALL_TIMEOUT = "hqueue.call.timeout";
-  /** How long no broker may answer, or the partition be offline, before the task fails: 2m. */
+  /** How long a task retries before it fails, for example while the brokers are down or the partition is offline. Default: 2m. */
   public static final String PATIENCE = "hqueue.patience";
 
   /** true: use TLS. This and the next four settings also exist for one side, as in hqueue.input.tls and hqueue.output.tls. */
@@ -32,27 +32,27 @@ public final class HQueueConfiguration {
   /** The brokers to read from; default: {@link #CONNECT}. */
   public static final String INPUT_CONNECT = "hqueue.input.connect";
   public static final String INPUT_QUEUE = "hqueue.input.queue";
-  /** A position, inclusive: earliest. */
+  /** The start position, inclusive. Default: earliest. */
   public static final String INPUT_START = "hqueue.input.start";
-  /** A position, exclusive: latest, which is where the queue ends when the splits are made. */
+  /** The stop position, exclusive. Default: latest, the end of the queue when the splits are computed. */
   public static final String INPUT_STOP = "hqueue.input.stop";
-  /** Separated by commas, each as in a URL (a%2Cb); none: all. */
+  /** Comma-separated topics, each URL-encoded (a%2Cb is one topic). Default: all topics. */
   public static final String INPUT_TOPICS = "hqueue.input.topics";
-  /** Messages a call: 1000. */
+  /** Maximum messages per call. Default: 1000. */
   public static final String INPUT_BATCH = "hqueue.input.batch.messages";
-  /** What becomes of a task that meets messages that have expired or are damaged: count (and go on) or fail. */
+  /** How a task handles expired or damaged messages: count (the default) counts them and continues, fail fails the task. */
   public static final String INPUT_ON_MISSING = "hqueue.input.on.missing";
 
   /** The brokers to write to; default: {@link #CONNECT}. */
   public static final String OUTPUT_CONNECT = "hqueue.output.connect";
   public static final String OUTPUT_QUEUE = "hqueue.output.queue";
-  /** The topic of what is written with a NullWritable as its key. */
+  /** The topic of records whose key is a NullWritable, and of records that are partitioned by a Text or BytesWritable key. */
   public static final String OUTPUT_TOPIC = "hqueue.output.topic";
-  /** random; same: that of the HQueueMessageKey; key: by the hash of the message key. */
+  /** How the partition is chosen: random (the default), same (that of the HQueueMessageKey) or key (by the hash of the message key). */
   public static final String OUTPUT_PARTITION = "hqueue.output.partition";
-  /** Messages a put, at most: 1000. */
+  /** Maximum messages per put. Default: 1000. */
   public static final String OUTPUT_BATCH = "hqueue.output.batch.messages";
-  /** Bytes a put, at most, unless one message is larger: 1048576. */
+  /** Maximum bytes per put, unless a single message is larger. Default: 1048576. */
   public static final String OUTPUT_BATCH_BYTES = "hqueue.output.batch.bytes";
 
   static final int MAX_BATCH_BYTES = 8 << 20;

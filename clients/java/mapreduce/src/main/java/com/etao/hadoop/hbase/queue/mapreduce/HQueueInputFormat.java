@@ -25,26 +25,29 @@ import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
 /**
- * The messages of a queue, one split for each partition. A split's end is fixed when the splits are made, so a job ends although messages
- * go on coming.
+ * Reads a queue, with one split per partition. The end of each split is fixed when the splits are computed, so a job finishes even if
+ * new messages keep arriving.
  */
 public class HQueueInputFormat extends InputFormat<HQueueMessageKey, BytesWritable> {
   private static final Logger LOG = LoggerFactory.getLogger(HQueueInputFormat.class);
 
-  /** Reads all of this queue, by these brokers (host:port, separated by commas). */
+  /** Sets the queue to read and the brokers to connect to (comma-separated host:port). */
   public static void setQueue(Configuration conf, String brokers, String queue) {
     conf.set(HQueueConfiguration.INPUT_CONNECT, brokers);
     conf.setIfUnset(HQueueConfiguration.CONNECT, brokers);
     conf.set(HQueueConfiguration.INPUT_QUEUE, queue);
   }
 
-  /** Only messages from a position on (inclusive) and up to another (exclusive): an id, milliseconds, RFC 3339, -10m, earliest, latest. */
+  /**
+   * Limits the input to the range from {@code start} (inclusive) to {@code stop} (exclusive). Each is an id, milliseconds since 1970,
+   * an RFC 3339 time, a relative time such as -10m, earliest or latest.
+   */
   public static void setRange(Configuration conf, String start, String stop) {
     conf.set(HQueueConfiguration.INPUT_START, start);
     conf.set(HQueueConfiguration.INPUT_STOP, stop);
   }
 
-  /** Only messages of these topics. */
+  /** Limits the input to these topics. */
   public static void setTopics(Configuration conf, String... topics) {
     conf.set(HQueueConfiguration.INPUT_TOPICS, HQueueConfiguration.encodeTopics(topics));
   }

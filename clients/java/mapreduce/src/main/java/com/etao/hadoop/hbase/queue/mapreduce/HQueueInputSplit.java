@@ -7,7 +7,7 @@ import java.io.IOException;
 import org.apache.hadoop.io.Writable;
 import org.apache.hadoop.mapreduce.InputSplit;
 
-/** A range of one partition. Where it ends was fixed when the splits were made. */
+/** A range of one partition. Its end is fixed when the splits are computed. */
 public class HQueueInputSplit extends InputSplit implements Writable {
   private int partition;
   private String host = "";
@@ -35,17 +35,17 @@ public class HQueueInputSplit extends InputSplit implements Writable {
     return partition;
   }
 
-  /** host:port of the broker to ask first; empty: there is none on the partition's host. */
+  /** host:port of the broker to try first, or empty if there is none on the partition's host. */
   public String getBroker() {
     return broker;
   }
 
-  /** The first id wanted: 1700000000000:12. */
+  /** The start of the range (inclusive), such as 1700000000000:12. */
   public String getStart() {
     return Ids.text(start);
   }
 
-  /** The first id no longer wanted. */
+  /** The end of the range (exclusive). */
   public String getStop() {
     return Ids.text(stop);
   }
@@ -66,13 +66,13 @@ public class HQueueInputSplit extends InputSplit implements Writable {
     return Ids.ORDER.compare(start, stop) >= 0;
   }
 
-  /** Bytes of the whole partition if the range is not empty: what is in the range is not known. */
+  /** The size of the whole partition in bytes, because the size of the range is unknown. 0 if the range is empty. */
   @Override
   public long getLength() {
     return bytes;
   }
 
-  /** The host where the partition lies. */
+  /** The host that stores the partition. */
   @Override
   public String[] getLocations() {
     return new String[] {host};

@@ -15,10 +15,11 @@ import org.apache.hadoop.io.WritableComparator;
 import org.apache.hadoop.io.WritableUtils;
 
 /**
- * Where a message stands in its queue, its topic and its headers. Ordered by partition and id, which name a message; topic and headers
- * do not count in comparisons.
+ * A message's partition, id, topic and headers. Keys are ordered by partition and id, which identify a message. Comparisons ignore
+ * the topic and headers.
  *
- * <p>Written as: partition (2 bytes), timestamp (8), sequence (2), all big-endian, as the row keys of a queue in HBase; then topic, headers.
+ * <p>Serialized as partition (2 bytes), timestamp (8) and sequence (2), all big-endian like a queue's row keys in HBase, followed by
+ * the topic and headers.
  */
 public class HQueueMessageKey implements WritableComparable<HQueueMessageKey> {
   /** Bytes of what is compared. */
@@ -39,7 +40,7 @@ public class HQueueMessageKey implements WritableComparable<HQueueMessageKey> {
     this.topic = topic.clone();
   }
 
-  /** A copy, for those who keep it: the reader uses its key again for the next message. */
+  /** Creates a copy. Use it to keep a key, because the reader reuses its key object for the next message. */
   public HQueueMessageKey(HQueueMessageKey other) {
     this(other.partition, other.timestamp, other.sequence, other.topic);
     headers = other.headers;
@@ -58,7 +59,7 @@ public class HQueueMessageKey implements WritableComparable<HQueueMessageKey> {
     }
   }
 
-  /** The partition, from 0 on. */
+  /** The partition, numbered from 0. */
   public int getPartition() {
     return partition;
   }
@@ -68,27 +69,27 @@ public class HQueueMessageKey implements WritableComparable<HQueueMessageKey> {
     return timestamp;
   }
 
-  /** The second part of the id: counts within the millisecond. */
+  /** The second part of the id: the sequence number within the millisecond. */
   public int getSequence() {
     return sequence;
   }
 
-  /** As it is written everywhere: 1700000000000:12. */
+  /** The id as text, such as 1700000000000:12. */
   public String getId() {
     return Ids.text(timestamp, sequence);
   }
 
-  /** The topic's bytes; not to be changed. */
+  /** The topic's bytes. Do not modify the array. */
   public byte[] getTopicBytes() {
     return topic;
   }
 
-  /** The topic, if it is UTF-8. */
+  /** The topic, decoded as UTF-8. */
   public String getTopic() {
     return new String(topic, StandardCharsets.UTF_8);
   }
 
-  /** Headers by name; mostly none. */
+  /** The headers by name; empty if the message has none. */
   public Map<String, byte[]> getHeaders() {
     return Collections.unmodifiableMap(headers);
   }
@@ -166,7 +167,7 @@ public class HQueueMessageKey implements WritableComparable<HQueueMessageKey> {
     return partition + " " + getId() + " " + getTopic();
   }
 
-  /** Compares the written form: none of the numbers is negative, so their bytes are in their order. */
+  /** Compares serialized keys. The numbers are never negative, so byte order matches numeric order. */
   public static class Comparator extends WritableComparator {
     public Comparator() {
       super(HQueueMessageKey.class);

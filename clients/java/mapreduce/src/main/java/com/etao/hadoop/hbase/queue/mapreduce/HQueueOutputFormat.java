@@ -16,16 +16,17 @@ import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
 /**
- * Puts into a queue. The key says the topic: a Text, a BytesWritable, an HQueueMessageKey (with its headers), or a NullWritable for
- * the topic of the configuration. The value is a Text or a BytesWritable.
+ * Writes records to a queue. The key gives the topic: a Text, a BytesWritable, an HQueueMessageKey (whose headers are copied), or a
+ * NullWritable for the configured topic. With hqueue.output.partition=key, a Text or BytesWritable key is the message key instead.
+ * The value is a Text or a BytesWritable.
  *
- * <p>Everything that a task wrote is acknowledged before the task commits. Nothing is taken back: what an attempt had put before it failed
- * stays, and the next attempt puts it again.
+ * <p>Everything that a task wrote is acknowledged before the task commits. Puts are not rolled back: the output of a failed attempt
+ * stays in the queue, and the next attempt puts it again.
  */
 public class HQueueOutputFormat extends OutputFormat<Writable, Writable> {
   private static final Logger LOG = LoggerFactory.getLogger(HQueueOutputFormat.class);
 
-  /** Puts into this queue, by these brokers (host:port, separated by commas), without speculative attempts, which would put twice. */
+  /** Sets the output queue and its brokers (comma-separated host:port). Disables speculative execution, which would put duplicates. */
   public static void setQueue(Configuration conf, String brokers, String queue) {
     conf.set(HQueueConfiguration.OUTPUT_CONNECT, brokers);
     conf.setIfUnset(HQueueConfiguration.CONNECT, brokers);
@@ -57,7 +58,7 @@ public class HQueueOutputFormat extends OutputFormat<Writable, Writable> {
     return new HQueueRecordWriter(context);
   }
 
-  /** There is nothing left to do: a writer is closed, and all is acknowledged, before its task commits. */
+  /** A no-op committer: the writer is closed, and all its puts are acknowledged, before the task commits. */
   @Override
   public OutputCommitter getOutputCommitter(TaskAttemptContext context) {
     return new OutputCommitter() {

@@ -24,8 +24,8 @@ import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
 /**
- * Reads one partition by a scanner of its broker. When the broker goes away, the scanner is opened anew behind the last message that came, at
- * another address. The key and the value are the same objects each time.
+ * Reads one partition through a scanner. If the broker fails, the scanner is reopened on the next broker, after the last message
+ * received. The key and value objects are reused for every message.
  */
 public class HQueueRecordReader extends RecordReader<HQueueMessageKey, BytesWritable> {
   private static final Logger LOG = LoggerFactory.getLogger(HQueueRecordReader.class);
@@ -221,7 +221,7 @@ public class HQueueRecordReader extends RecordReader<HQueueMessageKey, BytesWrit
     return value;
   }
 
-  /** By the time of the messages. */
+  /** Estimates progress from the message timestamps. */
   @Override
   public float getProgress() {
     if (isAtEnd) {

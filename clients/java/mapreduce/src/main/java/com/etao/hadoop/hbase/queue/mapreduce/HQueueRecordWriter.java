@@ -20,7 +20,7 @@ import org.apache.hadoop.mapreduce.RecordWriter;
 import org.apache.hadoop.mapreduce.TaskAttemptContext;
 import org.apache.thrift.TException;
 
-/** Puts in batches, each of which is acknowledged before the next one is put. */
+/** Puts records in batches. Each batch is acknowledged before the next one is sent. */
 public class HQueueRecordWriter extends RecordWriter<Writable, Writable> {
   /** A random one, chosen by the broker. */
   private static final short ANY_PARTITION = -1;

@@ -2,7 +2,7 @@ package com.etao.hadoop.hbase.queue.mapreduce;
 
 import java.io.IOException;
 
-/** A broker has refused, or a setting is wrong: doing it again will not help. */
+/** A permanent failure, such as a rejected request or an invalid setting. Retrying will not help. */
 public class HQueueRefusedException extends IOException {
   private static final long serialVersionUID = 1;
 

@@ -18,7 +18,7 @@ import org.apache.hadoop.util.ToolRunner;
  * their order. With -D hqueue.output.connect=BROKERS, TO is in another cluster.
  */
 public class Copy extends Configured implements Tool {
-  /** The job, for those who change it. */
+  /** Creates the job without submitting it, so that callers can customize it. */
   public static Job job(Configuration settings, String brokers, String from, String to) throws IOException {
     Configuration conf = new Configuration(settings);
     HQueueInputFormat.setQueue(conf, conf.get(HQueueConfiguration.INPUT_CONNECT, brokers), from);

@@ -2,7 +2,7 @@ package com.etao.hadoop.hbase.queue.mapreduce.examples;
 
 import org.apache.hadoop.util.ProgramDriver;
 
-/** What {@code hadoop jar hqueue-mapreduce-1.jar} runs. */
+/** The entry point of {@code hadoop jar hqueue-mapreduce-1.jar}. */
 public final class Main {
   private Main() {}
 

@@ -19,7 +19,7 @@ import org.apache.hadoop.mapreduce.lib.reduce.LongSumReducer;
 import org.apache.hadoop.util.Tool;
 import org.apache.hadoop.util.ToolRunner;
 
-/** Counts the words of a queue's messages: WordCount BROKERS QUEUE FOLDER. Settings go before them: -D hqueue.input.start=-1h. */
+/** Counts the words of a queue's messages: WordCount BROKERS QUEUE FOLDER. Settings go before the arguments: -D hqueue.input.start=-1h. */
 public class WordCount extends Configured implements Tool {
   /** Splits at white space. */
   public static class Words extends Mapper<HQueueMessageKey, BytesWritable, Text, LongWritable> {
@@ -38,7 +38,7 @@ public class WordCount extends Configured implements Tool {
     }
   }
 
-  /** The job, for those who change it. */
+  /** Creates the job without submitting it, so that callers can customize it. */
   public static Job job(Configuration settings, String brokers, String queue, String folder) throws IOException {
     Configuration conf = new Configuration(settings);
     HQueueInputFormat.setQueue(conf, conf.get(HQueueConfiguration.INPUT_CONNECT, brokers), queue);
