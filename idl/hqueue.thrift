@@ -31,14 +31,14 @@ typedef i32 ScannerID
 struct TMessageID {
   /** Milliseconds since 1970-01-01 UTC. */
   1: i64 timestamp,
-  /** 0 to 32767, counts within the millisecond. */
+  /** The sequence number within the millisecond, 0 to 32767. */
   2: i16 sequenceID
 }
 
 struct TMessage {
-  /** Filled in by the broker; what a client puts here is ignored. */
+  /** Assigned by the broker. A value set by the client is ignored. */
   1: optional TMessageID id,
-  /** 0 to the queue's partitions - 1. */
+  /** The partition, numbered from 0. */
   2: optional i16 partitionID,
   /** 1 to 255 bytes, any bytes. */
   3: binary topic,
@@ -66,13 +66,13 @@ enum TErrorCode {
   NOT_FOUND = 2,
   /** The queue or subscriber already exists. */
   EXISTS = 3,
-  /** The queue is disabled, or has to be for this command. */
+  /** The queue is disabled, or must be disabled for this command. */
   WRONG_STATE = 4,
-  /** A limit is reached: a size, a count. The message names it. */
+  /** A size or count exceeds a limit, which the message names. */
   TOO_LARGE = 5,
   /** The partition cannot be served now: its owner is down or unreachable. */
   OFFLINE = 6,
-  /** No space on the broker's disk; a retry may succeed. */
+  /** The broker's disk is full, or the queue has reached its size limit; a retry may succeed. */
   NO_SPACE = 7,
   /** The broker is stopping or overloaded; a retry may succeed. */
   BUSY = 8,
@@ -239,13 +239,13 @@ service HQueueService {
   list<TMessage> messageScannerGetList(1: ScannerID id, 2: i32 nbMessages) throws (1: HQueueError error),
   /** Releases the scanner. */
   void messageScannerClose(1: ScannerID id) throws (1: HQueueError error),
-  /** Puts into the message's own partition if it names one, else into a random one. Durable when it returns. */
+  /** Puts a message into its partitionID if that is set, otherwise into a random partition. Durable when it returns. */
   void putMessage(1: Text queueName, 2: TMessage tMessage) throws (1: HQueueError error),
-  /** Puts all into one random partition, in order. */
+  /** Puts the messages into one random partition, in order. */
   void putMessages(1: Text queueName, 2: list<TMessage> tMessages) throws (1: HQueueError error),
-  /** Puts into this partition. */
+  /** Puts a message into the given partition. */
   void putMessageWithPid(1: Text queueName, 2: i16 partitionID, 3: TMessage tMessage) throws (1: HQueueError error),
-  /** Puts all into this partition, in order: all of them or none. */
+  /** Puts the messages into the given partition, in order. Atomic with the log store; with HBase, a failed put may store some of them. */
   void putMessagesWithPid(1: Text queueName, 2: i16 partitionID, 3: list<TMessage> tMessages) throws (1: HQueueError error),
   /** host:port of the owner of each partition, in the order of the partitions. */
   list<Text> getQueueLocations(1: Text queueName) throws (1: HQueueError error),
@@ -255,7 +255,7 @@ service HQueueService {
    */
   list<Text> getDataLocations(1: Text queueName) throws (1: HQueueError error),
 
-  /** As putMessagesWithPid, and returns the ids; partition -1: a random one. */
+  /** Like putMessagesWithPid, but returns the ids. Partition -1 selects a random one. */
   TPutResult putMessagesForIds(1: Text queueName, 2: i16 partitionID, 3: list<TMessage> tMessages) throws (1: HQueueError error),
   /** Registers a subscriber's endpoint. Renew the registration before it expires. */
   TRegistered subscribe(1: Text queueName, 2: TRegistration registration) throws (1: HQueueError error),
@@ -327,7 +327,7 @@ struct TQueueDescription {
 /** The settings of a new subscription. Absent options have the defaults that `hqueue add_subscriber --help` shows. */
 struct TSubscriberSpec {
   1: Text name,
-  /** host:port of fixed endpoints; empty: it waits for one that registers. */
+  /** Fixed endpoints: host:port, tls://host:port or webhook URLs. Empty: the subscriber pulls or registers. */
   2: list<string> addresses,
   3: list<binary> topics,
   4: list<i16> partitions,
@@ -348,7 +348,7 @@ struct TDeadLetterID {
 struct TRedriven {
   /** Accepted by the subscriber, and removed from the dead letters. */
   1: i32 accepted,
-  /** There are more to be redriven: call again. */
+  /** More dead letters remain: call again. */
   2: bool more,
   /** Why the redrive stopped early. Dead letters that were not accepted are kept. */
   3: optional string error
@@ -377,8 +377,8 @@ struct TMessageStanding {
    */
   2: string state,
   /**
-   * Why it waits: disabled, paused, broken, changing, dead_letter_queue, blocked, no_endpoint, endpoint_away, failing, retrying, busy, rate_limit,
-   * linger, call, span, window, messages (others are ahead of it) or next. New values may be added. Absent: it does not wait.
+   * Why it waits: disabled, paused, broken, changing, dead_letter_queue, blocked, no_endpoint, endpoint_away (unreachable), failing, retrying,
+   * busy, rate_limit, linger, call, span, window, messages (others are ahead of it) or next. New values may be added. Absent: it does not wait.
    */
   3: optional string reason,
   /** A human-readable summary. */
@@ -391,15 +391,15 @@ struct TMessageStanding {
   7: optional i32 attempts,
   /** The most recent error. */
   8: optional string lastError,
-  /** The oldest message that it waits behind. */
+  /** The oldest message that it is waiting for. */
   9: optional TMessageID behind,
   /** The number of matching messages ahead of it; an upper bound if there are many topics. */
   10: optional i64 ahead,
   /** The longest expected wait until the next attempt, in milliseconds. */
   11: optional i64 waitMs,
-  /** Its dead letter in <queue>.dlq. */
+  /** Its id in <queue>.dlq. */
   12: optional TMessageID letterID,
-  /** The last calls that carried it, oldest first, as far as the broker still has them in memory; at most 20. */
+  /** Up to 20 of the most recent calls that included it, oldest first. Limited to those that the broker still has in memory. */
   13: list<TCallDetails> calls
 }
 
@@ -440,7 +440,7 @@ struct TSubscriptionStatus {
   /** Age of the oldest matching message that is not consumed yet. */
   7: double lagSeconds,
   8: i64 inFlight,
-  /** How often the oldest unfinished batch was tried. */
+  /** The number of delivery attempts of the oldest unfinished batch. */
   9: i32 attempts,
   10: i64 delivered,
   11: i64 failed,
@@ -602,7 +602,7 @@ service HQueueAdminService {
    * within a few seconds; call it again while `more` is true.
    */
   TRedriven redriveDeadLetters(1: Text queueName, 2: Text subscriber, 3: list<TDeadLetterID> ids) throws (1: HQueueError error),
-  /** Removes dead letters; returns how many. No ids: all of the subscriber. */
+  /** Removes dead letters; returns how many. No ids: all of the subscriber's dead letters. */
   i32 dropDeadLetters(1: Text queueName, 2: Text subscriber, 3: list<TDeadLetterID> ids) throws (1: HQueueError error),
   /**
    * Reports what happened to a message, for one subscription or, with an empty name, for all. The partition's owner answers, and has

@@ -36,13 +36,13 @@ impl TErrorCode {
   pub const NOT_FOUND: TErrorCode = TErrorCode(2);
   /// The queue or subscriber already exists.
   pub const EXISTS: TErrorCode = TErrorCode(3);
-  /// The queue is disabled, or has to be for this command.
+  /// The queue is disabled, or must be disabled for this command.
   pub const WRONG_STATE: TErrorCode = TErrorCode(4);
-  /// A limit is reached: a size, a count. The message names it.
+  /// A size or count exceeds a limit, which the message names.
   pub const TOO_LARGE: TErrorCode = TErrorCode(5);
   /// The partition cannot be served now: its owner is down or unreachable.
   pub const OFFLINE: TErrorCode = TErrorCode(6);
-  /// No space on the broker's disk; a retry may succeed.
+  /// The broker's disk is full, or the queue has reached its size limit; a retry may succeed.
   pub const NO_SPACE: TErrorCode = TErrorCode(7);
   /// The broker is stopping or overloaded; a retry may succeed.
   pub const BUSY: TErrorCode = TErrorCode(8);
@@ -128,7 +128,7 @@ pub type ScannerID = i32;
 pub struct TMessageID {
   /// Milliseconds since 1970-01-01 UTC.
   pub timestamp: Option<i64>,
-  /// 0 to 32767, counts within the millisecond.
+  /// The sequence number within the millisecond, 0 to 32767.
   pub sequence_i_d: Option<i16>,
 }
 
@@ -207,9 +207,9 @@ impl Default for TMessageID {
 
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TMessage {
-  /// Filled in by the broker; what a client puts here is ignored.
+  /// Assigned by the broker. A value set by the client is ignored.
   pub id: Option<TMessageID>,
-  /// 0 to the queue's partitions - 1.
+  /// The partition, numbered from 0.
   pub partition_i_d: Option<i16>,
   /// 1 to 255 bytes, any bytes.
   pub topic: Option<Vec<u8>>,
@@ -2223,7 +2223,7 @@ impl Default for TQueueDescription {
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TSubscriberSpec {
   pub name: Option<Text>,
-  /// host:port of fixed endpoints; empty: it waits for one that registers.
+  /// Fixed endpoints: host:port, tls://host:port or webhook URLs. Empty: the subscriber pulls or registers.
   pub addresses: Option<Vec<String>>,
   pub topics: Option<Vec<Vec<u8>>>,
   pub partitions: Option<Vec<i16>>,
@@ -2509,7 +2509,7 @@ impl Default for TDeadLetterID {
 pub struct TRedriven {
   /// Accepted by the subscriber, and removed from the dead letters.
   pub accepted: Option<i32>,
-  /// There are more to be redriven: call again.
+  /// More dead letters remain: call again.
   pub more: Option<bool>,
   /// Why the redrive stopped early. Dead letters that were not accepted are kept.
   pub error: Option<String>,
@@ -2722,8 +2722,8 @@ pub struct TMessageStanding {
   /// before_start (of the subscription), not_read (the subscription does not read the partition); or expired, truncated, dropped or damaged
   /// before delivery. New values may be added.
   pub state: Option<String>,
-  /// Why it waits: disabled, paused, broken, changing, dead_letter_queue, blocked, no_endpoint, endpoint_away, failing, retrying, busy, rate_limit,
-  /// linger, call, span, window, messages (others are ahead of it) or next. New values may be added. Absent: it does not wait.
+  /// Why it waits: disabled, paused, broken, changing, dead_letter_queue, blocked, no_endpoint, endpoint_away (unreachable), failing, retrying,
+  /// busy, rate_limit, linger, call, span, window, messages (others are ahead of it) or next. New values may be added. Absent: it does not wait.
   pub reason: Option<String>,
   /// A human-readable summary.
   pub text: Option<String>,
@@ -2735,15 +2735,15 @@ pub struct TMessageStanding {
   pub attempts: Option<i32>,
   /// The most recent error.
   pub last_error: Option<String>,
-  /// The oldest message that it waits behind.
+  /// The oldest message that it is waiting for.
   pub behind: Option<TMessageID>,
   /// The number of matching messages ahead of it; an upper bound if there are many topics.
   pub ahead: Option<i64>,
   /// The longest expected wait until the next attempt, in milliseconds.
   pub wait_ms: Option<i64>,
-  /// Its dead letter in <queue>.dlq.
+  /// Its id in <queue>.dlq.
   pub letter_i_d: Option<TMessageID>,
-  /// The last calls that carried it, oldest first, as far as the broker still has them in memory; at most 20.
+  /// Up to 20 of the most recent calls that included it, oldest first. Limited to those that the broker still has in memory.
   pub calls: Option<Vec<TCallDetails>>,
 }
 
@@ -3232,7 +3232,7 @@ pub struct TSubscriptionStatus {
   /// Age of the oldest matching message that is not consumed yet.
   pub lag_seconds: Option<OrderedFloat<f64>>,
   pub in_flight: Option<i64>,
-  /// How often the oldest unfinished batch was tried.
+  /// The number of delivery attempts of the oldest unfinished batch.
   pub attempts: Option<i32>,
   pub delivered: Option<i64>,
   pub failed: Option<i64>,
@@ -5420,20 +5420,20 @@ pub trait THQueueServiceSyncClient {
   fn message_scanner_get_list(&mut self, id: ScannerID, nb_messages: i32) -> thrift::Result<Vec<TMessage>>;
   /// Releases the scanner.
   fn message_scanner_close(&mut self, id: ScannerID) -> thrift::Result<()>;
-  /// Puts into the message's own partition if it names one, else into a random one. Durable when it returns.
+  /// Puts a message into its partitionID if that is set, otherwise into a random partition. Durable when it returns.
   fn put_message(&mut self, queue_name: Text, t_message: TMessage) -> thrift::Result<()>;
-  /// Puts all into one random partition, in order.
+  /// Puts the messages into one random partition, in order.
   fn put_messages(&mut self, queue_name: Text, t_messages: Vec<TMessage>) -> thrift::Result<()>;
-  /// Puts into this partition.
+  /// Puts a message into the given partition.
   fn put_message_with_pid(&mut self, queue_name: Text, partition_i_d: i16, t_message: TMessage) -> thrift::Result<()>;
-  /// Puts all into this partition, in order: all of them or none.
+  /// Puts the messages into the given partition, in order. Atomic with the log store; with HBase, a failed put may store some of them.
   fn put_messages_with_pid(&mut self, queue_name: Text, partition_i_d: i16, t_messages: Vec<TMessage>) -> thrift::Result<()>;
   /// host:port of the owner of each partition, in the order of the partitions.
   fn get_queue_locations(&mut self, queue_name: Text) -> thrift::Result<Vec<Text>>;
   /// host:port of the server that stores each partition, in partition order: the region server with HBase, otherwise as in
   /// getQueueLocations. Batch jobs use it for data locality.
   fn get_data_locations(&mut self, queue_name: Text) -> thrift::Result<Vec<Text>>;
-  /// As putMessagesWithPid, and returns the ids; partition -1: a random one.
+  /// Like putMessagesWithPid, but returns the ids. Partition -1 selects a random one.
   fn put_messages_for_ids(&mut self, queue_name: Text, partition_i_d: i16, t_messages: Vec<TMessage>) -> thrift::Result<TPutResult>;
   /// Registers a subscriber's endpoint. Renew the registration before it expires.
   fn subscribe(&mut self, queue_name: Text, registration: TRegistration) -> thrift::Result<TRegistered>;
@@ -6065,20 +6065,20 @@ pub trait HQueueServiceSyncHandler {
   fn handle_message_scanner_get_list(&self, id: ScannerID, nb_messages: i32) -> thrift::Result<Vec<TMessage>>;
   /// Releases the scanner.
   fn handle_message_scanner_close(&self, id: ScannerID) -> thrift::Result<()>;
-  /// Puts into the message's own partition if it names one, else into a random one. Durable when it returns.
+  /// Puts a message into its partitionID if that is set, otherwise into a random partition. Durable when it returns.
   fn handle_put_message(&self, queue_name: Text, t_message: TMessage) -> thrift::Result<()>;
-  /// Puts all into one random partition, in order.
+  /// Puts the messages into one random partition, in order.
   fn handle_put_messages(&self, queue_name: Text, t_messages: Vec<TMessage>) -> thrift::Result<()>;
-  /// Puts into this partition.
+  /// Puts a message into the given partition.
   fn handle_put_message_with_pid(&self, queue_name: Text, partition_i_d: i16, t_message: TMessage) -> thrift::Result<()>;
-  /// Puts all into this partition, in order: all of them or none.
+  /// Puts the messages into the given partition, in order. Atomic with the log store; with HBase, a failed put may store some of them.
   fn handle_put_messages_with_pid(&self, queue_name: Text, partition_i_d: i16, t_messages: Vec<TMessage>) -> thrift::Result<()>;
   /// host:port of the owner of each partition, in the order of the partitions.
   fn handle_get_queue_locations(&self, queue_name: Text) -> thrift::Result<Vec<Text>>;
   /// host:port of the server that stores each partition, in partition order: the region server with HBase, otherwise as in
   /// getQueueLocations. Batch jobs use it for data locality.
   fn handle_get_data_locations(&self, queue_name: Text) -> thrift::Result<Vec<Text>>;
-  /// As putMessagesWithPid, and returns the ids; partition -1: a random one.
+  /// Like putMessagesWithPid, but returns the ids. Partition -1 selects a random one.
   fn handle_put_messages_for_ids(&self, queue_name: Text, partition_i_d: i16, t_messages: Vec<TMessage>) -> thrift::Result<TPutResult>;
   /// Registers a subscriber's endpoint. Renew the registration before it expires.
   fn handle_subscribe(&self, queue_name: Text, registration: TRegistration) -> thrift::Result<TRegistered>;
@@ -10273,7 +10273,7 @@ pub trait THQueueAdminServiceSyncClient {
   /// Pushes dead letters to their subscriber again, in the order in which they failed, and removes those that it accepts. No ids: all. Returns
   /// within a few seconds; call it again while `more` is true.
   fn redrive_dead_letters(&mut self, queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>) -> thrift::Result<TRedriven>;
-  /// Removes dead letters; returns how many. No ids: all of the subscriber.
+  /// Removes dead letters; returns how many. No ids: all of the subscriber's dead letters.
   fn drop_dead_letters(&mut self, queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>) -> thrift::Result<i32>;
   /// Reports what happened to a message, for one subscription or, with an empty name, for all. The partition's owner answers, and has
   /// details of its last 10,000 calls since startup.
@@ -11057,7 +11057,7 @@ pub trait HQueueAdminServiceSyncHandler {
   /// Pushes dead letters to their subscriber again, in the order in which they failed, and removes those that it accepts. No ids: all. Returns
   /// within a few seconds; call it again while `more` is true.
   fn handle_redrive_dead_letters(&self, queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>) -> thrift::Result<TRedriven>;
-  /// Removes dead letters; returns how many. No ids: all of the subscriber.
+  /// Removes dead letters; returns how many. No ids: all of the subscriber's dead letters.
   fn handle_drop_dead_letters(&self, queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>) -> thrift::Result<i32>;
   /// Reports what happened to a message, for one subscription or, with an empty name, for all. The partition's owner answers, and has
   /// details of its last 10,000 calls since startup.
