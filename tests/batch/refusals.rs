@@ -32,16 +32,16 @@ fn what_cannot_be_is_refused_at_once() {
             &address,
             vec!["hqueue.input.start=2026-03-29T02:30:00Z", "hqueue.input.stop=2026-03-29T02:30:00Z"],
             count("q"),
-            "hqueue.input.start (2026-03-29T02:30:00Z) is not below hqueue.input.stop (2026-03-29T02:30:00Z)",
+            "hqueue.input.start (2026-03-29T02:30:00Z) is not before hqueue.input.stop (2026-03-29T02:30:00Z)",
         ),
         (&address, vec!["hqueue.input.topics=a,,b"], count("q"), "the topic \"\" has 0 bytes, a topic has 1 to 255"),
-        (&address, vec!["hqueue.input.batch.messages=0"], count("q"), "a number from 1 to 1000000 is wanted"),
-        (&address, vec!["hqueue.input.on.missing=stop"], count("q"), "count or fail is wanted"),
-        ("nowhere", vec![], count("q"), "\"nowhere\" is no host:port of a broker"),
-        (&nobody, vec!["hqueue.patience=1s"], count("q"), "not done within 1000 ms (hqueue.patience) by 127.0.0.1:"),
+        (&address, vec!["hqueue.input.batch.messages=0"], count("q"), "expected a number from 1 to 1000000"),
+        (&address, vec!["hqueue.input.on.missing=stop"], count("q"), "expected count or fail"),
+        ("nowhere", vec![], count("q"), "\"nowhere\" is not a valid host:port"),
+        (&nobody, vec!["hqueue.patience=1s"], count("q"), "timed out after 1000 ms (hqueue.patience) on 127.0.0.1:"),
         (&address, vec![], copy("nothing"), "output into queue nothing: refused by"),
         (&address, vec![], copy("closed"), "output into queue closed: it is disabled"),
-        (&address, vec!["hqueue.output.partition=some"], copy("q"), "random or same or key is wanted"),
+        (&address, vec!["hqueue.output.partition=some"], copy("q"), "expected random or same or key"),
     ];
     for (broker, settings, words, text) in cases {
         let done = Program::job(broker, &settings, &words).end();

@@ -82,7 +82,7 @@ fn what_expires_meanwhile_is_counted() {
         job.go_on();
         let done = job.end();
         assert_eq!(done.is_good, is_good, "{done:?}");
-        assert!(done.errors.contains("messages have expired before they were read"), "{}", done.errors);
+        assert!(done.errors.contains("messages expired before they were read"), "{}", done.errors);
         if is_good {
             assert_eq!((done.counter("EXPIRED_MESSAGES"), done.counter("MESSAGES_READ")), (lines.len() as u64, 0));
         }

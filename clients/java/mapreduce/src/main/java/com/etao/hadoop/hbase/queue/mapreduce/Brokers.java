@@ -75,7 +75,7 @@ final class Brokers implements Closeable {
     } catch (NumberFormatException error) {
       // It is said below.
     }
-    throw new HQueueRefusedException(setting + " is \"" + conf.get(setting) + "\", which is no time: 500ms, 30s, 2m");
+    throw new HQueueRefusedException(setting + " is \"" + conf.get(setting) + "\", which is not a duration such as 500ms, 30s or 2m");
   }
 
   /** The calls for clients; inside of a {@link Call}. */
@@ -130,8 +130,8 @@ final class Brokers implements Closeable {
       }
       LOG.info("{}: {}: {}", what, address, text(trouble));
       if (System.nanoTime() >= deadline) {
-        throw new IOException(what + ": not done within " + patienceMs + " ms (" + HQueueConfiguration.PATIENCE + ") by "
-            + String.join(", ", addresses) + "; the last try: " + address + ": " + text(trouble), trouble);
+        throw new IOException(what + ": timed out after " + patienceMs + " ms (" + HQueueConfiguration.PATIENCE + ") on "
+            + String.join(", ", addresses) + "; last attempt: " + address + ": " + text(trouble), trouble);
       }
       progress.progress();
       at = (at + 1) % addresses.size();

@@ -74,7 +74,7 @@ public final class HQueueConfiguration {
     List<String> addresses = new ArrayList<>();
     for (String address : text.replaceFirst("^hqueue://", "").split(",", -1)) {
       if (!address.trim().matches("[^:/\\s]+:\\d{1,5}")) {
-        throw new HQueueRefusedException(setting + " is \"" + text + "\": \"" + address + "\" is no host:port of a broker");
+        throw new HQueueRefusedException(setting + " is \"" + text + "\": \"" + address + "\" is not a valid host:port");
       }
       addresses.add(address.trim());
     }
@@ -85,7 +85,7 @@ public final class HQueueConfiguration {
     String text = conf.getTrimmed(setting, Integer.toString(usual));
     int number = text.matches("\\d{1,9}") ? Integer.parseInt(text) : 0;
     if (number < 1 || number > most) {
-      throw new HQueueRefusedException(setting + " is \"" + text + "\": a number from 1 to " + most + " is wanted");
+      throw new HQueueRefusedException(setting + " is \"" + text + "\": expected a number from 1 to " + most);
     }
     return number;
   }
@@ -98,7 +98,7 @@ public final class HQueueConfiguration {
         return word;
       }
     }
-    throw new HQueueRefusedException(setting + " is \"" + text + "\": " + String.join(" or ", words) + " is wanted");
+    throw new HQueueRefusedException(setting + " is \"" + text + "\": expected " + String.join(" or ", words));
   }
 
   static String encodeTopics(String... topics) {
@@ -137,7 +137,7 @@ public final class HQueueConfiguration {
       String utf8 = new String(topic.getBytes(StandardCharsets.UTF_8), StandardCharsets.ISO_8859_1);
       return URLDecoder.decode(utf8.replace("+", "%2B"), "ISO-8859-1").getBytes(StandardCharsets.ISO_8859_1);
     } catch (UnsupportedEncodingException | IllegalArgumentException error) {
-      throw new HQueueRefusedException(INPUT_TOPICS + ": \"" + topic + "\" is not encoded as in a URL: " + error.getMessage(), error);
+      throw new HQueueRefusedException(INPUT_TOPICS + ": \"" + topic + "\" is not URL-encoded: " + error.getMessage(), error);
     }
   }
 }

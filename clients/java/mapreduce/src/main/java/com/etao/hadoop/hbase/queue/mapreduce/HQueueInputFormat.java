@@ -125,8 +125,8 @@ public class HQueueInputFormat extends InputFormat<HQueueMessageKey, BytesWritab
       TMessageID from = start(null);
       TMessageID to = stop(null);
       if (!start.equals("latest") && !stop.equals("latest") && Ids.ORDER.compare(from, to) >= 0) {
-        throw new HQueueRefusedException(HQueueConfiguration.INPUT_START + " (" + start + ") is not below "
-            + HQueueConfiguration.INPUT_STOP + " (" + stop + "): there is nothing between them");
+        throw new HQueueRefusedException(HQueueConfiguration.INPUT_START + " (" + start + ") is not before "
+            + HQueueConfiguration.INPUT_STOP + " (" + stop + "): the range is empty");
       }
     }
 
@@ -152,7 +152,7 @@ public class HQueueInputFormat extends InputFormat<HQueueMessageKey, BytesWritab
         // What expired before the job began is nothing that the job misses.
         from = first;
       } else if (Ids.ORDER.compare(from, first) < 0) {
-        LOG.warn("queue {} partition {}: the range begins at {}, the oldest message is {}: what has expired is counted by the task",
+        LOG.warn("queue {} partition {}: the range begins at {}, the oldest message is {}: the task counts the expired messages",
             queue, number, Ids.text(from), Ids.text(first));
       }
       boolean isEmpty = Ids.ORDER.compare(from, to) >= 0;

@@ -177,7 +177,7 @@ public class HQueueRecordReader extends RecordReader<HQueueMessageKey, BytesWrit
       ask(brokers);
       isAsked = true;
     } catch (TException error) {
-      LOG.debug("{}: {}: the next batch is asked for again", where(), error.getMessage());
+      LOG.debug("{}: {}: retrying the next batch", where(), error.getMessage());
     }
   }
 
@@ -192,8 +192,8 @@ public class HQueueRecordReader extends RecordReader<HQueueMessageKey, BytesWrit
     missing += expired + damaged;
     context.getCounter(HQueueCounter.EXPIRED_MESSAGES).increment(expired);
     context.getCounter(HQueueCounter.DAMAGED_MESSAGES).increment(damaged);
-    String what = where() + ": behind " + (before == null ? "the start, " + split.getStart() : Ids.text(before)) + ", " + expired
-        + " messages have expired before they were read and " + damaged + " are damaged on the broker's disk";
+    String what = where() + ": after " + (before == null ? "the start, " + split.getStart() : Ids.text(before)) + ", " + expired
+        + " messages expired before they were read and " + damaged + " are damaged on the broker's disk";
     LOG.warn(what);
     context.setStatus(what);
     if (failsOnMissing) {
@@ -205,9 +205,9 @@ public class HQueueRecordReader extends RecordReader<HQueueMessageKey, BytesWrit
   private void checkEnd() throws IOException {
     boolean isLastThere = last != null && split.last() != null && Ids.ORDER.compare(last, split.last()) >= 0;
     if (split.last() != null && !isLastThere && missing == 0 && topics.isEmpty()) {
-      throw new HQueueRefusedException(where() + ": its messages up to " + Ids.text(split.last()) + " were there when the splits were made,"
+      throw new HQueueRefusedException(where() + ": its messages up to " + Ids.text(split.last()) + " existed when the splits were computed,"
           + " now they end at " + (last == null ? "the start" : Ids.text(last))
-          + ", and none is said to have expired or to be damaged: was the queue truncated, or recreated?");
+          + ", and the broker reports none as expired or damaged: was the queue truncated, or recreated?");
     }
   }
 
