@@ -56,11 +56,11 @@ impl NewMessage {
 /// Which partition a message is put into.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// A random one, chosen for each put, or for each batch that a producer gathers.
+    /// A random partition, chosen for each put or for each batch of a producer.
     Any,
-    /// This one, 0 to the queue's partitions - 1.
+    /// The given partition, numbered from 0.
     Partition(i16),
-    /// That of a key, so that all messages of the key stay in order: [`partition_of_key`](crate::partition_of_key).
+    /// The partition that a key selects, so messages with the same key stay in order. See [`partition_of_key`](crate::partition_of_key).
     /// The key is stored in the header [`KEY_HEADER`].
     Key(Bytes),
 }

@@ -62,9 +62,9 @@ impl ProducerOptions {
     }
 }
 
-/// Puts the messages of many tasks in batches: call [`put`](Self::put) from as many as you like.
+/// Batches the puts of many tasks. Any number of tasks can call [`put`](Self::put) concurrently.
 ///
-/// Messages of a partition that one task puts one after the other stay in order. While a broker restarts or a partition moves, batches
+/// The messages that one task puts into a partition are stored in that order. While a broker restarts or a partition moves, batches
 /// are retried without being duplicated or reordered. When a batch finally fails, every message in it gets the error, and later
 /// batches are still sent. A broker too old to deduplicate gets each batch once.
 #[derive(Clone, Debug)]
@@ -114,7 +114,7 @@ impl Producer {
 
     /// Enqueues a message without waiting for it to be durable. Waits only while the producer's buffer is full.
     ///
-    /// Cancel-safe: a future that is dropped before it is done has put nothing.
+    /// Cancel-safe: if the future is dropped before it completes, the message is not enqueued.
     pub async fn enqueue(&self, target: Target, message: NewMessage) -> Result<PendingPut, Error> {
         let (partition, message) = match target {
             Target::Any => (ANY_PARTITION, message),
@@ -130,7 +130,7 @@ impl Producer {
         self.buffer.retrying()
     }
 
-    /// Waits until the outcome of everything that was put so far is known. Further puts wait meanwhile.
+    /// Waits until every pending put has succeeded or failed. New puts wait for the flush.
     pub async fn flush(&self) -> Result<(), Error> {
         self.buffer.flush().await
     }

@@ -30,7 +30,7 @@ pub(crate) fn read_published(body: &Bytes, count: usize) -> Result<Published, Er
         // A refusal, or something that is neither.
         _ => match PutMessagesForIds::decode_result(Protocol::Binary, body).map_err(|e| bad(e.to_string()))? {
             Err(refusal) => return Err(ClientError::from(refusal).into()),
-            Ok(_) => return Err(bad("the result does not come first".to_owned())),
+            Ok(_) => return Err(bad("the result is not the first field".to_owned())),
         },
     };
     if placed.ids.len() == count || placed.handle.is_some() {
