@@ -5,7 +5,7 @@ use hqueue_protocol::generated::TMessage;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::key::KEY_HEADER;
 use hqueue_protocol::wire::binary::{self, Binary};
-use hqueue_protocol::wire::{Encoding, Kind, WireError, skip};
+use hqueue_protocol::wire::{Encoding, Kind, WireError, read_id, skip};
 
 /// A message of a queue.
 ///
@@ -101,19 +101,6 @@ fn read_headers(bytes: &Bytes, at: &mut usize) -> Result<Vec<(String, Bytes)>, W
         headers.push((name, read_bytes(bytes, at)?));
     }
     Ok(headers)
-}
-
-/// Reads a `TMessageID`.
-pub(crate) fn read_id(bytes: &[u8], at: &mut usize) -> Result<MessageId, WireError> {
-    let mut id = MessageId::MIN;
-    while let Some(field) = Binary::field(bytes, at, 0)? {
-        match (field.id, field.kind) {
-            (1, Kind::I64) => id.timestamp = binary::read_i64(bytes, at)?,
-            (2, Kind::I16) => id.sequence = binary::read_i16(bytes, at)?,
-            (_, kind) => skip::<Binary>(bytes, at, kind, FIELD_DEPTH + 1)?,
-        }
-    }
-    Ok(id)
 }
 
 #[cfg(test)]

@@ -4,9 +4,10 @@ use std::future::ready;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use hqueue_protocol::generated::{TPublishResult, TPutResult};
 use hqueue_protocol::rpc::{self, Method};
 use hqueue_protocol::server::{Call, Reply, ReplyFuture};
-use hqueue_protocol::stored::{PutError, PutShape, queue_of_put, read_publish, read_put};
+use hqueue_protocol::stored::{PutError, PutShape, put_result, queue_of_put, read_publish, read_put};
 use hqueue_protocol::wire::{Protocol, WireError};
 
 use crate::api::{Caller, EncodedPut, Messages, Producer, owner_too_old};
@@ -84,7 +85,10 @@ pub(super) fn put(
     };
     let encoded = (protocol == Protocol::Binary).then(|| EncodedPut { owner_method, args: call.args.clone() });
     Box::pin(producer.put(context, request, encoded).map(move |result| match result {
-        Ok(receipt) if wants_ids => success::<rpc::PutMessagesForIds>(protocol, receipt.into()),
+        Ok(receipt) if wants_ids => {
+            let TPutResult { partition_i_d, ids } = receipt.into();
+            put_success(protocol, &TPublishResult::new(partition_i_d, ids, None, None, None, None, None))
+        }
         Ok(_) => Reply::Result(vec![VOID_RESULT]),
         Err(refusal) => failure(protocol, refusal),
     }))
@@ -104,11 +108,15 @@ pub(super) fn publish(producer: &Producer, caller: &Caller, call: &Call, max_mes
         (protocol == Protocol::Binary).then(|| EncodedPut { owner_method: rpc::Publish::AT_OWNER, args: call.args.clone() });
     let is_sequenced = options.producer_id.is_some();
     Box::pin(producer.publish(context, request, options, encoded).map(move |result| match result {
-        Ok(result) => success::<rpc::Publish>(protocol, result),
+        Ok(result) => put_success(protocol, &result),
         // The producer falls back to plain puts, as it would if it had called that owner itself.
         Err(refusal) if is_sequenced && refusal == owner_too_old() => Reply::UnknownMethod,
         Err(refusal) => failure(protocol, refusal),
     }))
+}
+
+fn put_success(protocol: Protocol, result: &TPublishResult) -> Reply {
+    Reply::Result(vec![put_result(protocol, result).into()])
 }
 
 fn reject_put(producer: &Producer, caller: &Caller, call: &Call, error: &PutError) -> ReplyFuture {

@@ -20,7 +20,7 @@ use crate::id::MessageId;
 use crate::limits::CALL_ENVELOPE_BYTES;
 use crate::wire::binary::Binary;
 use crate::wire::compact::Compact;
-use crate::wire::{Dialect, Encode, Kind, MessageHeader, MessageType, Protocol, Transport, WireError, frame, header};
+use crate::wire::{Dialect, Encode, Kind, MessageHeader, MessageType, Protocol, Transport, WireError, frame, header, write_id};
 
 const END: Bytes = Bytes::from_static(&[0]);
 
@@ -80,11 +80,7 @@ pub fn fetch_result(protocol: Protocol, slices: &[StoredSlice], next: MessageId)
 fn behind_messages<E: Encode>(next: MessageId) -> Vec<u8> {
     let mut out = Vec::with_capacity(32);
     E::write_field(&mut out, Kind::Struct, 2, 1);
-    E::write_field(&mut out, Kind::I64, 1, 0);
-    E::write_number(&mut out, Kind::I64, next.timestamp);
-    E::write_field(&mut out, Kind::I16, 2, 1);
-    E::write_number(&mut out, Kind::I16, next.sequence.into());
-    E::write_end(&mut out);
+    write_id::<E>(&mut out, next);
     E::write_end(&mut out);
     out
 }

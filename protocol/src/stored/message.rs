@@ -2,7 +2,7 @@
 
 use crate::id::MessageId;
 use crate::wire::binary::{self, Binary};
-use crate::wire::{Encode, Encoding, Kind, WireError, skip};
+use crate::wire::{Encode, Encoding, Kind, WireError, read_id, skip};
 
 /// Bytes of the id and the partition, which stand before everything else.
 pub const PREFIX_LEN: usize = 25;
@@ -119,16 +119,4 @@ fn read_prefix(prefix: &[u8; PREFIX_LEN]) -> Option<(MessageId, i16)> {
     }
     let [_, _, _, _, _, _, timestamp @ .., _, _, _, s0, s1, _, _, _, _, p0, p1] = *prefix;
     Some((MessageId::new(i64::from_be_bytes(timestamp), i16::from_be_bytes([s0, s1])), i16::from_be_bytes([p0, p1])))
-}
-
-fn read_id(bytes: &[u8], at: &mut usize) -> Result<MessageId, WireError> {
-    let mut id = MessageId::MIN;
-    while let Some(field) = Binary::field(bytes, at, 0)? {
-        match (field.id, field.kind) {
-            (1, Kind::I64) => id.timestamp = binary::read_i64(bytes, at)?,
-            (2, Kind::I16) => id.sequence = binary::read_i16(bytes, at)?,
-            (_, kind) => skip::<Binary>(bytes, at, kind, FIELD_DEPTH + 1)?,
-        }
-    }
-    Ok(id)
 }

@@ -9,6 +9,7 @@
 
 use super::copy::Encode;
 use super::encoding::Encoding;
+use super::id::usual_id;
 use super::kind::{Field, Kind};
 use super::{WireError, walk};
 
@@ -117,6 +118,11 @@ impl Encoding for Binary {
 
     fn bool(bytes: &[u8], at: &mut usize) -> Result<bool, WireError> {
         read_u8(bytes, at).map(|byte| byte != 0)
+    }
+
+    #[inline]
+    fn known_struct_end(bytes: &[u8], at: usize) -> Option<usize> {
+        usual_id(bytes, at).map(|(_, end)| end)
     }
 
     #[inline]

@@ -35,6 +35,12 @@ pub trait Encoding {
     /// How wide every value of this kind is; `None` if that differs or if the value is no scalar.
     fn width(kind: Kind) -> Option<usize>;
 
+    /// The end of the struct at `at`, if it is complete, contains no containers and has a layout that needs no parsing.
+    #[inline]
+    fn known_struct_end(_bytes: &[u8], _at: usize) -> Option<usize> {
+        None
+    }
+
     fn i16(bytes: &[u8], at: &mut usize) -> Result<i16, WireError> {
         // `number` checks that it is one.
         Self::number(bytes, at, Kind::I16).and_then(|n| i16::try_from(n).map_err(|_| WireError::LongNumber))

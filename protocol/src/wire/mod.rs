@@ -12,6 +12,7 @@ mod dialect;
 mod encoding;
 pub mod frame;
 pub mod header;
+mod id;
 mod kind;
 mod walk;
 
@@ -21,6 +22,8 @@ pub use detect::{Detection, Foreign, detect};
 pub use dialect::{Dialect, Protocol, Transport};
 pub use encoding::Encoding;
 pub use header::{MessageHeader, MessageType};
+pub use id::read_id;
+pub(crate) use id::write_id;
 pub use kind::{Field, Kind};
 pub use walk::skip;
 

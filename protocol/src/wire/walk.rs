@@ -59,7 +59,7 @@ impl Walker {
             }
             let mut next = *at;
             let kind = match level {
-                Level::Struct => match plain_fields::<E>(bytes, at, &mut next, limit)? {
+                Level::Struct => match plain_fields::<E>(bytes, at, &mut next, limit, self.outside + self.depth < MAX_DEPTH)? {
                     None => {
                         self.depth -= 1;
                         continue;
@@ -132,10 +132,16 @@ impl Walker {
     }
 }
 
-/// Steps over the fields of a struct that are strings or have a width, nearly all of them: up to the struct's end (`None`), or up to
+/// Steps over the fields of a struct that are strings, ids or have a width: up to the struct's end (`None`), or up to
 /// the value of another kind, which begins at `next` while `at` stays at its field.
 #[inline]
-fn plain_fields<E: Encoding>(bytes: &[u8], at: &mut usize, next: &mut usize, limit: usize) -> Result<Option<Kind>, WireError> {
+fn plain_fields<E: Encoding>(
+    bytes: &[u8],
+    at: &mut usize,
+    next: &mut usize,
+    limit: usize,
+    may_nest: bool,
+) -> Result<Option<Kind>, WireError> {
     while *at <= limit {
         *next = *at;
         let Some(field) = E::field(bytes, next, 0)? else {
@@ -148,6 +154,11 @@ fn plain_fields<E: Encoding>(bytes: &[u8], at: &mut usize, next: &mut usize, lim
             } else if let Some(width) = E::width(field.kind) {
                 // Its bytes need not be there yet.
                 *next += width;
+            } else if may_nest
+                && field.kind == Kind::Struct
+                && let Some(end) = E::known_struct_end(bytes, *next)
+            {
+                *next = end;
             } else {
                 return Ok(Some(field.kind));
             }

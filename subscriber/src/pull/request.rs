@@ -8,11 +8,11 @@ use hqueue_protocol::generated::TFetch;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{Fetch, FetchArgs, Method};
 use hqueue_protocol::wire::binary::Binary;
-use hqueue_protocol::wire::{Encoding, Kind, Protocol, WireError, skip};
+use hqueue_protocol::wire::{Encoding, Kind, Protocol, WireError, read_id, skip};
 
 use super::Fetched;
 use crate::error::Error;
-use crate::message::{self, Message};
+use crate::message::Message;
 
 /// A broker gives at most so many messages at once.
 pub(super) const MAX_MESSAGES: u32 = 100_000;
@@ -70,7 +70,7 @@ fn read_fetched(body: &Bytes, at: &mut usize, partition: i16) -> Result<Fetched,
     while let Some(field) = Binary::field(body, at, 0)? {
         match (field.id, field.kind) {
             (1, Kind::List) => fetched.messages = Message::read_list(body, at)?,
-            (2, Kind::Struct) => fetched.next = message::read_id(body, at)?,
+            (2, Kind::Struct) => fetched.next = read_id(body, at)?,
             (_, kind) => skip::<Binary>(body, at, kind, DEPTH)?,
         }
     }

@@ -4,11 +4,10 @@ use bytes::Bytes;
 use hqueue_protocol::client::ClientError;
 use hqueue_protocol::rpc::{Method, PutMessagesForIds};
 use hqueue_protocol::wire::binary::{self, Binary};
-use hqueue_protocol::wire::{Encoding, Kind, Protocol, WireError, skip};
+use hqueue_protocol::wire::{Encoding, Kind, Protocol, WireError, read_id, skip};
 
 use super::{PlacedBatch, Published};
 use crate::error::Error;
-use crate::message::read_id;
 
 /// Where `count` messages went.
 pub(crate) fn read_put_result(body: &Bytes, count: usize) -> Result<PlacedBatch, Error> {
