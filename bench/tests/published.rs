@@ -1,0 +1,62 @@
+//! The `headline` and `soak` scenarios run, count every message and produce the results page. Their speed is not checked.
+
+#![allow(clippy::unwrap_used, reason = "a test")]
+
+use std::path::Path;
+use std::process::Command;
+
+use hqueue_bench::report::Report;
+
+/// Divisible by the number of producers in every case.
+const PUTS: u32 = 64;
+
+fn bench(directory: &Path) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_hqueue-bench"));
+    command.current_dir(directory);
+    command
+}
+
+fn succeed(command: &mut Command) {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_published_scenarios_count_every_message() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut run = bench(directory.path());
+    run.args(["run", "headline", "soak", "--rounds", "1", "--puts", &PUTS.to_string(), "--json", "run.json"]);
+    if let Some(binary) = std::env::var_os("HQUEUE_BIN") {
+        run.arg("--hqueue").arg(binary);
+    }
+    succeed(&mut run);
+    let left: Vec<_> = directory.path().read_dir().unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    assert_eq!(left, ["run.json"], "the brokers' data is removed");
+
+    let report = Report::read_all(&directory.path().join("run.json")).unwrap().remove(0);
+    // The handlers case counts for a fixed time instead.
+    let batch_sizes = [
+        ("tput-100b, sync", Some(500)),
+        ("tput-1k, sync", Some(100)),
+        ("put-lat, 64 clients, sync", Some(1)),
+        ("e2e-fixed, 1000/s, sync", Some(1)),
+        ("e2e-fixed, 20000/s, sync", Some(1)),
+        ("handlers, 5 ms, sync", None),
+        ("soak", Some(100)),
+    ];
+    assert_eq!(report.scenarios.len(), batch_sizes.len());
+    for (scenario, (name, batch_size)) in report.scenarios.iter().zip(batch_sizes) {
+        assert_eq!(scenario.name, name);
+        assert!(scenario.failures.is_empty(), "{name}: {:?}", scenario.failures);
+        assert!(scenario.sides().contains(&"hqueue-sdk"), "{name}");
+        for (side, figures) in scenario.rounds.iter().flat_map(|round| &round.sides) {
+            assert_eq!(figures.get("messages"), batch_size.map(|size| f64::from(size * PUTS)), "{side} in {name}");
+            assert_eq!(figures.get("repeated"), Some(0.0), "{side} in {name}");
+        }
+    }
+
+    succeed(bench(directory.path()).args(["report", "run.json", "--page", "page.md"]));
+    let page = std::fs::read_to_string(directory.path().join("page.md")).unwrap();
+    assert!(page.contains("| tput-1k, sync | msgs/s, hqueue-sdk over floor |") && page.contains("## Sustained load"), "{page}");
+}
