@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use hqueue_coordination::zookeeper::{Tuning, ZooKeeperCoordinator};
-use hqueue_coordination::{Coordinator, Leftover, NodeKind, held_by, remove_leftover};
+use hqueue_coordination::{CoordinationError, Coordinator, Leftover, NodeKind, held_by, remove_leftover};
 use hqueue_tests::zookeeper::Proxy;
 
 use crate::support::{
@@ -23,8 +23,12 @@ async fn a_session_is_renewed_long_before_its_requests_run_out() {
     let mut watched = coordinator.watch_node("/n");
     shows(&mut watched, Option::is_some).await;
     let first = session_id(&coordinator);
-    for _ in 0..300 {
-        coordinator.get("/n").await.unwrap();
+    for sent in 0..300 {
+        if let Err(error) = coordinator.get("/n").await {
+            // The setup and the heartbeats count too, so the renewal can interrupt one of the last reads.
+            assert!(sent >= 200 && matches!(error, CoordinationError::Away(_)), "read {sent}: {error}");
+            break;
+        }
     }
     let second = next_session(&coordinator, first).await;
     assert_eq!(remove_leftover(&coordinator, "/e", held_by(&[first])).await, Ok(Leftover::Gone));
