@@ -9,9 +9,9 @@
 
 use super::copy::Encode;
 use super::encoding::Encoding;
-use super::id::usual_id;
 use super::kind::{Field, Kind};
 use super::{WireError, walk};
+use crate::id::MessageId;
 
 /// Steps over the binary protocol.
 #[derive(Clone, Copy, Debug)]
@@ -60,6 +60,22 @@ pub fn read_bytes<'a>(bytes: &'a [u8], at: &mut usize) -> Result<&'a [u8], WireE
 /// Steps over a value of a type. `depth` is how many structs, lists and maps it stands in.
 pub fn skip(bytes: &[u8], at: &mut usize, ttype: u8, depth: usize) -> Result<(), WireError> {
     walk::skip::<Binary>(bytes, at, Kind::from_binary(ttype)?, depth)
+}
+
+/// The id at `at` and its end, if it is complete and in the usual layout:
+///
+/// ```text
+/// 0a 00 01  8 bytes    field 1: the timestamp
+/// 06 00 02  2 bytes    field 2: the sequence
+/// 00                   the end
+/// ```
+#[inline]
+pub(super) fn usual_id(bytes: &[u8], at: usize) -> Option<(MessageId, usize)> {
+    const LEN: usize = 17;
+    let [0x0a, 0, 1, timestamp @ .., 0x06, 0, 2, high, low, 0] = *bytes.get(at..)?.first_chunk::<LEN>()? else {
+        return None;
+    };
+    Some((MessageId::new(i64::from_be_bytes(timestamp), i16::from_be_bytes([high, low])), at + LEN))
 }
 
 fn read_count(bytes: &[u8], at: &mut usize) -> Result<u32, WireError> {

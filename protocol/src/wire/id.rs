@@ -1,27 +1,11 @@
 //! `TMessageID` on the wire. A push or a put's result has one per message, so their usual layout has a fast path.
-//!
-//! ```text
-//! 0a 00 01  8 bytes    field 1: the timestamp
-//! 06 00 02  2 bytes    field 2: the sequence
-//! 00                   the end
-//! ```
 
-use super::binary::{self, Binary};
+use super::binary::{self, Binary, usual_id};
 use super::{Encode, Encoding, Kind, WireError, skip};
 use crate::id::MessageId;
 
-const USUAL_LEN: usize = 17;
 /// The containers around a field of an id: arguments or result, list, message, id.
 const FIELD_DEPTH: usize = 4;
-
-/// The id at `at` and its end, if it is complete and in the usual binary layout.
-#[inline]
-pub(super) fn usual_id(bytes: &[u8], at: usize) -> Option<(MessageId, usize)> {
-    let [0x0a, 0, 1, timestamp @ .., 0x06, 0, 2, high, low, 0] = *bytes.get(at..)?.first_chunk::<USUAL_LEN>()? else {
-        return None;
-    };
-    Some((MessageId::new(i64::from_be_bytes(timestamp), i16::from_be_bytes([high, low])), at + USUAL_LEN))
-}
 
 /// Reads a `TMessageID` in the binary protocol. Absent fields are zero.
 #[inline]
@@ -66,8 +50,8 @@ mod tests {
 
     #[test]
     fn the_fast_path_agrees_with_the_general_one_on_any_changed_byte() {
-        assert_eq!(usual_id(&encoded(), 0), Some((MessageId::new(1_700_000_000_123, 259), USUAL_LEN)));
-        for (index, byte) in (0..USUAL_LEN).flat_map(|index| (0..=u8::MAX).map(move |byte| (index, byte))) {
+        assert_eq!(usual_id(&encoded(), 0), Some((MessageId::new(1_700_000_000_123, 259), encoded().len())));
+        for (index, byte) in (0..encoded().len()).flat_map(|index| (0..=u8::MAX).map(move |byte| (index, byte))) {
             let mut bytes = encoded();
             bytes[index] = byte;
             let (mut fast, mut general) = (0, 0);
