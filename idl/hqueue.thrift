@@ -84,12 +84,26 @@ enum TErrorCode {
   FORBIDDEN = 11
 }
 
+/** Values of HQueueError.reason: the cases of a code that a client handles differently. New reasons may be added: ignore unknown ones. */
+enum TErrorReason {
+  /** OFFLINE: a forwarded request reached a broker that does not own the partition. Nothing was done. */
+  NOT_OWNER = 1,
+  /** OFFLINE or BUSY: this broker has no ZooKeeper session. Another broker may be able to help. With OFFLINE, nothing was done. */
+  NO_SESSION = 2,
+  /** BUSY: an earlier request for the partition is not stored, so this one was not stored either. Send both again, in order. */
+  EARLIER_FAILED = 3,
+  /** WRONG_STATE: the partition's owner is too old for producer ids, idempotency keys and delays. Nothing was stored. */
+  OWNER_TOO_OLD = 4
+}
+
 /** The error that every broker method can throw. */
 exception HQueueError {
   /** A TErrorCode. */
   1: i32 code,
-  /** A human-readable description. */
-  2: string message
+  /** A human-readable description. Its wording may change. */
+  2: string message,
+  /** A TErrorReason, if one applies. */
+  3: optional i32 reason
 }
 
 /**
@@ -152,6 +166,14 @@ struct TPublishResult {
   7: optional bool forwarded
 }
 
+/** The outcome of one request of publishMany. Exactly one of result and error is set. */
+struct TPublishOutcome {
+  1: optional TPublishResult result,
+  2: optional HQueueError error,
+  /** With an error: the partition that the request was for, if one had been chosen. */
+  3: optional i16 partitionID
+}
+
 /** A delayed put that has not entered its partition yet. */
 struct TDelayedPut {
   1: string handle,
@@ -184,8 +206,10 @@ struct TRegistration {
   7: optional string transport,
   /** auto, binary or compact. Absent: auto. */
   8: optional string protocol,
-  /** Connections to this endpoint: auto, or 1 to 256. Absent: the subscription's setting. */
-  9: optional string connections
+  /** The most calls or pushes in flight from each broker: auto, or 1 to 256. Absent: the subscription's setting. */
+  9: optional string connections,
+  /** The endpoint also serves HQueueStreamService, framed and binary. Brokers that support streams then use one. */
+  10: optional bool acceptsStream
 }
 
 struct TRegistered {
@@ -193,6 +217,78 @@ struct TRegistered {
   1: i64 registrationID,
   /** The registration expires unless it is renewed within this many milliseconds. */
   2: i64 lifetimeMs
+}
+
+/** The start of an attached consumer's stream. */
+struct TAttached {
+  /** host:port of this broker, as it appears in `owners`. */
+  1: string address,
+  /** The addresses of the brokers that own the consumer's partitions. The consumer attaches to each of them. */
+  2: list<string> owners,
+  /** Each side sends a frame at least this often. The consumer gives up after 5 intervals of silence, the broker after 10. */
+  3: i32 heartbeatMs
+}
+
+/** Messages of one partition, in order, pushed on a stream. */
+struct TPush {
+  /** Unique within the stream. */
+  1: i64 pushID,
+  2: Text queueName,
+  3: i16 partitionID,
+  /** Which attempt this is, from 1. A message that has failed before is pushed alone. */
+  4: i32 attempt,
+  /** The subscription's ordering: partition, key or none. Treat any other value as partition. */
+  5: string ordering,
+  /** Empty: a health check. Answer it at once, with consumed = 0. */
+  6: list<TMessage> messages
+}
+
+/** Values of TPushResult.failure. */
+enum TPushFailure {
+  /** The message is retried after a backoff, and this counts as an attempt. */
+  FAILED = 1,
+  /** The message is retried without counting an attempt. */
+  BUSY = 2,
+  /** The message can never be consumed, and is treated as out of attempts. */
+  REJECTED = 3
+}
+
+/** The answer to a push. */
+struct TPushResult {
+  1: i64 pushID,
+  /** How many messages were consumed, counted from the first. 0 means none. */
+  2: i32 consumed,
+  /** A TPushFailure: what happened to the first message that was not consumed. Absent or unknown: FAILED, unless all were consumed. */
+  3: optional i32 failure,
+  /** Why, for the status and the dead letter. The broker keeps the first 1,024 bytes, as one line. */
+  4: optional string reason
+}
+
+/** What a broker sends on a stream. A frame without fields is a heartbeat. */
+struct TBrokerFrame {
+  1: optional list<TPush> pushes,
+  /** The pushIDs of earlier pushes that have timed out. Their results are ignored, and their messages are pushed again. */
+  2: optional list<i64> cancelled,
+  /** Replaces TAttached.owners. */
+  3: optional list<string> owners,
+  /** Why the broker closes the stream after this frame. */
+  4: optional HQueueError error
+}
+
+/** What a consumer sends on a stream. A frame without fields is a heartbeat. */
+struct TConsumerFrame {
+  /** In any order. */
+  1: optional list<TPushResult> results,
+  /** An attached consumer is leaving. The broker stops pushing, waits for the results, stores the checkpoints and closes the stream. */
+  2: optional bool detach
+}
+
+/**
+ * Served by a listening subscriber that has registered with acceptsStream.
+ */
+service HQueueStreamService {
+  /** After the reply, the connection is a stream as with HQueueService.attach, but without heartbeats. */
+  void openStream()
 }
 
 /** A pull consumer's request. */
@@ -209,19 +305,28 @@ struct TFetch {
   /** How long to wait for the first message if there is none, in milliseconds, 0 to 30000. */
   4: i64 waitMs,
   /** Only messages of these topics; absent or empty: those of the subscriber, or all. */
-  5: optional list<binary> topics
+  5: optional list<binary> topics,
+  /**
+   * Continues an earlier fetch: its committedID, with its nextID as the position. If a seek has moved the subscriber back since, the
+   * position is ignored and this fetch starts at the checkpoint.
+   */
+  6: optional TMessageID committedID
 }
 
 struct TFetched {
   /** In order. Empty: the wait timed out. At most 8 MiB, unless a single message is larger. */
   1: list<TMessage> messages,
   /** Where the next fetch starts. Commit it after processing these messages. */
-  2: TMessageID nextID
+  2: TMessageID nextID,
+  /** The subscriber's committed position, for commitFetched. Absent if the request had a position and no committedID. */
+  3: optional TMessageID committedID,
+  /** The number of messages, of any topic, that were skipped because they are damaged on the broker's disk. Absent: none. */
+  4: optional i64 damaged
 }
 
-/** Messages that a scanner has skipped because they are no longer readable. Covers all topics and includes the broker's read-ahead. */
+/** Messages that a scanner has skipped because they are no longer readable. Covers all topics. */
 struct TScanReport {
-  /** Messages that have expired, or were dropped by the size limit. */
+  /** Messages that have expired, or were dropped by the size limit. Includes the broker's read-ahead. */
   1: i64 expired,
   /** Messages whose bytes on the broker's disk are damaged. */
   2: i64 damaged
@@ -263,10 +368,10 @@ service HQueueService {
   void renew(1: i64 registrationID) throws (1: HQueueError error),
   /**
    * Pulls messages from a partition, waiting for the first one if there is none. Create the subscriber first with addSubscriber,
-   * without an address.
+   * without an address. WRONG_STATE: the subscriber has an endpoint, to which its messages are pushed.
    */
   TFetched fetch(1: Text queueName, 2: i16 partitionID, 3: TFetch what) throws (1: HQueueError error),
-  /** Marks all messages before `nextID` as consumed. Only seekSubscriber moves a checkpoint back. Durable when it returns. */
+  /** Marks all messages before `nextID` as consumed. Only seekSubscriber moves a checkpoint back. Durable when it returns. See commitFetched. */
   void commit(1: Text queueName, 2: Text subscriber, 3: i16 partitionID, 4: TMessageID nextID) throws (1: HQueueError error),
   /** Ends a registration; the checkpoint stays. Returns when no call to its endpoint is in flight any more, or after 10 s. */
   void unsubscribe(1: i64 registrationID) throws (1: HQueueError error),
@@ -274,12 +379,31 @@ service HQueueService {
   TScanReport messageScannerReport(1: ScannerID id) throws (1: HQueueError error),
   /** Identifies the caller for the rest of this connection. Not needed with a client certificate. */
   void authenticate(1: string token) throws (1: HQueueError error),
+  /** Does nothing, and answers at once. Throws OFFLINE with NO_SESSION if the broker has no ZooKeeper session. */
+  void ping() throws (1: HQueueError error),
   /** Stores messages, with optional key partitioning, deduplication and delay. Durable when it returns. */
   TPublishResult publish(1: Text queueName, 2: TPublishRequest request) throws (1: HQueueError error),
   /** Up to `limit` pending delayed puts, earliest first. `afterHandle` is the last handle of the previous page, or empty. */
   list<TDelayedPut> listDelayed(1: Text queueName, 2: string afterHandle, 3: i32 limit) throws (1: HQueueError error),
   /** Cancels a delayed put. NOT_FOUND: it was already released or cancelled. */
-  void cancelDelayed(1: Text queueName, 2: string handle) throws (1: HQueueError error)
+  void cancelDelayed(1: Text queueName, 2: string handle) throws (1: HQueueError error),
+  /** Like commit, with the ids of a TFetched. Changes nothing and returns false if a seek has moved the subscriber back since that fetch. */
+  bool commitFetched(1: Text queueName, 2: Text subscriber, 3: i16 partitionID, 4: TMessageID nextID, 5: TMessageID committedID)
+      throws (1: HQueueError error),
+  /**
+   * Like publish for each request, in one round trip; returns their outcomes in the same order. Requests for one partition are stored in
+   * order, and once one of them fails, so do the later ones. Other partitions are not affected. An exception applies to all requests.
+   * At most 32,768 requests.
+   */
+  list<TPublishOutcome> publishMany(1: Text queueName, 2: list<TPublishRequest> requests) throws (1: HQueueError error),
+  /**
+   * Attaches a consumer that needs no port, and creates the subscriber if its name is new. After a successful reply, the connection is
+   * a stream in the framed transport and the binary protocol: each frame holds one TBrokerFrame or TConsumerFrame, without a message
+   * header. The broker pushes the partitions that it owns. The registration's address, transport and protocol are ignored.
+   *
+   * consumerID names the process: 1 to 128 of [A-Za-z0-9_.-], unique, and the same at every broker. It replaces an earlier stream of that name.
+   */
+  TAttached attach(1: Text queueName, 2: TRegistration registration, 3: string consumerID) throws (1: HQueueError error)
 }
 
 /** The settings of a new queue. */
@@ -348,10 +472,14 @@ struct TDeadLetterID {
 struct TRedriven {
   /** Accepted by the subscriber, and removed from the dead letters. */
   1: i32 accepted,
-  /** More dead letters remain: call again. */
+  /** More dead letters remain, and none has failed: call again. */
   2: bool more,
-  /** Why the redrive stopped early. Dead letters that were not accepted are kept. */
-  3: optional string error
+  /** Why the redrive stopped early, or why the first dead letter failed. Those that were not accepted are kept. */
+  3: optional string error,
+  /** Dead letters that failed again, or whose partition is offline. */
+  4: optional i32 failed,
+  /** The call ran out of time: pass this to continueRedrive. It is an id in <queue>.dlq. */
+  5: optional TMessageID resumeID
 }
 
 /** One attempt to deliver a message. */
@@ -429,7 +557,7 @@ struct TCheckpoint {
 
 struct TSubscriptionStatus {
   1: Text name,
-  /** active, waiting (no endpoint), retrying, failing (on every message), blocked (by a message), paused or broken. */
+  /** active, waiting (a partition has no consumer), retrying, failing (on every message), blocked (by a message), paused or broken. */
   2: string state,
   3: list<string> endpoints,
   4: list<binary> topics,
@@ -488,7 +616,9 @@ struct TQueueStatus {
   6: optional i64 delayedMessages,
   7: optional i64 delayedBytes,
   /** The number of stored dead letters, for each subscriber that has any. */
-  8: optional map<string, i64> deadLetters
+  8: optional map<string, i64> deadLetters,
+  /** When each subscriber's oldest dead letter was stored, in milliseconds since 1970 UTC. */
+  9: optional map<string, i64> oldestDeadLetters
 }
 
 struct TBrokerStatus {
@@ -501,7 +631,9 @@ struct TBrokerStatus {
   /** The number of partitions assigned to it, over all queues. */
   5: optional i32 partitions,
   /** Whether it is the broker that assigns partitions. */
-  6: optional bool balancer
+  6: optional bool balancer,
+  /** The release that it runs, such as 0.1.1; absent while it is offline. */
+  7: optional string version
 }
 
 struct TQueueSummary {
@@ -599,7 +731,7 @@ service HQueueAdminService {
   void seekSubscriber(1: Text queueName, 2: Text subscriber, 3: string position, 4: list<i16> partitions) throws (1: HQueueError error),
   /**
    * Pushes dead letters to their subscriber again, in the order in which they failed, and removes those that it accepts. No ids: all. Returns
-   * within a few seconds; call it again while `more` is true.
+   * within a few seconds; call continueRedrive while the result has a resumeID.
    */
   TRedriven redriveDeadLetters(1: Text queueName, 2: Text subscriber, 3: list<TDeadLetterID> ids) throws (1: HQueueError error),
   /** Removes dead letters; returns how many. No ids: all of the subscriber's dead letters. */
@@ -627,7 +759,18 @@ service HQueueAdminService {
   /** Like setSubscriber, but can also change addresses, topics and secrets. Checkpoints are kept. */
   void updateSubscriber(1: Text queueName, 2: Text subscriber, 3: TSubscriberChanges changes) throws (1: HQueueError error),
   /** Counts what seekSubscriber would replay and skip. Changes nothing. */
-  TSeekPreview previewSeek(1: Text queueName, 2: Text subscriber, 3: string position, 4: list<i16> partitions) throws (1: HQueueError error)
+  TSeekPreview previewSeek(1: Text queueName, 2: Text subscriber, 3: string position, 4: list<i16> partitions) throws (1: HQueueError error),
+  /** Continues redriveDeadLetters, with the same ids, after the dead letters that it has tried. */
+  TRedriven continueRedrive(1: Text queueName, 2: Text subscriber, 3: list<TDeadLetterID> ids, 4: TMessageID resumeID)
+      throws (1: HQueueError error),
+  /**
+   * Dead-letters the oldest message of a partition that has failed or is waiting for a retry, and returns its id. WRONG_STATE: there is
+   * none, or it is not expectedID (1700000000000:12; empty: any). With dryRun nothing is changed.
+   */
+  TMessageID skipMessage(1: Text queueName, 2: Text subscriber, 3: i16 partitionID, 4: string expectedID, 5: bool dryRun)
+      throws (1: HQueueError error),
+  /** Finds the subscriber's dead letters that had one of these ids in any partition, without reading them. */
+  list<TDeadLetterID> locateDeadLetters(1: Text queueName, 2: Text subscriber, 3: list<TMessageID> ids) throws (1: HQueueError error)
 }
 
 /** A stored dead letter. */
@@ -649,5 +792,7 @@ service HQueueBrokerService {
   /** Pushes messages of a partition to a subscriber out of order; returns the length of the prefix that it accepted. */
   i32 redeliver(1: Text queueName, 2: Text subscriber, 3: i16 partitionID, 4: list<TMessage> messages) throws (1: HQueueError error),
   /** Finds every subscriber's dead letter for one message in a dead-letter queue. */
-  list<TKeptLetter> findDeadLetters(1: Text queueName, 2: i16 partitionID, 3: TMessageID id) throws (1: HQueueError error)
+  list<TKeptLetter> findDeadLetters(1: Text queueName, 2: i16 partitionID, 3: TMessageID id) throws (1: HQueueError error),
+  /** Seeks those of the partitions that this broker owns, and returns the ones whose new checkpoints are stored. */
+  list<i16> seekOwned(1: Text queueName, 2: Text subscriber, 3: string position, 4: list<i16> partitions) throws (1: HQueueError error)
 }

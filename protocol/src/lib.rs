@@ -18,4 +18,5 @@ pub mod size;
 pub mod stored;
 pub mod text;
 pub mod tls;
+mod untrusted;
 pub mod wire;

@@ -32,6 +32,9 @@ pub const MAX_TOPIC_BYTES: usize = 255;
 /// A queue has 1 to so many partitions.
 pub const MAX_PARTITIONS: i16 = i16::MAX;
 
+/// The most requests in one `publishMany` call.
+pub const MAX_PUBLISH_REQUESTS: usize = 32_768;
+
 /// The longest idempotency key or producer id.
 pub const MAX_IDEMPOTENCY_KEY_BYTES: usize = 255;
 

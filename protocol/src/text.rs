@@ -1,5 +1,7 @@
 //! Keywords and lists, parsed the same way in flags, the shell, IDL strings and hand-written znodes.
 
+pub use crate::untrusted::{MAX_ERROR_BYTES, escaped, sanitized};
+
 /// Removes surrounding whitespace and the byte order mark that some editors add.
 #[must_use]
 pub fn trim(text: &str) -> &str {
@@ -31,6 +33,15 @@ pub fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Opti
     known.into_iter().min_by_key(|known| strsim::osa_distance(&word, &known.to_ascii_lowercase()))
 }
 
+/// Text to append to an error about `address`: a hint if it has an IPv6 address without brackets, and otherwise nothing.
+#[must_use]
+pub fn bracket_hint(address: &str) -> &'static str {
+    let address = address.split_once("://").map_or(address, |(_, rest)| rest);
+    let is_ipv6 = |host: &str| host.split('%').next().is_some_and(|ip| ip.parse::<std::net::Ipv6Addr>().is_ok());
+    let is_bare = |item: &str| is_ipv6(item) || item.rsplit_once(':').is_some_and(|(host, _)| is_ipv6(host));
+    if list(address).any(is_bare) { "; put an IPv6 address in brackets, as in [::1]:9190" } else { "" }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -43,6 +54,16 @@ mod tests {
         }
         for text in ["", "drop", "drop_oldest_", "rejected"] {
             assert_eq!(keyword(text, &choices), None, "{text:?}");
+        }
+    }
+
+    #[test]
+    fn only_bare_ipv6_addresses_get_the_hint() {
+        for bare in ["::1", "::", "::1:19190", "fe80::1%eth0:80", "hqueue://a:1, 2001:db8::1"] {
+            assert!(bracket_hint(bare).contains("brackets"), "{bare}");
+        }
+        for other in ["", "a:1", "[::1]", "[::1]:0", "a:b:c", "tls://a"] {
+            assert_eq!(bracket_hint(other), "", "{other}");
         }
     }
 

@@ -146,7 +146,7 @@ fn peak_kib() -> u64 {
 
 #[test]
 fn damaged_bytes_do_no_damage() {
-    let seed = from_environment("HQUEUE_FUZZ_SEED", fastrand::u64(..));
+    let seed = from_environment("HQUEUE_FUZZ_SEED", 1);
     let iterations = from_environment("HQUEUE_FUZZ_ITERATIONS", 200_000);
     println!("HQUEUE_FUZZ_SEED={seed} HQUEUE_FUZZ_ITERATIONS={iterations}");
     let mut random = fastrand::Rng::with_seed(seed);

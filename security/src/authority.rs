@@ -100,13 +100,13 @@ impl Authority {
             return Err(SecurityError::file(&path, "not found; issue certificates in the directory that `auth init` created"));
         }
         let key = KeyPair::from_pem(&files::read_text(&path)?).map_err(|_| SecurityError::file(&path, "not a PKCS#8 key"))?;
-        for der in files::read_certificates(&dir.join(files::CA))? {
-            if let Ok((_, parsed)) = x509_parser::parse_x509_certificate(&der)
+        for certificate in files::read_certificates(&dir.join(files::CA))? {
+            if let Ok((_, parsed)) = x509_parser::parse_x509_certificate(certificate.der())
                 && *parsed.public_key().subject_public_key.data == *key.public_key_raw()
                 && parsed.validity().is_valid()
             {
                 let not_after = parsed.validity().not_after.to_datetime();
-                return Ok(Self { issuer: Issuer::from_ca_cert_der(&der, key)?, not_after });
+                return Ok(Self { issuer: Issuer::from_ca_cert_der(&certificate.der().into(), key)?, not_after });
             }
         }
         Err(SecurityError::file(&path, "ca.pem has no unexpired certificate for this key"))

@@ -6,8 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
 
 use encoding_rs_io::DecodeReaderBytes;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
+use hqueue_protocol::tls::Certificate;
 
 use crate::SecurityError;
 
@@ -26,9 +25,9 @@ pub(crate) fn read_text(path: &Path) -> Result<String, SecurityError> {
     text.map_err(|error| SecurityError::file(path, error))
 }
 
-pub(crate) fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, SecurityError> {
-    let certificates: Result<_, _> = CertificateDer::pem_slice_iter(read_text(path)?.as_bytes()).collect();
-    certificates.map_err(|_| SecurityError::file(path, "invalid PEM"))
+pub(crate) fn read_certificates(path: &Path) -> Result<Vec<Certificate>, SecurityError> {
+    let pem = fs::read(path).map_err(|error| SecurityError::file(path, error))?;
+    Certificate::all_from_pem(&pem).map_err(|error| SecurityError::file(path, error))
 }
 
 pub(crate) fn create_dir(path: &Path) -> Result<(), SecurityError> {

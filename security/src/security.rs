@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use hqueue_protocol::tls::{BROKER_UNIT, Certificate, ClientAuth, Identity, Roots, TlsAcceptor, TlsConnector};
+use hqueue_protocol::tls::{BROKER_UNIT, Certificate, ClientAuth, Identity, Roots, TlsAcceptor, TlsConnector, TlsError};
 use parking_lot::Mutex;
 use time::OffsetDateTime;
 
@@ -49,6 +49,8 @@ struct State {
     policy: Arc<Policy>,
     identity: Identity,
     expiries: [Expiry; 2],
+    /// Why clients that trust `ca.pem` and the system's roots would reject the certificate.
+    problem: Option<TlsError>,
 }
 
 impl Security {
@@ -106,7 +108,7 @@ impl Security {
         &self.tls.brokers
     }
 
-    /// Trusts `ca.pem` and the system's roots.
+    /// Trusts `ca.pem` and the system's roots, and withholds the broker's certificate from endpoints that do not accept it.
     pub const fn subscriber_connector(&self) -> &TlsConnector {
         &self.tls.subscribers
     }
@@ -132,6 +134,11 @@ impl Security {
         self.expiries().into_iter().filter_map(expiring).chain(failed).collect()
     }
 
+    /// Why clients that trust `ca.pem` would reject this broker. It does not prevent a start, because they may trust another CA.
+    pub fn certificate_problem(&self) -> Option<SecurityError> {
+        self.state.lock().problem.as_ref().map(|problem| SecurityError::file(&self.dir.join(BROKER), problem))
+    }
+
     /// The secret files that any local user can read or write.
     pub fn exposed_files(&self) -> Vec<PathBuf> {
         let paths = [BROKER_KEY, CA_KEY, PRINCIPALS].into_iter().map(|name| self.dir.join(name));
@@ -141,7 +148,8 @@ impl Security {
     fn check_member(&self, tls: &Tls, state: &State, address: &str) -> Result<(), SecurityError> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
         let problem = if !tls.thrift.trusts(state.identity.chain()) {
-            "it must be signed by an authority in ca.pem and allow client authentication".to_owned()
+            let cause = state.problem.as_ref().map(|problem| format!(" ({problem})")).unwrap_or_default();
+            format!("it must be signed by an authority in ca.pem and allow client authentication{cause}")
         } else if !state.policy.is_broker(state.identity.certificate()) {
             format!("it must match `brokers` in {PRINCIPALS} or, without that list, have OU={BROKER_UNIT}")
         } else if !state.identity.certificate().is_valid_for(address) {
@@ -167,15 +175,13 @@ fn read(dir: &Path) -> Result<(Tls, State), SecurityError> {
         thrift: TlsAcceptor::new(&identity, ClientAuth::Optional(roots.clone()))?,
         http: TlsAcceptor::new(&identity, ClientAuth::None)?,
         brokers: TlsConnector::new(roots.clone(), Some(&identity))?,
-        subscribers: TlsConnector::new(roots.with_system(), Some(&identity))?,
+        subscribers: TlsConnector::with_optional_identity(roots.with_system(), &identity)?,
     };
-    Ok((tls, State { policy, identity, expiries: [expiry(dir, BROKER)?, expiry(dir, CA)?] }))
+    let problem = roots.with_system().check_server(&identity).err();
+    Ok((tls, State { policy, identity, problem, expiries: [expiry(dir, BROKER)?, expiry(dir, CA)?] }))
 }
 
 fn expiry(dir: &Path, file: &'static str) -> Result<Expiry, SecurityError> {
-    let mut unix_seconds = i64::MAX;
-    for der in files::read_certificates(&dir.join(file))? {
-        unix_seconds = unix_seconds.min(Certificate::from_der(&der)?.not_after());
-    }
-    Ok(Expiry { file, unix_seconds })
+    let earliest = files::read_certificates(&dir.join(file))?.iter().map(Certificate::not_after).min();
+    Ok(Expiry { file, unix_seconds: earliest.unwrap_or(i64::MAX) })
 }

@@ -11,6 +11,7 @@ use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 use super::frame::{self, Arrived};
 use super::{ClientError, MAX_OUTSTANDING};
@@ -52,6 +53,7 @@ struct Outstanding {
 pub(super) struct Connection {
     address: String,
     local: SocketAddr,
+    opened: Instant,
     lease: Lease,
     /// Set once it has carried the id of a scanner or a registration, which only this broker knows.
     is_pinned: AtomicBool,
@@ -107,6 +109,7 @@ impl Connection {
         Ok(Self {
             address: address.to_owned(),
             local,
+            opened: Instant::now(),
             lease,
             is_pinned: AtomicBool::new(false),
             requests,
@@ -119,6 +122,10 @@ impl Connection {
 
     pub(super) fn address(&self) -> &str {
         &self.address
+    }
+
+    pub(super) const fn opened(&self) -> Instant {
+        self.opened
     }
 
     /// Our end of it.

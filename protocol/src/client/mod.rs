@@ -15,6 +15,9 @@ mod connection;
 mod credentials;
 mod error;
 mod frame;
+mod frame_stream;
+mod health;
+mod legacy;
 mod rpc_client;
 #[cfg(test)]
 mod tests;
@@ -22,6 +25,7 @@ mod tests;
 pub use addresses::ChangingAddresses;
 pub use credentials::Credentials;
 pub use error::ClientError;
+pub use frame_stream::{FrameReader, FrameStream, FrameWriter};
 pub use rpc_client::{ClientOptions, PendingCall, RpcClient};
 
 /// Calls of one connection that wait for their replies. A further one waits until another is answered.

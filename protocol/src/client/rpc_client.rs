@@ -2,21 +2,27 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::Mutex;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::ClientError;
 use super::addresses::{Addresses, ChangingAddresses};
 use super::connection::{Connection, ReplyReceiver};
 use super::credentials::Credentials;
+use super::health::{self, CHECK_INTERVAL, Health};
 use crate::dial::{DialOptions, Dialer};
+use crate::generated::TErrorCode;
 use crate::rpc::Method;
 use crate::wire::Protocol;
+
+/// When no broker has a session, a client stays with one for this long before it looks again.
+const SETTLE_FOR: Duration = Duration::from_secs(1);
 
 /// Where a client connects to, and how long it waits.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +59,7 @@ pub struct RpcClient {
 /// A call whose reply was not awaited yet. Dropping it leaves the call to its fate.
 #[derive(Debug)]
 pub struct PendingCall {
+    shared: Arc<Shared>,
     connection: Arc<Connection>,
     receiver: ReplyReceiver,
     deadline: Instant,
@@ -62,11 +69,61 @@ pub struct PendingCall {
 impl PendingCall {
     /// Waits for the struct of the result, complete and of allowed depth.
     pub async fn reply(self) -> Result<Bytes, ClientError> {
-        let Self { connection, receiver, deadline, after } = self;
-        match timeout_at(deadline, connection.reply(receiver)).await {
-            Ok(reply) => reply,
-            Err(_) => Err(connection.timed_out(after)),
+        Ok(self.reply_or_leave().await?.0)
+    }
+
+    /// Also returns whether the broker has done nothing for lack of a session, and has been left.
+    async fn reply_or_leave(self) -> Result<(Bytes, bool), ClientError> {
+        let Self { shared, connection, receiver, deadline, after } = self;
+        let mut reply = pin!(connection.reply(receiver));
+        let body = match timeout_at(deadline.min(Instant::now() + CHECK_INTERVAL), &mut reply).await {
+            Ok(reply) => reply?,
+            Err(_) => tokio::select! {
+                biased;
+                reply = timeout_at(deadline, reply) => reply.map_err(|_| connection.timed_out(after))??,
+                patience = Box::pin(shared.silence(&connection)) => return Err(connection.timed_out(patience)),
+            },
+        };
+        let refusal = shared.can_fail_over().then(|| health::lost_session(&body)).flatten();
+        let Some(refusal) = refusal else { return Ok((body, false)) };
+        Ok((body, shared.leave(&connection) && refusal.code == Some(TErrorCode::OFFLINE.0)))
+    }
+}
+
+impl Shared {
+    fn can_fail_over(&self) -> bool {
+        self.health.patience.get().is_some() && self.addresses.count() > 1
+    }
+
+    /// Completes once the connection's broker has stopped answering pings, and returns how long the last one was given.
+    async fn silence(&self, connection: &Connection) -> Duration {
+        let address = connection.address();
+        loop {
+            let is_the_only_one =
+                matches!(self.addresses, Addresses::Changing(_)) && self.addresses.count() <= 1 && self.addresses.has(address);
+            if let Some(&patience) = self.health.patience.get().filter(|_| !is_the_only_one) {
+                let open = async {
+                    let dialer = self.credentials.dialer(address, &self.dial);
+                    Connection::open(address, &dialer, self.credentials.token(), patience * 2, self.max_reply_bytes).await
+                };
+                if self.health.check(connection, open).await {
+                    return patience;
+                }
+            }
+            sleep(CHECK_INTERVAL).await;
         }
+    }
+
+    /// Leaves a broker that has no session. Returns false if the others had none either a moment ago.
+    fn leave(&self, connection: &Arc<Connection>) -> bool {
+        self.health.avoid(connection.address());
+        // Waiting for the lock could block on a caller that is not being polled. Its holder is most likely reconnecting.
+        let Ok(mut slot) = self.slot.try_lock() else { return true };
+        if slot.settled_until.is_some_and(|until| Instant::now() < until) {
+            return false;
+        }
+        slot.connection.take_if(|current| Arc::ptr_eq(current, connection));
+        true
     }
 }
 
@@ -78,6 +135,7 @@ struct Shared {
     connect_timeout: Duration,
     max_reply_bytes: usize,
     slot: Mutex<Slot>,
+    health: Arc<Health>,
     /// Attempts to connect that failed. Whoever waited for one that fails shares its error in place of a further attempt.
     failures: AtomicU64,
 }
@@ -89,6 +147,8 @@ struct Slot {
     preferred: Option<String>,
     /// It was left: tried last.
     left: bool,
+    /// Set if the connection is to a broker without a session, for lack of a better one.
+    settled_until: Option<Instant>,
     last_failure: Option<ClientError>,
     dialers: HashMap<String, Dialer>,
 }
@@ -116,8 +176,8 @@ impl RpcClient {
     fn of(addresses: Addresses, options: &ClientOptions, dial: DialOptions) -> Self {
         let ClientOptions { connect_timeout, call_timeout, max_reply_bytes, .. } = *options;
         let (slot, failures) = (Mutex::default(), AtomicU64::new(0));
-        let credentials = Credentials::default();
-        let shared = Shared { addresses, dial, credentials, connect_timeout, max_reply_bytes, slot, failures };
+        let (credentials, health) = (Credentials::default(), Arc::default());
+        let shared = Shared { addresses, dial, credentials, connect_timeout, max_reply_bytes, slot, health, failures };
         Self { shared: Arc::new(shared), call_timeout }
     }
 
@@ -129,10 +189,19 @@ impl RpcClient {
             dial: self.shared.dial.clone(),
             credentials,
             slot: Mutex::default(),
+            health: Arc::clone(&self.shared.health),
             failures: AtomicU64::new(0),
             ..*self.shared
         };
         Self { shared: Arc::new(shared), call_timeout: self.call_timeout }
+    }
+
+    /// From now on, pings the broker while a call waits, and fails the call if a ping goes unanswered for `patience`. Of several
+    /// brokers, prefers one that answers and has a ZooKeeper session, and repeats there a call that was refused for lack of one.
+    ///
+    /// Also applies to clones, and to clients made by [`with_credentials`](Self::with_credentials). Only the first call has an effect.
+    pub fn leave_silent_brokers(&self, patience: Duration) {
+        self.shared.health.patience.get_or_init(|| patience);
     }
 
     /// The same connection with another time for a call.
@@ -197,7 +266,15 @@ impl RpcClient {
                 }
             };
             match timeout_at(deadline, connection.start(method, args.clone())).await {
-                Ok(Ok(receiver)) => return Ok(PendingCall { connection, receiver, deadline, after: self.call_timeout }),
+                Ok(Ok(receiver)) => {
+                    return Ok(PendingCall {
+                        shared: Arc::clone(&self.shared),
+                        connection,
+                        receiver,
+                        deadline,
+                        after: self.call_timeout,
+                    });
+                }
                 // It broke between the two: nothing was sent, the next one may do.
                 Ok(Err(_)) => {}
                 Err(_) => return Err(connection.timed_out(self.call_timeout)),
@@ -207,12 +284,13 @@ impl RpcClient {
 
     /// The result's struct, and the address that it came from.
     async fn exchange(&self, method: &'static str, args: Bytes) -> Result<(Bytes, String), ClientError> {
-        let mut again = true;
+        let (mut again, mut tried) = (true, 1);
         loop {
             let call = self.start(method, args.clone()).await?;
             let address = call.connection.address().to_owned();
-            match call.reply().await {
-                Ok(body) => return Ok((body, address)),
+            match call.reply_or_leave().await {
+                Ok((_, true)) if tried < self.addresses() => tried += 1,
+                Ok((body, _)) => return Ok((body, address)),
                 // The connection broke while it was idle, and that was seen too late.
                 Err(ClientError::Lost { sent: false, .. }) if again => again = false,
                 Err(error) => return Err(error),
@@ -226,7 +304,9 @@ impl RpcClient {
         let mut slot = self.shared.slot.lock().await;
         // Another holder of the connection may be about to start a call on it.
         let expired = |c: &Arc<Connection>| Arc::strong_count(c) == 1 && c.is_expired();
-        let usable = |c: &&Arc<Connection>| !c.is_broken() && !expired(c) && self.shared.addresses.has(c.address());
+        let usable = |c: &&Arc<Connection>| {
+            !c.is_broken() && !expired(c) && self.shared.addresses.has(c.address()) && !self.shared.health.has_given_up(c)
+        };
         if let Some(connection) = slot.connection.as_ref().filter(usable) {
             return Ok(Arc::clone(connection));
         }
@@ -255,25 +335,42 @@ impl RpcClient {
 
     /// Tries the addresses in turn, from the preferred one on, or from the one behind it. Each may use its share of the time that is left.
     async fn connect(&self, slot: &mut Slot) -> Result<Connection, ClientError> {
-        let Shared { addresses, dial, credentials, connect_timeout, max_reply_bytes, .. } = &*self.shared;
+        let Shared { addresses, dial, credentials, connect_timeout, max_reply_bytes, health, .. } = &*self.shared;
         let deadline = Instant::now() + *connect_timeout;
-        let (mut reasons, mut refused) = (Vec::new(), None);
+        let (mut reasons, mut refused, mut fallback) = (Vec::new(), None, None);
         let mut list = addresses.to_try(deadline).await;
         if let Some(first) = list.iter().position(|address| Some(address) == slot.preferred.as_ref()) {
             let begin = (first + usize::from(slot.left)) % list.len();
             list.rotate_left(begin);
         }
+        health.rank(&mut list);
+        slot.settled_until = None;
         slot.dialers.retain(|address, _| list.contains(address));
         for (tried, address) in list.iter().enumerate() {
             let left = u32::try_from(list.len() - tried).unwrap_or(u32::MAX);
-            let share = deadline.saturating_duration_since(Instant::now()) / left;
+            // With a fallback, time is left over for the caller to use it.
+            let share = deadline.saturating_duration_since(Instant::now()) / left.saturating_add(fallback.is_some().into());
             let dialer = slot.dialers.entry(address.clone()).or_insert_with(|| credentials.dialer(address, dial));
             match Connection::open(address, dialer, credentials.token(), share, *max_reply_bytes).await {
-                Ok(connection) => return Ok(connection),
+                Ok(connection) if !self.shared.can_fail_over() || (left == 1 && fallback.is_none()) => return Ok(connection),
+                // The operating system accepts connections for a frozen broker too.
+                Ok(connection) => match timeout(share, health::ping(&connection)).await {
+                    Ok(true) => return Ok(connection),
+                    answered => {
+                        health.avoid(address);
+                        if fallback.is_none() || answered.is_ok() {
+                            fallback = Some(connection);
+                        }
+                    }
+                },
                 Err(ClientError::Connect { reason, .. }) => reasons.push(reason),
                 // Another broker may already know a new token.
                 Err(error) => refused = Some(error),
             }
+        }
+        if let Some(connection) = fallback {
+            slot.settled_until = Some(Instant::now() + SETTLE_FOR);
+            return Ok(connection);
         }
         reasons.dedup();
         let reason = if reasons.is_empty() { "there is no address".to_owned() } else { reasons.join("; ") };

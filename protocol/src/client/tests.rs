@@ -61,7 +61,7 @@ fn renew(id: i64) -> RenewArgs {
 }
 
 fn refusal(text: &str) -> Vec<u8> {
-    Renew::encode_result(Protocol::Binary, &Err(HQueueError::new(2, text.to_owned())))
+    Renew::encode_result(Protocol::Binary, &Err(HQueueError::new(2, text.to_owned(), None)))
 }
 
 #[tokio::test]

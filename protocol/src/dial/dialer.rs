@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::options::DialOptions;
 use super::targets::Targets;
 use crate::address::{host_of, split_tls};
-use crate::tls::{Stream, TlsConnector};
+use crate::tls::{OfferHistory, Stream, TlsConnector};
 
 /// If an address does not respond within this time, the next one is tried in parallel.
 const STAGGER: Duration = Duration::from_millis(250);
@@ -31,6 +31,7 @@ struct Shared {
     /// Set if the name is an IP address, which needs no resolver.
     literal: Option<SocketAddr>,
     options: DialOptions,
+    offers: OfferHistory,
     state: Mutex<State>,
 }
 
@@ -70,7 +71,8 @@ impl Dialer {
             lookup_failed: false,
             lookup: JoinSet::new(),
         };
-        Self { shared: Arc::new(Shared { literal: split_tls(&name).1.parse().ok(), name, options, state: Mutex::new(state) }) }
+        let literal = split_tls(&name).1.parse().ok();
+        Self { shared: Arc::new(Shared { literal, name, options, offers: OfferHistory::default(), state: Mutex::new(state) }) }
     }
 
     /// `[tls://]host:port`, as given.
@@ -95,7 +97,7 @@ impl Dialer {
     pub async fn connect_stream(&self, timeout: Duration) -> io::Result<(Stream, Lease)> {
         let deadline = Instant::now() + timeout;
         let (socket, lease) = self.connect_tcp(timeout).await?;
-        let stream = self.secure(socket, deadline).await.inspect_err(|_| lease.report_failure())?;
+        let stream = self.secure(socket, lease.address, deadline).await.inspect_err(|_| lease.report_failure())?;
         Ok((stream, lease))
     }
 
@@ -107,13 +109,14 @@ impl Dialer {
         self.connect_tcp(timeout).await
     }
 
-    async fn secure(&self, socket: TcpStream, deadline: Instant) -> io::Result<Stream> {
+    async fn secure(&self, socket: TcpStream, address: SocketAddr, deadline: Instant) -> io::Result<Stream> {
         if !self.is_tls() {
             return Ok(socket.into());
         }
         let connector = self.shared.options.tls.clone().map_or_else(TlsConnector::system, Ok).map_err(io::Error::other)?;
         let silent = "TLS handshake failed: no answer (timeout); the peer may be busy or expect plaintext";
-        let connected = timeout_at(deadline, connector.connect(self.name(), socket)).await;
+        let handshake = connector.connect_adaptive(self.name(), socket, &self.shared.offers, self.open_if_allowed(address));
+        let connected = timeout_at(deadline, Box::pin(handshake)).await;
         connected.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, silent))?
     }
 
@@ -253,7 +256,7 @@ impl Lease {
     pub(crate) async fn redial(self, timeout: Duration) -> io::Result<(Stream, Self)> {
         let deadline = Instant::now() + timeout;
         let socket = timeout_at(deadline, self.dialer.open_if_allowed(self.address)).await.map_err(|_| timed_out(timeout))??;
-        let stream = self.dialer.secure(socket, deadline).await?;
+        let stream = self.dialer.secure(socket, self.address, deadline).await?;
         Ok((stream, self))
     }
 

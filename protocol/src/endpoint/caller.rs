@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::connection::{Broken, Connection, IdleEnd};
-use super::error::CallError;
+use super::error::{CallError, Mismatch};
 use super::memory::{DIALECTS, EndpointMemory};
 use super::options::EndpointOptions;
 use super::payload::Payload;
@@ -23,6 +23,7 @@ use crate::wire::{Dialect, Protocol, Transport, WireError};
 const IDLE_CLOSE: Duration = Duration::from_millis(500);
 /// A reset may be due to the size of calls that have at least so many bytes.
 const LARGE_CALL: usize = 64 << 10;
+const REQUIRES_TLS: &str = "the peer requires TLS, not plaintext: use tls://host:port";
 
 /// Calls one endpoint over one connection, one call at a time. Between calls nothing runs: no task, no timer.
 #[derive(Debug)]
@@ -33,19 +34,26 @@ pub struct EndpointCaller {
     sequence: i32,
     connections: u64,
     last_call_was_empty: bool,
+    mismatch: Option<Mismatch>,
 }
 
 impl EndpointCaller {
     /// Connects with the first call. The memory is shared by all callers of one endpoint.
     #[must_use]
     pub fn new(options: EndpointOptions, memory: Arc<EndpointMemory>) -> Self {
-        Self { options, memory, idle: None, sequence: 0, connections: 0, last_call_was_empty: false }
+        Self { options, memory, idle: None, sequence: 0, connections: 0, last_call_was_empty: false, mismatch: None }
     }
 
     /// How many connections were made so far.
     #[must_use]
     pub const fn connections(&self) -> u64 {
         self.connections
+    }
+
+    /// The cause of the last call's error, if it was one of these.
+    #[must_use]
+    pub const fn mismatch(&self) -> Option<Mismatch> {
+        self.mismatch
     }
 
     /// Whether the next call can reuse a connection. Closes one that has ended or expired.
@@ -85,7 +93,7 @@ impl EndpointCaller {
     }
 
     async fn call(&mut self, batch: Payload<'_>) -> Result<i32, CallError> {
-        self.last_call_was_empty = batch.is_empty();
+        (self.last_call_was_empty, self.mismatch) = (batch.is_empty(), None);
         let expired = self.idle.take_if(|connection| connection.lease.is_expired()).map(|connection| connection.dialect);
         if let Some(dialect) = expired.filter(|_| !batch.is_empty()) {
             self.reconnect(dialect).await?;
@@ -145,6 +153,7 @@ impl EndpointCaller {
             }
             Ok(Err(Broken::Ended { error, .. })) => ended(error.as_ref()),
             Ok(Err(Broken::BadReply(reason) | Broken::Rejected(reason))) => reason,
+            Ok(Err(Broken::RequiresTls)) => REQUIRES_TLS.to_owned(),
             Err(_) => format!("no answer within {within:?} (timeout)"),
         };
         connection.lease.report_failure();
@@ -213,6 +222,10 @@ impl EndpointCaller {
                     connection.lease.report_failure();
                     return Err(CallError::Connect { address: self.options.address.clone(), reason });
                 }
+                Ok(Err(Broken::RequiresTls)) => {
+                    connection.lease.report_failure();
+                    return Err(self.requires_tls());
+                }
                 Err(_) => {
                     silent = true;
                     format!("no answer within {within:?}")
@@ -254,7 +267,7 @@ impl EndpointCaller {
         if called.is_ok() {
             self.memory.works(connection.dialect);
             self.idle = Some(connection);
-        } else if batch.is_empty() || matches!(called, Err(Broken::Rejected(_))) {
+        } else if batch.is_empty() || matches!(called, Err(Broken::Rejected(_) | Broken::RequiresTls)) {
             connection.lease.report_failure();
         }
         Ok(called)
@@ -273,20 +286,27 @@ impl EndpointCaller {
         self.sequence
     }
 
+    fn requires_tls(&mut self) -> CallError {
+        self.mismatch = Some(Mismatch::RequiresTls);
+        CallError::Connect { address: self.options.address.clone(), reason: REQUIRES_TLS.to_owned() }
+    }
+
     /// What the broker is told. A call that was not answered casts doubt on the dialect.
-    fn conclude(&self, dialect: Dialect, called: Result<Answer, Broken>) -> Result<i32, CallError> {
+    fn conclude(&mut self, dialect: Dialect, called: Result<Answer, Broken>) -> Result<i32, CallError> {
         if called.is_err() {
             self.memory.doubt(dialect);
         }
+        self.mismatch = matches!(called, Ok(Answer::UnknownMethod(_))).then_some(Mismatch::UnknownMethod);
         let address = || self.options.address.clone();
         match called {
             Ok(Answer::Value(value)) => Ok(value),
-            Ok(Answer::Exception(text)) => Err(CallError::Exception { address: address(), text }),
+            Ok(Answer::Exception(text) | Answer::UnknownMethod(text)) => Err(CallError::Exception { address: address(), text }),
             Err(Broken::Ended { error: Some(_), sent, size, replied: false }) if size >= LARGE_CALL => {
                 Err(CallError::Reset { address: address(), sent, size })
             }
             Err(Broken::Ended { error, .. }) => Err(CallError::Closed { address: address(), reason: ended(error.as_ref()) }),
             Err(Broken::Rejected(reason)) => Err(CallError::Connect { address: address(), reason }),
+            Err(Broken::RequiresTls) => Err(self.requires_tls()),
             Err(Broken::BadReply(reason)) => Err(CallError::BadReply { address: address(), reason }),
         }
     }

@@ -7,7 +7,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use futures_util::FutureExt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::Instant;
 
@@ -52,6 +51,8 @@ pub(super) enum Broken {
     BadReply(String),
     /// The peer's TLS layer rejected the connection, so its handler saw nothing.
     Rejected(String),
+    /// The same for a plaintext connection.
+    RequiresTls,
 }
 
 fn rejected(alert: &io::Error) -> Broken {
@@ -84,24 +85,16 @@ impl Connection {
         }
     }
 
-    /// A peer that rejects our certificate resets a large call, but its alert may have arrived first.
-    fn write_failed(&mut self, error: io::Error, sent: usize, size: usize) -> Broken {
-        match poll_fn(|cx| self.stream.poll_peek(cx)).now_or_never() {
-            Some(Err(alert)) if tls::is_rejection(&alert) => rejected(&alert),
-            _ => Broken::Ended { error: Some(error), sent, size, replied: false },
-        }
-    }
-
     /// Sends a call and waits for its reply. Not cancel-safe: afterwards the connection can only be closed.
     pub(super) async fn call(&mut self, mut call: Pieces, sequence: i32, written: Option<&AtomicBool>) -> Result<Answer, Broken> {
         let size = call.len();
         while !call.is_empty() {
             let written = poll_fn(|cx| call.poll_write(Pin::new(&mut self.stream), cx)).await;
             let sent = size - call.len();
-            written.map_err(|error| self.write_failed(error, sent, size))?;
+            written.map_err(|error| write_failed(error, sent, size))?;
         }
         drop(call);
-        self.stream.flush().await.map_err(|error| self.write_failed(error, size, size))?;
+        self.stream.flush().await.map_err(|error| write_failed(error, size, size))?;
         written.inspect(|written| written.store(true, Ordering::Release));
         let mut reader = ReplyReader::new(self.dialect, sequence);
         loop {
@@ -113,9 +106,7 @@ impl Connection {
                 Err(error) if tls::is_rejection(&error) => return Err(rejected(&error)),
                 Err(error) => return Err(ended(Some(error))),
                 Ok(0) => return Err(ended(None)),
-                Ok(_) if tls::is_alert(&self.received) => {
-                    return Err(Broken::Rejected("the peer requires TLS, not plaintext: use tls://host:port".to_owned()));
-                }
+                Ok(_) if tls::is_alert(&self.received) => return Err(Broken::RequiresTls),
                 Ok(_) => {}
             }
             if let Some((answer, end)) = reader.advance(&self.received).map_err(Broken::BadReply)? {
@@ -126,4 +117,8 @@ impl Connection {
             }
         }
     }
+}
+
+fn write_failed(error: io::Error, sent: usize, size: usize) -> Broken {
+    if tls::is_rejection(&error) { rejected(&error) } else { Broken::Ended { error: Some(error), sent, size, replied: false } }
 }

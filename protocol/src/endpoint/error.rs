@@ -36,6 +36,16 @@ pub enum CallError {
     BadReply { address: String, reason: String },
 }
 
+/// Why an endpoint cannot be called as it is configured.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Mismatch {
+    /// It answered a plaintext call with a TLS alert.
+    RequiresTls,
+    /// It is a Thrift server without `consumeMessages`.
+    UnknownMethod,
+}
+
 impl CallError {
     /// Did the endpoint answer at all? If not, nobody knows what it has consumed.
     #[must_use]

@@ -16,6 +16,6 @@ mod reply;
 
 pub use caller::EndpointCaller;
 pub use connection::IdleEnd;
-pub use error::CallError;
+pub use error::{CallError, Mismatch};
 pub use memory::EndpointMemory;
 pub use options::EndpointOptions;

@@ -11,6 +11,8 @@ use crate::wire::{
 pub(super) const MAX_REPLY_BYTES: usize = 64 << 10;
 /// So much of an exception's text is kept, in characters.
 const MAX_TEXT: usize = 400;
+/// The type of a `TApplicationException`.
+const UNKNOWN_METHOD: i32 = 1;
 
 /// What an endpoint answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +20,7 @@ pub(super) enum Answer {
     Value(i32),
     /// Anything but a value, in words.
     Exception(String),
+    UnknownMethod(String),
 }
 
 /// Waits for one reply to be whole.
@@ -70,6 +73,7 @@ impl ReplyReader {
                 Err(format!("wrong method name {:?}", String::from_utf8_lossy(header.method)))
             }
             MessageType::Reply => Ok(fields.into_result()),
+            MessageType::Exception if fields.kind == Some(UNKNOWN_METHOD) => Ok(Answer::UnknownMethod(fields.into_exception())),
             MessageType::Exception => Ok(Answer::Exception(fields.into_exception())),
             MessageType::Call | MessageType::Oneway => Err("received a call instead of a reply".to_owned()),
         }
@@ -123,7 +127,7 @@ impl Fields {
 
     fn into_exception(self) -> String {
         let kind = match self.kind {
-            Some(1) => "unknown method",
+            Some(UNKNOWN_METHOD) => "unknown method",
             Some(2) => "invalid message type",
             Some(3) => "wrong method name",
             Some(4) => "bad sequence id",

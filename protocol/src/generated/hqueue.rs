@@ -115,6 +115,126 @@ impl From<&TErrorCode> for i32 {
   }
 }
 
+/// Values of HQueueError.reason: the cases of a code that a client handles differently. New reasons may be added: ignore unknown ones.
+#[derive(Copy, Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TErrorReason(pub i32);
+
+impl TErrorReason {
+  /// OFFLINE: a forwarded request reached a broker that does not own the partition. Nothing was done.
+  pub const NOT_OWNER: TErrorReason = TErrorReason(1);
+  /// OFFLINE or BUSY: this broker has no ZooKeeper session. Another broker may be able to help. With OFFLINE, nothing was done.
+  pub const NO_SESSION: TErrorReason = TErrorReason(2);
+  /// BUSY: an earlier request for the partition is not stored, so this one was not stored either. Send both again, in order.
+  pub const EARLIER_FAILED: TErrorReason = TErrorReason(3);
+  /// WRONG_STATE: the partition's owner is too old for producer ids, idempotency keys and delays. Nothing was stored.
+  pub const OWNER_TOO_OLD: TErrorReason = TErrorReason(4);
+  pub const ENUM_VALUES: &'static [Self] = &[
+    Self::NOT_OWNER,
+    Self::NO_SESSION,
+    Self::EARLIER_FAILED,
+    Self::OWNER_TOO_OLD,
+  ];
+}
+
+impl TSerializable for TErrorReason {
+  #[allow(clippy::trivially_copy_pass_by_ref)]
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    o_prot.write_i32(self.0)
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TErrorReason> {
+    let enum_value = i_prot.read_i32()?;
+    Ok(TErrorReason::from(enum_value))
+  }
+}
+
+impl From<i32> for TErrorReason {
+  fn from(i: i32) -> Self {
+    match i {
+      1 => TErrorReason::NOT_OWNER,
+      2 => TErrorReason::NO_SESSION,
+      3 => TErrorReason::EARLIER_FAILED,
+      4 => TErrorReason::OWNER_TOO_OLD,
+      _ => TErrorReason(i)
+    }
+  }
+}
+
+impl From<&i32> for TErrorReason {
+  fn from(i: &i32) -> Self {
+    TErrorReason::from(*i)
+  }
+}
+
+impl From<TErrorReason> for i32 {
+  fn from(e: TErrorReason) -> i32 {
+    e.0
+  }
+}
+
+impl From<&TErrorReason> for i32 {
+  fn from(e: &TErrorReason) -> i32 {
+    e.0
+  }
+}
+
+/// Values of TPushResult.failure.
+#[derive(Copy, Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TPushFailure(pub i32);
+
+impl TPushFailure {
+  /// The message is retried after a backoff, and this counts as an attempt.
+  pub const FAILED: TPushFailure = TPushFailure(1);
+  /// The message is retried without counting an attempt.
+  pub const BUSY: TPushFailure = TPushFailure(2);
+  /// The message can never be consumed, and is treated as out of attempts.
+  pub const REJECTED: TPushFailure = TPushFailure(3);
+  pub const ENUM_VALUES: &'static [Self] = &[
+    Self::FAILED,
+    Self::BUSY,
+    Self::REJECTED,
+  ];
+}
+
+impl TSerializable for TPushFailure {
+  #[allow(clippy::trivially_copy_pass_by_ref)]
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    o_prot.write_i32(self.0)
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TPushFailure> {
+    let enum_value = i_prot.read_i32()?;
+    Ok(TPushFailure::from(enum_value))
+  }
+}
+
+impl From<i32> for TPushFailure {
+  fn from(i: i32) -> Self {
+    match i {
+      1 => TPushFailure::FAILED,
+      2 => TPushFailure::BUSY,
+      3 => TPushFailure::REJECTED,
+      _ => TPushFailure(i)
+    }
+  }
+}
+
+impl From<&i32> for TPushFailure {
+  fn from(i: &i32) -> Self {
+    TPushFailure::from(*i)
+  }
+}
+
+impl From<TPushFailure> for i32 {
+  fn from(e: TPushFailure) -> i32 {
+    e.0
+  }
+}
+
+impl From<&TPushFailure> for i32 {
+  fn from(e: &TPushFailure) -> i32 {
+    e.0
+  }
+}
+
 pub type Text = Vec<u8>;
 
 pub type ScannerID = i32;
@@ -455,15 +575,18 @@ impl Default for TMessageScan {
 pub struct HQueueError {
   /// A TErrorCode.
   pub code: Option<i32>,
-  /// A human-readable description.
+  /// A human-readable description. Its wording may change.
   pub message: Option<String>,
+  /// A TErrorReason, if one applies.
+  pub reason: Option<i32>,
 }
 
 impl HQueueError {
-  pub fn new<F1, F2>(code: F1, message: F2) -> HQueueError where F1: Into<Option<i32>>, F2: Into<Option<String>> {
+  pub fn new<F1, F2, F3>(code: F1, message: F2, reason: F3) -> HQueueError where F1: Into<Option<i32>>, F2: Into<Option<String>>, F3: Into<Option<i32>> {
     HQueueError {
       code: code.into(),
       message: message.into(),
+      reason: reason.into(),
     }
   }
 }
@@ -473,6 +596,7 @@ impl TSerializable for HQueueError {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<i32> = Some(0);
     let mut f_2: Option<String> = Some("".to_owned());
+    let mut f_3: Option<i32> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -488,6 +612,10 @@ impl TSerializable for HQueueError {
           let val = i_prot.read_string()?;
           f_2 = Some(val);
         },
+        3 => {
+          let val = i_prot.read_i32()?;
+          f_3 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -498,6 +626,7 @@ impl TSerializable for HQueueError {
     let ret = HQueueError {
       code: f_1,
       message: f_2,
+      reason: f_3,
     };
     Ok(ret)
   }
@@ -514,6 +643,11 @@ impl TSerializable for HQueueError {
       o_prot.write_string(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.reason {
+      o_prot.write_field_begin(&TFieldIdentifier::new("reason", TType::I32, 3))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -524,6 +658,7 @@ impl Default for HQueueError {
     HQueueError{
       code: Some(0),
       message: Some("".to_owned()),
+      reason: Some(0),
     }
   }
 }
@@ -1010,6 +1145,101 @@ impl Default for TPublishResult {
 }
 
 //
+// TPublishOutcome
+//
+
+/// The outcome of one request of publishMany. Exactly one of result and error is set.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TPublishOutcome {
+  pub result: Option<TPublishResult>,
+  pub error: Option<HQueueError>,
+  /// With an error: the partition that the request was for, if one had been chosen.
+  pub partition_i_d: Option<i16>,
+}
+
+impl TPublishOutcome {
+  pub fn new<F1, F2, F3>(result: F1, error: F2, partition_i_d: F3) -> TPublishOutcome where F1: Into<Option<TPublishResult>>, F2: Into<Option<HQueueError>>, F3: Into<Option<i16>> {
+    TPublishOutcome {
+      result: result.into(),
+      error: error.into(),
+      partition_i_d: partition_i_d.into(),
+    }
+  }
+}
+
+impl TSerializable for TPublishOutcome {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TPublishOutcome> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<TPublishResult> = None;
+    let mut f_2: Option<HQueueError> = None;
+    let mut f_3: Option<i16> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = TPublishResult::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i16()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TPublishOutcome {
+      result: f_1,
+      error: f_2,
+      partition_i_d: f_3,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TPublishOutcome");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 2))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.partition_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("partitionID", TType::I16, 3))?;
+      o_prot.write_i16(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TPublishOutcome {
+  fn default() -> Self {
+    TPublishOutcome{
+      result: None,
+      error: None,
+      partition_i_d: Some(0),
+    }
+  }
+}
+
+//
 // TDelayedPut
 //
 
@@ -1170,12 +1400,14 @@ pub struct TRegistration {
   pub transport: Option<String>,
   /// auto, binary or compact. Absent: auto.
   pub protocol: Option<String>,
-  /// Connections to this endpoint: auto, or 1 to 256. Absent: the subscription's setting.
+  /// The most calls or pushes in flight from each broker: auto, or 1 to 256. Absent: the subscription's setting.
   pub connections: Option<String>,
+  /// The endpoint also serves HQueueStreamService, framed and binary. Brokers that support streams then use one.
+  pub accepts_stream: Option<bool>,
 }
 
 impl TRegistration {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9, accepts_stream: F10) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<bool>> {
     TRegistration {
       subscriber: subscriber.into(),
       address: address.into(),
@@ -1186,6 +1418,7 @@ impl TRegistration {
       transport: transport.into(),
       protocol: protocol.into(),
       connections: connections.into(),
+      accepts_stream: accepts_stream.into(),
     }
   }
 }
@@ -1202,6 +1435,7 @@ impl TSerializable for TRegistration {
     let mut f_7: Option<String> = None;
     let mut f_8: Option<String> = None;
     let mut f_9: Option<String> = None;
+    let mut f_10: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -1264,6 +1498,10 @@ impl TSerializable for TRegistration {
           let val = i_prot.read_string()?;
           f_9 = Some(val);
         },
+        10 => {
+          let val = i_prot.read_bool()?;
+          f_10 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -1281,6 +1519,7 @@ impl TSerializable for TRegistration {
       transport: f_7,
       protocol: f_8,
       connections: f_9,
+      accepts_stream: f_10,
     };
     Ok(ret)
   }
@@ -1345,6 +1584,11 @@ impl TSerializable for TRegistration {
       o_prot.write_string(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.accepts_stream {
+      o_prot.write_field_begin(&TFieldIdentifier::new("acceptsStream", TType::Bool, 10))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -1362,6 +1606,7 @@ impl Default for TRegistration {
       transport: Some("".to_owned()),
       protocol: Some("".to_owned()),
       connections: Some("".to_owned()),
+      accepts_stream: Some(false),
     }
   }
 }
@@ -1448,6 +1693,607 @@ impl Default for TRegistered {
 }
 
 //
+// TAttached
+//
+
+/// The start of an attached consumer's stream.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TAttached {
+  /// host:port of this broker, as it appears in `owners`.
+  pub address: Option<String>,
+  /// The addresses of the brokers that own the consumer's partitions. The consumer attaches to each of them.
+  pub owners: Option<Vec<String>>,
+  /// Each side sends a frame at least this often. The consumer gives up after 5 intervals of silence, the broker after 10.
+  pub heartbeat_ms: Option<i32>,
+}
+
+impl TAttached {
+  pub fn new<F1, F2, F3>(address: F1, owners: F2, heartbeat_ms: F3) -> TAttached where F1: Into<Option<String>>, F2: Into<Option<Vec<String>>>, F3: Into<Option<i32>> {
+    TAttached {
+      address: address.into(),
+      owners: owners.into(),
+      heartbeat_ms: heartbeat_ms.into(),
+    }
+  }
+}
+
+impl TSerializable for TAttached {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TAttached> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<String> = Some("".to_owned());
+    let mut f_2: Option<Vec<String>> = Some(Vec::new());
+    let mut f_3: Option<i32> = Some(0);
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_string()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_10 = i_prot.read_string()?;
+            val.push(list_elem_10);
+          }
+          i_prot.read_list_end()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i32()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TAttached {
+      address: f_1,
+      owners: f_2,
+      heartbeat_ms: f_3,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TAttached");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.address {
+      o_prot.write_field_begin(&TFieldIdentifier::new("address", TType::String, 1))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.owners {
+      o_prot.write_field_begin(&TFieldIdentifier::new("owners", TType::List, 2))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.heartbeat_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("heartbeatMs", TType::I32, 3))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TAttached {
+  fn default() -> Self {
+    TAttached{
+      address: Some("".to_owned()),
+      owners: Some(Vec::new()),
+      heartbeat_ms: Some(0),
+    }
+  }
+}
+
+//
+// TPush
+//
+
+/// Messages of one partition, in order, pushed on a stream.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TPush {
+  /// Unique within the stream.
+  pub push_i_d: Option<i64>,
+  pub queue_name: Option<Text>,
+  pub partition_i_d: Option<i16>,
+  /// Which attempt this is, from 1. A message that has failed before is pushed alone.
+  pub attempt: Option<i32>,
+  /// The subscription's ordering: partition, key or none. Treat any other value as partition.
+  pub ordering: Option<String>,
+  /// Empty: a health check. Answer it at once, with consumed = 0.
+  pub messages: Option<Vec<TMessage>>,
+}
+
+impl TPush {
+  pub fn new<F1, F2, F3, F4, F5, F6>(push_i_d: F1, queue_name: F2, partition_i_d: F3, attempt: F4, ordering: F5, messages: F6) -> TPush where F1: Into<Option<i64>>, F2: Into<Option<Text>>, F3: Into<Option<i16>>, F4: Into<Option<i32>>, F5: Into<Option<String>>, F6: Into<Option<Vec<TMessage>>> {
+    TPush {
+      push_i_d: push_i_d.into(),
+      queue_name: queue_name.into(),
+      partition_i_d: partition_i_d.into(),
+      attempt: attempt.into(),
+      ordering: ordering.into(),
+      messages: messages.into(),
+    }
+  }
+}
+
+impl TSerializable for TPush {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TPush> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<i64> = Some(0);
+    let mut f_2: Option<Text> = Some(Vec::new());
+    let mut f_3: Option<i16> = Some(0);
+    let mut f_4: Option<i32> = Some(0);
+    let mut f_5: Option<String> = Some("".to_owned());
+    let mut f_6: Option<Vec<TMessage>> = Some(Vec::new());
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_i64()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i16()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_i32()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_string()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_11 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_11);
+          }
+          i_prot.read_list_end()?;
+          f_6 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TPush {
+      push_i_d: f_1,
+      queue_name: f_2,
+      partition_i_d: f_3,
+      attempt: f_4,
+      ordering: f_5,
+      messages: f_6,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TPush");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.push_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("pushID", TType::I64, 1))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.queue_name {
+      o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 2))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.partition_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("partitionID", TType::I16, 3))?;
+      o_prot.write_i16(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.attempt {
+      o_prot.write_field_begin(&TFieldIdentifier::new("attempt", TType::I32, 4))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.ordering {
+      o_prot.write_field_begin(&TFieldIdentifier::new("ordering", TType::String, 5))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.messages {
+      o_prot.write_field_begin(&TFieldIdentifier::new("messages", TType::List, 6))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TPush {
+  fn default() -> Self {
+    TPush{
+      push_i_d: Some(0),
+      queue_name: Some(Vec::new()),
+      partition_i_d: Some(0),
+      attempt: Some(0),
+      ordering: Some("".to_owned()),
+      messages: Some(Vec::new()),
+    }
+  }
+}
+
+//
+// TPushResult
+//
+
+/// The answer to a push.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TPushResult {
+  pub push_i_d: Option<i64>,
+  /// How many messages were consumed, counted from the first. 0 means none.
+  pub consumed: Option<i32>,
+  /// A TPushFailure: what happened to the first message that was not consumed. Absent or unknown: FAILED, unless all were consumed.
+  pub failure: Option<i32>,
+  /// Why, for the status and the dead letter. The broker keeps the first 1,024 bytes, as one line.
+  pub reason: Option<String>,
+}
+
+impl TPushResult {
+  pub fn new<F1, F2, F3, F4>(push_i_d: F1, consumed: F2, failure: F3, reason: F4) -> TPushResult where F1: Into<Option<i64>>, F2: Into<Option<i32>>, F3: Into<Option<i32>>, F4: Into<Option<String>> {
+    TPushResult {
+      push_i_d: push_i_d.into(),
+      consumed: consumed.into(),
+      failure: failure.into(),
+      reason: reason.into(),
+    }
+  }
+}
+
+impl TSerializable for TPushResult {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TPushResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<i64> = Some(0);
+    let mut f_2: Option<i32> = Some(0);
+    let mut f_3: Option<i32> = None;
+    let mut f_4: Option<String> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_i64()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i32()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i32()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_string()?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TPushResult {
+      push_i_d: f_1,
+      consumed: f_2,
+      failure: f_3,
+      reason: f_4,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TPushResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.push_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("pushID", TType::I64, 1))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.consumed {
+      o_prot.write_field_begin(&TFieldIdentifier::new("consumed", TType::I32, 2))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.failure {
+      o_prot.write_field_begin(&TFieldIdentifier::new("failure", TType::I32, 3))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.reason {
+      o_prot.write_field_begin(&TFieldIdentifier::new("reason", TType::String, 4))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TPushResult {
+  fn default() -> Self {
+    TPushResult{
+      push_i_d: Some(0),
+      consumed: Some(0),
+      failure: Some(0),
+      reason: Some("".to_owned()),
+    }
+  }
+}
+
+//
+// TBrokerFrame
+//
+
+/// What a broker sends on a stream. A frame without fields is a heartbeat.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TBrokerFrame {
+  pub pushes: Option<Vec<TPush>>,
+  /// The pushIDs of earlier pushes that have timed out. Their results are ignored, and their messages are pushed again.
+  pub cancelled: Option<Vec<i64>>,
+  /// Replaces TAttached.owners.
+  pub owners: Option<Vec<String>>,
+  /// Why the broker closes the stream after this frame.
+  pub error: Option<HQueueError>,
+}
+
+impl TBrokerFrame {
+  pub fn new<F1, F2, F3, F4>(pushes: F1, cancelled: F2, owners: F3, error: F4) -> TBrokerFrame where F1: Into<Option<Vec<TPush>>>, F2: Into<Option<Vec<i64>>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<HQueueError>> {
+    TBrokerFrame {
+      pushes: pushes.into(),
+      cancelled: cancelled.into(),
+      owners: owners.into(),
+      error: error.into(),
+    }
+  }
+}
+
+impl TSerializable for TBrokerFrame {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TBrokerFrame> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Vec<TPush>> = None;
+    let mut f_2: Option<Vec<i64>> = None;
+    let mut f_3: Option<Vec<String>> = None;
+    let mut f_4: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TPush> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_12 = TPush::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_12);
+          }
+          i_prot.read_list_end()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<i64> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_13 = i_prot.read_i64()?;
+            val.push(list_elem_13);
+          }
+          i_prot.read_list_end()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_14 = i_prot.read_string()?;
+            val.push(list_elem_14);
+          }
+          i_prot.read_list_end()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TBrokerFrame {
+      pushes: f_1,
+      cancelled: f_2,
+      owners: f_3,
+      error: f_4,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TBrokerFrame");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.pushes {
+      o_prot.write_field_begin(&TFieldIdentifier::new("pushes", TType::List, 1))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.cancelled {
+      o_prot.write_field_begin(&TFieldIdentifier::new("cancelled", TType::List, 2))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::I64, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_i64(*e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.owners {
+      o_prot.write_field_begin(&TFieldIdentifier::new("owners", TType::List, 3))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 4))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TBrokerFrame {
+  fn default() -> Self {
+    TBrokerFrame{
+      pushes: Some(Vec::new()),
+      cancelled: Some(Vec::new()),
+      owners: Some(Vec::new()),
+      error: None,
+    }
+  }
+}
+
+//
+// TConsumerFrame
+//
+
+/// What a consumer sends on a stream. A frame without fields is a heartbeat.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TConsumerFrame {
+  /// In any order.
+  pub results: Option<Vec<TPushResult>>,
+  /// An attached consumer is leaving. The broker stops pushing, waits for the results, stores the checkpoints and closes the stream.
+  pub detach: Option<bool>,
+}
+
+impl TConsumerFrame {
+  pub fn new<F1, F2>(results: F1, detach: F2) -> TConsumerFrame where F1: Into<Option<Vec<TPushResult>>>, F2: Into<Option<bool>> {
+    TConsumerFrame {
+      results: results.into(),
+      detach: detach.into(),
+    }
+  }
+}
+
+impl TSerializable for TConsumerFrame {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TConsumerFrame> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Vec<TPushResult>> = None;
+    let mut f_2: Option<bool> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TPushResult> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_15 = TPushResult::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_15);
+          }
+          i_prot.read_list_end()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bool()?;
+          f_2 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TConsumerFrame {
+      results: f_1,
+      detach: f_2,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TConsumerFrame");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.results {
+      o_prot.write_field_begin(&TFieldIdentifier::new("results", TType::List, 1))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.detach {
+      o_prot.write_field_begin(&TFieldIdentifier::new("detach", TType::Bool, 2))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TConsumerFrame {
+  fn default() -> Self {
+    TConsumerFrame{
+      results: Some(Vec::new()),
+      detach: Some(false),
+    }
+  }
+}
+
+//
 // TFetch
 //
 
@@ -1465,16 +2311,20 @@ pub struct TFetch {
   pub wait_ms: Option<i64>,
   /// Only messages of these topics; absent or empty: those of the subscriber, or all.
   pub topics: Option<Vec<Vec<u8>>>,
+  /// Continues an earlier fetch: its committedID, with its nextID as the position. If a seek has moved the subscriber back since, the
+  /// position is ignored and this fetch starts at the checkpoint.
+  pub committed_i_d: Option<TMessageID>,
 }
 
 impl TFetch {
-  pub fn new<F1, F2, F3, F4, F5>(position: F1, subscriber: F2, max_messages: F3, wait_ms: F4, topics: F5) -> TFetch where F1: Into<Option<String>>, F2: Into<Option<Text>>, F3: Into<Option<i32>>, F4: Into<Option<i64>>, F5: Into<Option<Vec<Vec<u8>>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6>(position: F1, subscriber: F2, max_messages: F3, wait_ms: F4, topics: F5, committed_i_d: F6) -> TFetch where F1: Into<Option<String>>, F2: Into<Option<Text>>, F3: Into<Option<i32>>, F4: Into<Option<i64>>, F5: Into<Option<Vec<Vec<u8>>>>, F6: Into<Option<TMessageID>> {
     TFetch {
       position: position.into(),
       subscriber: subscriber.into(),
       max_messages: max_messages.into(),
       wait_ms: wait_ms.into(),
       topics: topics.into(),
+      committed_i_d: committed_i_d.into(),
     }
   }
 }
@@ -1487,6 +2337,7 @@ impl TSerializable for TFetch {
     let mut f_3: Option<i32> = Some(0);
     let mut f_4: Option<i64> = Some(0);
     let mut f_5: Option<Vec<Vec<u8>>> = None;
+    let mut f_6: Option<TMessageID> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -1514,11 +2365,15 @@ impl TSerializable for TFetch {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_10 = i_prot.read_bytes()?;
-            val.push(list_elem_10);
+            let list_elem_16 = i_prot.read_bytes()?;
+            val.push(list_elem_16);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
+        },
+        6 => {
+          let val = TMessageID::read_from_in_protocol(i_prot)?;
+          f_6 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -1533,6 +2388,7 @@ impl TSerializable for TFetch {
       max_messages: f_3,
       wait_ms: f_4,
       topics: f_5,
+      committed_i_d: f_6,
     };
     Ok(ret)
   }
@@ -1568,6 +2424,11 @@ impl TSerializable for TFetch {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.committed_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("committedID", TType::Struct, 6))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -1581,6 +2442,7 @@ impl Default for TFetch {
       max_messages: Some(0),
       wait_ms: Some(0),
       topics: Some(Vec::new()),
+      committed_i_d: None,
     }
   }
 }
@@ -1595,13 +2457,19 @@ pub struct TFetched {
   pub messages: Option<Vec<TMessage>>,
   /// Where the next fetch starts. Commit it after processing these messages.
   pub next_i_d: Option<TMessageID>,
+  /// The subscriber's committed position, for commitFetched. Absent if the request had a position and no committedID.
+  pub committed_i_d: Option<TMessageID>,
+  /// The number of messages, of any topic, that were skipped because they are damaged on the broker's disk. Absent: none.
+  pub damaged: Option<i64>,
 }
 
 impl TFetched {
-  pub fn new<F1, F2>(messages: F1, next_i_d: F2) -> TFetched where F1: Into<Option<Vec<TMessage>>>, F2: Into<Option<TMessageID>> {
+  pub fn new<F1, F2, F3, F4>(messages: F1, next_i_d: F2, committed_i_d: F3, damaged: F4) -> TFetched where F1: Into<Option<Vec<TMessage>>>, F2: Into<Option<TMessageID>>, F3: Into<Option<TMessageID>>, F4: Into<Option<i64>> {
     TFetched {
       messages: messages.into(),
       next_i_d: next_i_d.into(),
+      committed_i_d: committed_i_d.into(),
+      damaged: damaged.into(),
     }
   }
 }
@@ -1611,6 +2479,8 @@ impl TSerializable for TFetched {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Vec<TMessage>> = Some(Vec::new());
     let mut f_2: Option<TMessageID> = None;
+    let mut f_3: Option<TMessageID> = None;
+    let mut f_4: Option<i64> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -1622,8 +2492,8 @@ impl TSerializable for TFetched {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_11 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_11);
+            let list_elem_17 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_17);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -1631,6 +2501,14 @@ impl TSerializable for TFetched {
         2 => {
           let val = TMessageID::read_from_in_protocol(i_prot)?;
           f_2 = Some(val);
+        },
+        3 => {
+          let val = TMessageID::read_from_in_protocol(i_prot)?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_i64()?;
+          f_4 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -1642,6 +2520,8 @@ impl TSerializable for TFetched {
     let ret = TFetched {
       messages: f_1,
       next_i_d: f_2,
+      committed_i_d: f_3,
+      damaged: f_4,
     };
     Ok(ret)
   }
@@ -1662,6 +2542,16 @@ impl TSerializable for TFetched {
       fld_var.write_to_out_protocol(o_prot)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.committed_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("committedID", TType::Struct, 3))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.damaged {
+      o_prot.write_field_begin(&TFieldIdentifier::new("damaged", TType::I64, 4))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -1672,6 +2562,8 @@ impl Default for TFetched {
     TFetched{
       messages: Some(Vec::new()),
       next_i_d: None,
+      committed_i_d: None,
+      damaged: Some(0),
     }
   }
 }
@@ -1680,10 +2572,10 @@ impl Default for TFetched {
 // TScanReport
 //
 
-/// Messages that a scanner has skipped because they are no longer readable. Covers all topics and includes the broker's read-ahead.
+/// Messages that a scanner has skipped because they are no longer readable. Covers all topics.
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TScanReport {
-  /// Messages that have expired, or were dropped by the size limit.
+  /// Messages that have expired, or were dropped by the size limit. Includes the broker's read-ahead.
   pub expired: Option<i64>,
   /// Messages whose bytes on the broker's disk are damaged.
   pub damaged: Option<i64>,
@@ -1835,9 +2727,9 @@ impl TSerializable for TQueueSpec {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_12 = i_prot.read_string()?;
-            let map_val_13 = i_prot.read_string()?;
-            val.insert(map_key_12, map_val_13);
+            let map_key_18 = i_prot.read_string()?;
+            let map_val_19 = i_prot.read_string()?;
+            val.insert(map_key_18, map_val_19);
           }
           i_prot.read_map_end()?;
           f_4 = Some(val);
@@ -2043,9 +2935,9 @@ impl TSerializable for TQueueDescription {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_14 = i_prot.read_string()?;
-            let map_val_15 = i_prot.read_string()?;
-            val.insert(map_key_14, map_val_15);
+            let map_key_20 = i_prot.read_string()?;
+            let map_val_21 = i_prot.read_string()?;
+            val.insert(map_key_20, map_val_21);
           }
           i_prot.read_map_end()?;
           f_5 = Some(val);
@@ -2058,8 +2950,8 @@ impl TSerializable for TQueueDescription {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_16 = i_prot.read_string()?;
-            val.push(list_elem_16);
+            let list_elem_22 = i_prot.read_string()?;
+            val.push(list_elem_22);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -2080,9 +2972,9 @@ impl TSerializable for TQueueDescription {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_17 = i_prot.read_string()?;
-            let map_val_18 = i_prot.read_string()?;
-            val.insert(map_key_17, map_val_18);
+            let map_key_23 = i_prot.read_string()?;
+            let map_val_24 = i_prot.read_string()?;
+            val.insert(map_key_23, map_val_24);
           }
           i_prot.read_map_end()?;
           f_11 = Some(val);
@@ -2274,8 +3166,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_19 = i_prot.read_string()?;
-            val.push(list_elem_19);
+            let list_elem_25 = i_prot.read_string()?;
+            val.push(list_elem_25);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -2284,8 +3176,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_20 = i_prot.read_bytes()?;
-            val.push(list_elem_20);
+            let list_elem_26 = i_prot.read_bytes()?;
+            val.push(list_elem_26);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -2294,8 +3186,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_21 = i_prot.read_i16()?;
-            val.push(list_elem_21);
+            let list_elem_27 = i_prot.read_i16()?;
+            val.push(list_elem_27);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -2308,9 +3200,9 @@ impl TSerializable for TSubscriberSpec {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_22 = i_prot.read_string()?;
-            let map_val_23 = i_prot.read_string()?;
-            val.insert(map_key_22, map_val_23);
+            let map_key_28 = i_prot.read_string()?;
+            let map_val_29 = i_prot.read_string()?;
+            val.insert(map_key_28, map_val_29);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
@@ -2319,8 +3211,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_24 = i_prot.read_string()?;
-            val.push(list_elem_24);
+            let list_elem_30 = i_prot.read_string()?;
+            val.push(list_elem_30);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -2509,18 +3401,24 @@ impl Default for TDeadLetterID {
 pub struct TRedriven {
   /// Accepted by the subscriber, and removed from the dead letters.
   pub accepted: Option<i32>,
-  /// More dead letters remain: call again.
+  /// More dead letters remain, and none has failed: call again.
   pub more: Option<bool>,
-  /// Why the redrive stopped early. Dead letters that were not accepted are kept.
+  /// Why the redrive stopped early, or why the first dead letter failed. Those that were not accepted are kept.
   pub error: Option<String>,
+  /// Dead letters that failed again, or whose partition is offline.
+  pub failed: Option<i32>,
+  /// The call ran out of time: pass this to continueRedrive. It is an id in <queue>.dlq.
+  pub resume_i_d: Option<TMessageID>,
 }
 
 impl TRedriven {
-  pub fn new<F1, F2, F3>(accepted: F1, more: F2, error: F3) -> TRedriven where F1: Into<Option<i32>>, F2: Into<Option<bool>>, F3: Into<Option<String>> {
+  pub fn new<F1, F2, F3, F4, F5>(accepted: F1, more: F2, error: F3, failed: F4, resume_i_d: F5) -> TRedriven where F1: Into<Option<i32>>, F2: Into<Option<bool>>, F3: Into<Option<String>>, F4: Into<Option<i32>>, F5: Into<Option<TMessageID>> {
     TRedriven {
       accepted: accepted.into(),
       more: more.into(),
       error: error.into(),
+      failed: failed.into(),
+      resume_i_d: resume_i_d.into(),
     }
   }
 }
@@ -2531,6 +3429,8 @@ impl TSerializable for TRedriven {
     let mut f_1: Option<i32> = Some(0);
     let mut f_2: Option<bool> = Some(false);
     let mut f_3: Option<String> = None;
+    let mut f_4: Option<i32> = None;
+    let mut f_5: Option<TMessageID> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -2550,6 +3450,14 @@ impl TSerializable for TRedriven {
           let val = i_prot.read_string()?;
           f_3 = Some(val);
         },
+        4 => {
+          let val = i_prot.read_i32()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = TMessageID::read_from_in_protocol(i_prot)?;
+          f_5 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -2561,6 +3469,8 @@ impl TSerializable for TRedriven {
       accepted: f_1,
       more: f_2,
       error: f_3,
+      failed: f_4,
+      resume_i_d: f_5,
     };
     Ok(ret)
   }
@@ -2582,6 +3492,16 @@ impl TSerializable for TRedriven {
       o_prot.write_string(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.failed {
+      o_prot.write_field_begin(&TFieldIdentifier::new("failed", TType::I32, 4))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.resume_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("resumeID", TType::Struct, 5))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -2593,6 +3513,8 @@ impl Default for TRedriven {
       accepted: Some(0),
       more: Some(false),
       error: Some("".to_owned()),
+      failed: Some(0),
+      resume_i_d: None,
     }
   }
 }
@@ -2842,8 +3764,8 @@ impl TSerializable for TMessageStanding {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCallDetails> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_25 = TCallDetails::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_25);
+            let list_elem_31 = TCallDetails::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_31);
           }
           i_prot.read_list_end()?;
           f_13 = Some(val);
@@ -3049,8 +3971,8 @@ impl TSerializable for TExplanation {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageStanding> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_26 = TMessageStanding::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_26);
+            let list_elem_32 = TMessageStanding::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_32);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -3221,7 +4143,7 @@ impl Default for TCheckpoint {
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TSubscriptionStatus {
   pub name: Option<Text>,
-  /// active, waiting (no endpoint), retrying, failing (on every message), blocked (by a message), paused or broken.
+  /// active, waiting (a partition has no consumer), retrying, failing (on every message), blocked (by a message), paused or broken.
   pub state: Option<String>,
   pub endpoints: Option<Vec<String>>,
   pub topics: Option<Vec<Vec<u8>>>,
@@ -3329,8 +4251,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_27 = i_prot.read_string()?;
-            val.push(list_elem_27);
+            let list_elem_33 = i_prot.read_string()?;
+            val.push(list_elem_33);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -3339,8 +4261,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_28 = i_prot.read_bytes()?;
-            val.push(list_elem_28);
+            let list_elem_34 = i_prot.read_bytes()?;
+            val.push(list_elem_34);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -3393,8 +4315,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCheckpoint> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_29 = TCheckpoint::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_29);
+            let list_elem_35 = TCheckpoint::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_35);
           }
           i_prot.read_list_end()?;
           f_16 = Some(val);
@@ -3403,8 +4325,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_30 = i_prot.read_string()?;
-            val.push(list_elem_30);
+            let list_elem_36 = i_prot.read_string()?;
+            val.push(list_elem_36);
           }
           i_prot.read_list_end()?;
           f_17 = Some(val);
@@ -3413,8 +4335,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_31 = i_prot.read_bytes()?;
-            val.push(list_elem_31);
+            let list_elem_37 = i_prot.read_bytes()?;
+            val.push(list_elem_37);
           }
           i_prot.read_list_end()?;
           f_18 = Some(val);
@@ -3427,9 +4349,9 @@ impl TSerializable for TSubscriptionStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_32 = i_prot.read_string()?;
-            let map_val_33 = i_prot.read_string()?;
-            val.insert(map_key_32, map_val_33);
+            let map_key_38 = i_prot.read_string()?;
+            let map_val_39 = i_prot.read_string()?;
+            val.insert(map_key_38, map_val_39);
           }
           i_prot.read_map_end()?;
           f_20 = Some(val);
@@ -3442,8 +4364,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_34 = i_prot.read_string()?;
-            val.push(list_elem_34);
+            let list_elem_40 = i_prot.read_string()?;
+            val.push(list_elem_40);
           }
           i_prot.read_list_end()?;
           f_22 = Some(val);
@@ -3839,10 +4761,12 @@ pub struct TQueueStatus {
   pub delayed_bytes: Option<i64>,
   /// The number of stored dead letters, for each subscriber that has any.
   pub dead_letters: Option<BTreeMap<String, i64>>,
+  /// When each subscriber's oldest dead letter was stored, in milliseconds since 1970 UTC.
+  pub oldest_dead_letters: Option<BTreeMap<String, i64>>,
 }
 
 impl TQueueStatus {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8>(name: F1, state: F2, partitions: F3, subscriptions: F4, warnings: F5, delayed_messages: F6, delayed_bytes: F7, dead_letters: F8) -> TQueueStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<TPartitionStatus>>>, F4: Into<Option<Vec<TSubscriptionStatus>>>, F5: Into<Option<Vec<String>>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<BTreeMap<String, i64>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9>(name: F1, state: F2, partitions: F3, subscriptions: F4, warnings: F5, delayed_messages: F6, delayed_bytes: F7, dead_letters: F8, oldest_dead_letters: F9) -> TQueueStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<TPartitionStatus>>>, F4: Into<Option<Vec<TSubscriptionStatus>>>, F5: Into<Option<Vec<String>>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<BTreeMap<String, i64>>>, F9: Into<Option<BTreeMap<String, i64>>> {
     TQueueStatus {
       name: name.into(),
       state: state.into(),
@@ -3852,6 +4776,7 @@ impl TQueueStatus {
       delayed_messages: delayed_messages.into(),
       delayed_bytes: delayed_bytes.into(),
       dead_letters: dead_letters.into(),
+      oldest_dead_letters: oldest_dead_letters.into(),
     }
   }
 }
@@ -3867,6 +4792,7 @@ impl TSerializable for TQueueStatus {
     let mut f_6: Option<i64> = None;
     let mut f_7: Option<i64> = None;
     let mut f_8: Option<BTreeMap<String, i64>> = None;
+    let mut f_9: Option<BTreeMap<String, i64>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -3886,8 +4812,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPartitionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_35 = TPartitionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_35);
+            let list_elem_41 = TPartitionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_41);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -3896,8 +4822,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_36 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_36);
+            let list_elem_42 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_42);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -3906,8 +4832,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_37 = i_prot.read_string()?;
-            val.push(list_elem_37);
+            let list_elem_43 = i_prot.read_string()?;
+            val.push(list_elem_43);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -3924,12 +4850,23 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_38 = i_prot.read_string()?;
-            let map_val_39 = i_prot.read_i64()?;
-            val.insert(map_key_38, map_val_39);
+            let map_key_44 = i_prot.read_string()?;
+            let map_val_45 = i_prot.read_i64()?;
+            val.insert(map_key_44, map_val_45);
           }
           i_prot.read_map_end()?;
           f_8 = Some(val);
+        },
+        9 => {
+          let map_ident = i_prot.read_map_begin()?;
+          let mut val: BTreeMap<String, i64> = BTreeMap::new();
+          for _ in 0..map_ident.size {
+            let map_key_46 = i_prot.read_string()?;
+            let map_val_47 = i_prot.read_i64()?;
+            val.insert(map_key_46, map_val_47);
+          }
+          i_prot.read_map_end()?;
+          f_9 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -3947,6 +4884,7 @@ impl TSerializable for TQueueStatus {
       delayed_messages: f_6,
       delayed_bytes: f_7,
       dead_letters: f_8,
+      oldest_dead_letters: f_9,
     };
     Ok(ret)
   }
@@ -4010,6 +4948,16 @@ impl TSerializable for TQueueStatus {
       o_prot.write_map_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.oldest_dead_letters {
+      o_prot.write_field_begin(&TFieldIdentifier::new("oldestDeadLetters", TType::Map, 9))?;
+      o_prot.write_map_begin(&TMapIdentifier::new(TType::String, TType::I64, fld_var.len() as i32))?;
+      for (k, v) in fld_var {
+        o_prot.write_string(k)?;
+        o_prot.write_i64(*v)?;
+      }
+      o_prot.write_map_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -4026,6 +4974,7 @@ impl Default for TQueueStatus {
       delayed_messages: Some(0),
       delayed_bytes: Some(0),
       dead_letters: Some(BTreeMap::new()),
+      oldest_dead_letters: Some(BTreeMap::new()),
     }
   }
 }
@@ -4046,10 +4995,12 @@ pub struct TBrokerStatus {
   pub partitions: Option<i32>,
   /// Whether it is the broker that assigns partitions.
   pub balancer: Option<bool>,
+  /// The release that it runs, such as 0.1.1; absent while it is offline.
+  pub version: Option<String>,
 }
 
 impl TBrokerStatus {
-  pub fn new<F1, F2, F3, F4, F5, F6>(name: F1, address: F2, state: F3, session: F4, partitions: F5, balancer: F6) -> TBrokerStatus where F1: Into<Option<String>>, F2: Into<Option<String>>, F3: Into<Option<String>>, F4: Into<Option<String>>, F5: Into<Option<i32>>, F6: Into<Option<bool>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7>(name: F1, address: F2, state: F3, session: F4, partitions: F5, balancer: F6, version: F7) -> TBrokerStatus where F1: Into<Option<String>>, F2: Into<Option<String>>, F3: Into<Option<String>>, F4: Into<Option<String>>, F5: Into<Option<i32>>, F6: Into<Option<bool>>, F7: Into<Option<String>> {
     TBrokerStatus {
       name: name.into(),
       address: address.into(),
@@ -4057,6 +5008,7 @@ impl TBrokerStatus {
       session: session.into(),
       partitions: partitions.into(),
       balancer: balancer.into(),
+      version: version.into(),
     }
   }
 }
@@ -4070,6 +5022,7 @@ impl TSerializable for TBrokerStatus {
     let mut f_4: Option<String> = None;
     let mut f_5: Option<i32> = None;
     let mut f_6: Option<bool> = None;
+    let mut f_7: Option<String> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -4101,6 +5054,10 @@ impl TSerializable for TBrokerStatus {
           let val = i_prot.read_bool()?;
           f_6 = Some(val);
         },
+        7 => {
+          let val = i_prot.read_string()?;
+          f_7 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -4115,6 +5072,7 @@ impl TSerializable for TBrokerStatus {
       session: f_4,
       partitions: f_5,
       balancer: f_6,
+      version: f_7,
     };
     Ok(ret)
   }
@@ -4151,6 +5109,11 @@ impl TSerializable for TBrokerStatus {
       o_prot.write_bool(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.version {
+      o_prot.write_field_begin(&TFieldIdentifier::new("version", TType::String, 7))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -4165,6 +5128,7 @@ impl Default for TBrokerStatus {
       session: Some("".to_owned()),
       partitions: Some(0),
       balancer: Some(false),
+      version: Some("".to_owned()),
     }
   }
 }
@@ -4264,8 +5228,8 @@ impl TSerializable for TQueueSummary {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_40 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_40);
+            let list_elem_48 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_48);
           }
           i_prot.read_list_end()?;
           f_8 = Some(val);
@@ -4274,9 +5238,9 @@ impl TSerializable for TQueueSummary {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_41 = i_prot.read_string()?;
-            let map_val_42 = i_prot.read_i64()?;
-            val.insert(map_key_41, map_val_42);
+            let map_key_49 = i_prot.read_string()?;
+            let map_val_50 = i_prot.read_i64()?;
+            val.insert(map_key_49, map_val_50);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -4444,8 +5408,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBrokerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_43 = TBrokerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_43);
+            let list_elem_51 = TBrokerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_51);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -4454,8 +5418,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueSummary> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_44 = TQueueSummary::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_44);
+            let list_elem_52 = TQueueSummary::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_52);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -4468,8 +5432,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_45 = i_prot.read_string()?;
-            val.push(list_elem_45);
+            let list_elem_53 = i_prot.read_string()?;
+            val.push(list_elem_53);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -4580,8 +5544,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_46 = i_prot.read_i16()?;
-            val.push(list_elem_46);
+            let list_elem_54 = i_prot.read_i16()?;
+            val.push(list_elem_54);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -4810,8 +5774,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_47 = i_prot.read_string()?;
-            val.push(list_elem_47);
+            let list_elem_55 = i_prot.read_string()?;
+            val.push(list_elem_55);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -4820,8 +5784,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_48 = i_prot.read_bytes()?;
-            val.push(list_elem_48);
+            let list_elem_56 = i_prot.read_bytes()?;
+            val.push(list_elem_56);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -4830,9 +5794,9 @@ impl TSerializable for TSubscriberChanges {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_49 = i_prot.read_string()?;
-            let map_val_50 = i_prot.read_string()?;
-            val.insert(map_key_49, map_val_50);
+            let map_key_57 = i_prot.read_string()?;
+            let map_val_58 = i_prot.read_string()?;
+            val.insert(map_key_57, map_val_58);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -4841,8 +5805,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_51 = i_prot.read_string()?;
-            val.push(list_elem_51);
+            let list_elem_59 = i_prot.read_string()?;
+            val.push(list_elem_59);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -5309,8 +6273,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_52 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_52);
+            let list_elem_60 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_60);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -5407,6 +6371,233 @@ impl HQueueSubscriberServiceConsumeMessagesResult {
 }
 
 //
+// HQueueStreamService service client
+//
+
+/// Served by a listening subscriber that has registered with acceptsStream.
+pub trait THQueueStreamServiceSyncClient {
+  /// After the reply, the connection is a stream as with HQueueService.attach, but without heartbeats.
+  fn open_stream(&mut self) -> thrift::Result<()>;
+}
+
+pub trait THQueueStreamServiceSyncClientMarker {}
+
+pub struct HQueueStreamServiceSyncClient<IP, OP> where IP: TInputProtocol, OP: TOutputProtocol {
+  _i_prot: IP,
+  _o_prot: OP,
+  _sequence_number: i32,
+}
+
+impl <IP, OP> HQueueStreamServiceSyncClient<IP, OP> where IP: TInputProtocol, OP: TOutputProtocol {
+  pub fn new(input_protocol: IP, output_protocol: OP) -> HQueueStreamServiceSyncClient<IP, OP> {
+    HQueueStreamServiceSyncClient { _i_prot: input_protocol, _o_prot: output_protocol, _sequence_number: 0 }
+  }
+}
+
+impl <IP, OP> TThriftClient for HQueueStreamServiceSyncClient<IP, OP> where IP: TInputProtocol, OP: TOutputProtocol {
+  fn i_prot_mut(&mut self) -> &mut dyn TInputProtocol { &mut self._i_prot }
+  fn o_prot_mut(&mut self) -> &mut dyn TOutputProtocol { &mut self._o_prot }
+  fn sequence_number(&self) -> i32 { self._sequence_number }
+  fn increment_sequence_number(&mut self) -> i32 { self._sequence_number += 1; self._sequence_number }
+}
+
+impl <IP, OP> THQueueStreamServiceSyncClientMarker for HQueueStreamServiceSyncClient<IP, OP> where IP: TInputProtocol, OP: TOutputProtocol {}
+
+impl <C: TThriftClient + THQueueStreamServiceSyncClientMarker> THQueueStreamServiceSyncClient for C {
+  fn open_stream(&mut self) -> thrift::Result<()> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("openStream", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueStreamServiceOpenStreamArgs {  };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("openStream", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueStreamServiceOpenStreamResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+}
+
+//
+// HQueueStreamService service processor
+//
+
+/// Served by a listening subscriber that has registered with acceptsStream.
+pub trait HQueueStreamServiceSyncHandler {
+  /// After the reply, the connection is a stream as with HQueueService.attach, but without heartbeats.
+  fn handle_open_stream(&self) -> thrift::Result<()>;
+}
+
+pub struct HQueueStreamServiceSyncProcessor<H: HQueueStreamServiceSyncHandler> {
+  handler: H,
+}
+
+impl <H: HQueueStreamServiceSyncHandler> HQueueStreamServiceSyncProcessor<H> {
+  pub fn new(handler: H) -> HQueueStreamServiceSyncProcessor<H> {
+    HQueueStreamServiceSyncProcessor {
+      handler,
+    }
+  }
+  fn process_open_stream(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueStreamServiceProcessFunctions::process_open_stream(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+}
+
+pub struct THQueueStreamServiceProcessFunctions;
+
+impl THQueueStreamServiceProcessFunctions {
+  pub fn process_open_stream<H: HQueueStreamServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let _ = HQueueStreamServiceOpenStreamArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_open_stream() {
+      Ok(_) => {
+        let message_ident = TMessageIdentifier::new("openStream", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueStreamServiceOpenStreamResult {  };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("openStream", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("openStream", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+}
+
+impl <H: HQueueStreamServiceSyncHandler> TProcessor for HQueueStreamServiceSyncProcessor<H> {
+  fn process(&self, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let message_ident = i_prot.read_message_begin()?;
+    let res = match &*message_ident.name {
+      "openStream" => {
+        self.process_open_stream(message_ident.sequence_number, i_prot, o_prot)
+      },
+      method => {
+        Err(
+          thrift::Error::Application(
+            ApplicationError::new(
+              ApplicationErrorKind::UnknownMethod,
+              format!("unknown method {}", method)
+            )
+          )
+        )
+      },
+    };
+    thrift::server::handle_process_result(&message_ident, res, o_prot)
+  }
+}
+
+//
+// HQueueStreamServiceOpenStreamArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueStreamServiceOpenStreamArgs {
+}
+
+impl HQueueStreamServiceOpenStreamArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueStreamServiceOpenStreamArgs> {
+    i_prot.read_struct_begin()?;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueStreamServiceOpenStreamArgs {};
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("openStream_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueStreamServiceOpenStreamResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueStreamServiceOpenStreamResult {
+}
+
+impl HQueueStreamServiceOpenStreamResult {
+  fn ok_or(self) -> thrift::Result<()> {
+    Ok(())
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueStreamServiceOpenStreamResult> {
+    i_prot.read_struct_begin()?;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueStreamServiceOpenStreamResult {};
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueStreamServiceOpenStreamResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
 // HQueueService service client
 //
 
@@ -5440,9 +6631,9 @@ pub trait THQueueServiceSyncClient {
   /// Extends a registration. NOT_FOUND: it has expired, subscribe again.
   fn renew(&mut self, registration_i_d: i64) -> thrift::Result<()>;
   /// Pulls messages from a partition, waiting for the first one if there is none. Create the subscriber first with addSubscriber,
-  /// without an address.
+  /// without an address. WRONG_STATE: the subscriber has an endpoint, to which its messages are pushed.
   fn fetch(&mut self, queue_name: Text, partition_i_d: i16, what: TFetch) -> thrift::Result<TFetched>;
-  /// Marks all messages before `nextID` as consumed. Only seekSubscriber moves a checkpoint back. Durable when it returns.
+  /// Marks all messages before `nextID` as consumed. Only seekSubscriber moves a checkpoint back. Durable when it returns. See commitFetched.
   fn commit(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, next_i_d: TMessageID) -> thrift::Result<()>;
   /// Ends a registration; the checkpoint stays. Returns when no call to its endpoint is in flight any more, or after 10 s.
   fn unsubscribe(&mut self, registration_i_d: i64) -> thrift::Result<()>;
@@ -5450,12 +6641,26 @@ pub trait THQueueServiceSyncClient {
   fn message_scanner_report(&mut self, id: ScannerID) -> thrift::Result<TScanReport>;
   /// Identifies the caller for the rest of this connection. Not needed with a client certificate.
   fn authenticate(&mut self, token: String) -> thrift::Result<()>;
+  /// Does nothing, and answers at once. Throws OFFLINE with NO_SESSION if the broker has no ZooKeeper session.
+  fn ping(&mut self) -> thrift::Result<()>;
   /// Stores messages, with optional key partitioning, deduplication and delay. Durable when it returns.
   fn publish(&mut self, queue_name: Text, request: TPublishRequest) -> thrift::Result<TPublishResult>;
   /// Up to `limit` pending delayed puts, earliest first. `afterHandle` is the last handle of the previous page, or empty.
   fn list_delayed(&mut self, queue_name: Text, after_handle: String, limit: i32) -> thrift::Result<Vec<TDelayedPut>>;
   /// Cancels a delayed put. NOT_FOUND: it was already released or cancelled.
   fn cancel_delayed(&mut self, queue_name: Text, handle: String) -> thrift::Result<()>;
+  /// Like commit, with the ids of a TFetched. Changes nothing and returns false if a seek has moved the subscriber back since that fetch.
+  fn commit_fetched(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, next_i_d: TMessageID, committed_i_d: TMessageID) -> thrift::Result<bool>;
+  /// Like publish for each request, in one round trip; returns their outcomes in the same order. Requests for one partition are stored in
+  /// order, and once one of them fails, so do the later ones. Other partitions are not affected. An exception applies to all requests.
+  /// At most 32,768 requests.
+  fn publish_many(&mut self, queue_name: Text, requests: Vec<TPublishRequest>) -> thrift::Result<Vec<TPublishOutcome>>;
+  /// Attaches a consumer that needs no port, and creates the subscriber if its name is new. After a successful reply, the connection is
+  /// a stream in the framed transport and the binary protocol: each frame holds one TBrokerFrame or TConsumerFrame, without a message
+  /// header. The broker pushes the partitions that it owns. The registration's address, transport and protocol are ignored.
+  /// 
+  /// consumerID names the process: 1 to 128 of [A-Za-z0-9_.-], unique, and the same at every broker. It replaces an earlier stream of that name.
+  fn attach(&mut self, queue_name: Text, registration: TRegistration, consumer_i_d: String) -> thrift::Result<TAttached>;
 }
 
 pub trait THQueueServiceSyncClientMarker {}
@@ -5968,6 +7173,33 @@ impl <C: TThriftClient + THQueueServiceSyncClientMarker> THQueueServiceSyncClien
       result.ok_or()
     }
   }
+  fn ping(&mut self) -> thrift::Result<()> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("ping", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServicePingArgs {  };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("ping", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServicePingResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
   fn publish(&mut self, queue_name: Text, request: TPublishRequest) -> thrift::Result<TPublishResult> {
     (
       {
@@ -6049,6 +7281,87 @@ impl <C: TThriftClient + THQueueServiceSyncClientMarker> THQueueServiceSyncClien
       result.ok_or()
     }
   }
+  fn commit_fetched(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, next_i_d: TMessageID, committed_i_d: TMessageID) -> thrift::Result<bool> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("commitFetched", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServiceCommitFetchedArgs { queue_name, subscriber, partition_i_d, next_i_d, committed_i_d };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("commitFetched", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServiceCommitFetchedResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn publish_many(&mut self, queue_name: Text, requests: Vec<TPublishRequest>) -> thrift::Result<Vec<TPublishOutcome>> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("publishMany", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServicePublishManyArgs { queue_name, requests };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("publishMany", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServicePublishManyResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn attach(&mut self, queue_name: Text, registration: TRegistration, consumer_i_d: String) -> thrift::Result<TAttached> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("attach", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServiceAttachArgs { queue_name, registration, consumer_i_d };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("attach", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServiceAttachResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -6085,9 +7398,9 @@ pub trait HQueueServiceSyncHandler {
   /// Extends a registration. NOT_FOUND: it has expired, subscribe again.
   fn handle_renew(&self, registration_i_d: i64) -> thrift::Result<()>;
   /// Pulls messages from a partition, waiting for the first one if there is none. Create the subscriber first with addSubscriber,
-  /// without an address.
+  /// without an address. WRONG_STATE: the subscriber has an endpoint, to which its messages are pushed.
   fn handle_fetch(&self, queue_name: Text, partition_i_d: i16, what: TFetch) -> thrift::Result<TFetched>;
-  /// Marks all messages before `nextID` as consumed. Only seekSubscriber moves a checkpoint back. Durable when it returns.
+  /// Marks all messages before `nextID` as consumed. Only seekSubscriber moves a checkpoint back. Durable when it returns. See commitFetched.
   fn handle_commit(&self, queue_name: Text, subscriber: Text, partition_i_d: i16, next_i_d: TMessageID) -> thrift::Result<()>;
   /// Ends a registration; the checkpoint stays. Returns when no call to its endpoint is in flight any more, or after 10 s.
   fn handle_unsubscribe(&self, registration_i_d: i64) -> thrift::Result<()>;
@@ -6095,12 +7408,26 @@ pub trait HQueueServiceSyncHandler {
   fn handle_message_scanner_report(&self, id: ScannerID) -> thrift::Result<TScanReport>;
   /// Identifies the caller for the rest of this connection. Not needed with a client certificate.
   fn handle_authenticate(&self, token: String) -> thrift::Result<()>;
+  /// Does nothing, and answers at once. Throws OFFLINE with NO_SESSION if the broker has no ZooKeeper session.
+  fn handle_ping(&self) -> thrift::Result<()>;
   /// Stores messages, with optional key partitioning, deduplication and delay. Durable when it returns.
   fn handle_publish(&self, queue_name: Text, request: TPublishRequest) -> thrift::Result<TPublishResult>;
   /// Up to `limit` pending delayed puts, earliest first. `afterHandle` is the last handle of the previous page, or empty.
   fn handle_list_delayed(&self, queue_name: Text, after_handle: String, limit: i32) -> thrift::Result<Vec<TDelayedPut>>;
   /// Cancels a delayed put. NOT_FOUND: it was already released or cancelled.
   fn handle_cancel_delayed(&self, queue_name: Text, handle: String) -> thrift::Result<()>;
+  /// Like commit, with the ids of a TFetched. Changes nothing and returns false if a seek has moved the subscriber back since that fetch.
+  fn handle_commit_fetched(&self, queue_name: Text, subscriber: Text, partition_i_d: i16, next_i_d: TMessageID, committed_i_d: TMessageID) -> thrift::Result<bool>;
+  /// Like publish for each request, in one round trip; returns their outcomes in the same order. Requests for one partition are stored in
+  /// order, and once one of them fails, so do the later ones. Other partitions are not affected. An exception applies to all requests.
+  /// At most 32,768 requests.
+  fn handle_publish_many(&self, queue_name: Text, requests: Vec<TPublishRequest>) -> thrift::Result<Vec<TPublishOutcome>>;
+  /// Attaches a consumer that needs no port, and creates the subscriber if its name is new. After a successful reply, the connection is
+  /// a stream in the framed transport and the binary protocol: each frame holds one TBrokerFrame or TConsumerFrame, without a message
+  /// header. The broker pushes the partitions that it owns. The registration's address, transport and protocol are ignored.
+  /// 
+  /// consumerID names the process: 1 to 128 of [A-Za-z0-9_.-], unique, and the same at every broker. It replaces an earlier stream of that name.
+  fn handle_attach(&self, queue_name: Text, registration: TRegistration, consumer_i_d: String) -> thrift::Result<TAttached>;
 }
 
 pub struct HQueueServiceSyncProcessor<H: HQueueServiceSyncHandler> {
@@ -6167,6 +7494,9 @@ impl <H: HQueueServiceSyncHandler> HQueueServiceSyncProcessor<H> {
   fn process_authenticate(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueServiceProcessFunctions::process_authenticate(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
+  fn process_ping(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_ping(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
   fn process_publish(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueServiceProcessFunctions::process_publish(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
@@ -6175,6 +7505,15 @@ impl <H: HQueueServiceSyncHandler> HQueueServiceSyncProcessor<H> {
   }
   fn process_cancel_delayed(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueServiceProcessFunctions::process_cancel_delayed(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_commit_fetched(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_commit_fetched(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_publish_many(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_publish_many(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_attach(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_attach(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -7261,6 +8600,66 @@ impl THQueueServiceProcessFunctions {
       },
     }
   }
+  pub fn process_ping<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let _ = HQueueServicePingArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_ping() {
+      Ok(_) => {
+        let message_ident = TMessageIdentifier::new("ping", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServicePingResult { error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServicePingResult{ error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("ping", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("ping", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("ping", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("ping", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
   pub fn process_publish<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let args = HQueueServicePublishArgs::read_from_in_protocol(i_prot)?;
     match handler.handle_publish(args.queue_name, args.request) {
@@ -7441,6 +8840,186 @@ impl THQueueServiceProcessFunctions {
       },
     }
   }
+  pub fn process_commit_fetched<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueServiceCommitFetchedArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_commit_fetched(args.queue_name, args.subscriber, args.partition_i_d, args.next_i_d, args.committed_i_d) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("commitFetched", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServiceCommitFetchedResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServiceCommitFetchedResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("commitFetched", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("commitFetched", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("commitFetched", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("commitFetched", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_publish_many<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueServicePublishManyArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_publish_many(args.queue_name, args.requests) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("publishMany", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServicePublishManyResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServicePublishManyResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("publishMany", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("publishMany", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("publishMany", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("publishMany", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_attach<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueServiceAttachArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_attach(args.queue_name, args.registration, args.consumer_i_d) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("attach", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServiceAttachResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServiceAttachResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("attach", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("attach", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("attach", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("attach", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> {
@@ -7501,6 +9080,9 @@ impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> 
       "authenticate" => {
         self.process_authenticate(message_ident.sequence_number, i_prot, o_prot)
       },
+      "ping" => {
+        self.process_ping(message_ident.sequence_number, i_prot, o_prot)
+      },
       "publish" => {
         self.process_publish(message_ident.sequence_number, i_prot, o_prot)
       },
@@ -7509,6 +9091,15 @@ impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> 
       },
       "cancelDelayed" => {
         self.process_cancel_delayed(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "commitFetched" => {
+        self.process_commit_fetched(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "publishMany" => {
+        self.process_publish_many(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "attach" => {
+        self.process_attach(message_ident.sequence_number, i_prot, o_prot)
       },
       method => {
         Err(
@@ -7898,8 +9489,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_53 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_53);
+            let list_elem_61 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_61);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -8192,8 +9783,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_54 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_54);
+            let list_elem_62 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_62);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -8449,8 +10040,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_55 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_55);
+            let list_elem_63 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_63);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -8639,8 +10230,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_56 = i_prot.read_bytes()?;
-            val.push(list_elem_56);
+            let list_elem_64 = i_prot.read_bytes()?;
+            val.push(list_elem_64);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -8774,8 +10365,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_57 = i_prot.read_bytes()?;
-            val.push(list_elem_57);
+            let list_elem_65 = i_prot.read_bytes()?;
+            val.push(list_elem_65);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -8855,8 +10446,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_58 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_58);
+            let list_elem_66 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_66);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -9834,6 +11425,98 @@ impl HQueueServiceAuthenticateResult {
 }
 
 //
+// HQueueServicePingArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServicePingArgs {
+}
+
+impl HQueueServicePingArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePingArgs> {
+    i_prot.read_struct_begin()?;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServicePingArgs {};
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("ping_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServicePingResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServicePingResult {
+  error: Option<HQueueError>,
+}
+
+impl HQueueServicePingResult {
+  fn ok_or(self) -> thrift::Result<()> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else {
+      Ok(())
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePingResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServicePingResult {
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServicePingResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
 // HQueueServicePublishArgs
 //
 
@@ -10081,8 +11764,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_59 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_59);
+            let list_elem_67 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_67);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -10242,6 +11925,478 @@ impl HQueueServiceCancelDelayedResult {
 }
 
 //
+// HQueueServiceCommitFetchedArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceCommitFetchedArgs {
+  queue_name: Text,
+  subscriber: Text,
+  partition_i_d: i16,
+  next_i_d: TMessageID,
+  committed_i_d: TMessageID,
+}
+
+impl HQueueServiceCommitFetchedArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCommitFetchedArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<i16> = None;
+    let mut f_4: Option<TMessageID> = None;
+    let mut f_5: Option<TMessageID> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i16()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = TMessageID::read_from_in_protocol(i_prot)?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = TMessageID::read_from_in_protocol(i_prot)?;
+          f_5 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueServiceCommitFetchedArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueServiceCommitFetchedArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueServiceCommitFetchedArgs.partition_i_d", &f_3)?;
+    verify_required_field_exists("HQueueServiceCommitFetchedArgs.next_i_d", &f_4)?;
+    verify_required_field_exists("HQueueServiceCommitFetchedArgs.committed_i_d", &f_5)?;
+    let ret = HQueueServiceCommitFetchedArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      partition_i_d: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      next_i_d: f_4.expect("auto-generated code should have checked for presence of required fields"),
+      committed_i_d: f_5.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("commitFetched_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("partitionID", TType::I16, 3))?;
+    o_prot.write_i16(self.partition_i_d)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("nextID", TType::Struct, 4))?;
+    self.next_i_d.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("committedID", TType::Struct, 5))?;
+    self.committed_i_d.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceCommitFetchedResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceCommitFetchedResult {
+  result_value: Option<bool>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueServiceCommitFetchedResult {
+  fn ok_or(self) -> thrift::Result<bool> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueServiceCommitFetched"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCommitFetchedResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<bool> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = i_prot.read_bool()?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServiceCommitFetchedResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServiceCommitFetchedResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Bool, 0))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServicePublishManyArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServicePublishManyArgs {
+  queue_name: Text,
+  requests: Vec<TPublishRequest>,
+}
+
+impl HQueueServicePublishManyArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePublishManyArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Vec<TPublishRequest>> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_68 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_68);
+          }
+          i_prot.read_list_end()?;
+          f_2 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueServicePublishManyArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueServicePublishManyArgs.requests", &f_2)?;
+    let ret = HQueueServicePublishManyArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      requests: f_2.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("publishMany_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("requests", TType::List, 2))?;
+    o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, self.requests.len() as i32))?;
+    for e in &self.requests {
+      e.write_to_out_protocol(o_prot)?;
+    }
+    o_prot.write_list_end()?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServicePublishManyResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServicePublishManyResult {
+  result_value: Option<Vec<TPublishOutcome>>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueServicePublishManyResult {
+  fn ok_or(self) -> thrift::Result<Vec<TPublishOutcome>> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueServicePublishMany"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePublishManyResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<Vec<TPublishOutcome>> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_69 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_69);
+          }
+          i_prot.read_list_end()?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServicePublishManyResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServicePublishManyResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::List, 0))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceAttachArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceAttachArgs {
+  queue_name: Text,
+  registration: TRegistration,
+  consumer_i_d: String,
+}
+
+impl HQueueServiceAttachArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceAttachArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<TRegistration> = None;
+    let mut f_3: Option<String> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = TRegistration::read_from_in_protocol(i_prot)?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_string()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueServiceAttachArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueServiceAttachArgs.registration", &f_2)?;
+    verify_required_field_exists("HQueueServiceAttachArgs.consumer_i_d", &f_3)?;
+    let ret = HQueueServiceAttachArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      registration: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      consumer_i_d: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("attach_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("registration", TType::Struct, 2))?;
+    self.registration.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("consumerID", TType::String, 3))?;
+    o_prot.write_string(&self.consumer_i_d)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceAttachResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueServiceAttachResult {
+  result_value: Option<TAttached>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueServiceAttachResult {
+  fn ok_or(self) -> thrift::Result<TAttached> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueServiceAttach"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceAttachResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TAttached> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TAttached::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServiceAttachResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServiceAttachResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
 // HQueueAdminService service client
 //
 
@@ -10271,7 +12426,7 @@ pub trait THQueueAdminServiceSyncClient {
   /// Moves checkpoints, forward or back: the next message is the first at or after the position. No partitions: all.
   fn seek_subscriber(&mut self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<()>;
   /// Pushes dead letters to their subscriber again, in the order in which they failed, and removes those that it accepts. No ids: all. Returns
-  /// within a few seconds; call it again while `more` is true.
+  /// within a few seconds; call continueRedrive while the result has a resumeID.
   fn redrive_dead_letters(&mut self, queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>) -> thrift::Result<TRedriven>;
   /// Removes dead letters; returns how many. No ids: all of the subscriber's dead letters.
   fn drop_dead_letters(&mut self, queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>) -> thrift::Result<i32>;
@@ -10295,6 +12450,13 @@ pub trait THQueueAdminServiceSyncClient {
   fn update_subscriber(&mut self, queue_name: Text, subscriber: Text, changes: TSubscriberChanges) -> thrift::Result<()>;
   /// Counts what seekSubscriber would replay and skip. Changes nothing.
   fn preview_seek(&mut self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<TSeekPreview>;
+  /// Continues redriveDeadLetters, with the same ids, after the dead letters that it has tried.
+  fn continue_redrive(&mut self, queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>, resume_i_d: TMessageID) -> thrift::Result<TRedriven>;
+  /// Dead-letters the oldest message of a partition that has failed or is waiting for a retry, and returns its id. WRONG_STATE: there is
+  /// none, or it is not expectedID (1700000000000:12; empty: any). With dryRun nothing is changed.
+  fn skip_message(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, expected_i_d: String, dry_run: bool) -> thrift::Result<TMessageID>;
+  /// Finds the subscriber's dead letters that had one of these ids in any partition, without reading them.
+  fn locate_dead_letters(&mut self, queue_name: Text, subscriber: Text, ids: Vec<TMessageID>) -> thrift::Result<Vec<TDeadLetterID>>;
 }
 
 pub trait THQueueAdminServiceSyncClientMarker {}
@@ -11023,6 +13185,87 @@ impl <C: TThriftClient + THQueueAdminServiceSyncClientMarker> THQueueAdminServic
       result.ok_or()
     }
   }
+  fn continue_redrive(&mut self, queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>, resume_i_d: TMessageID) -> thrift::Result<TRedriven> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("continueRedrive", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceContinueRedriveArgs { queue_name, subscriber, ids, resume_i_d };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("continueRedrive", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceContinueRedriveResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn skip_message(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, expected_i_d: String, dry_run: bool) -> thrift::Result<TMessageID> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("skipMessage", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceSkipMessageArgs { queue_name, subscriber, partition_i_d, expected_i_d, dry_run };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("skipMessage", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceSkipMessageResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn locate_dead_letters(&mut self, queue_name: Text, subscriber: Text, ids: Vec<TMessageID>) -> thrift::Result<Vec<TDeadLetterID>> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("locateDeadLetters", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceLocateDeadLettersArgs { queue_name, subscriber, ids };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("locateDeadLetters", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceLocateDeadLettersResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -11055,7 +13298,7 @@ pub trait HQueueAdminServiceSyncHandler {
   /// Moves checkpoints, forward or back: the next message is the first at or after the position. No partitions: all.
   fn handle_seek_subscriber(&self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<()>;
   /// Pushes dead letters to their subscriber again, in the order in which they failed, and removes those that it accepts. No ids: all. Returns
-  /// within a few seconds; call it again while `more` is true.
+  /// within a few seconds; call continueRedrive while the result has a resumeID.
   fn handle_redrive_dead_letters(&self, queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>) -> thrift::Result<TRedriven>;
   /// Removes dead letters; returns how many. No ids: all of the subscriber's dead letters.
   fn handle_drop_dead_letters(&self, queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>) -> thrift::Result<i32>;
@@ -11079,6 +13322,13 @@ pub trait HQueueAdminServiceSyncHandler {
   fn handle_update_subscriber(&self, queue_name: Text, subscriber: Text, changes: TSubscriberChanges) -> thrift::Result<()>;
   /// Counts what seekSubscriber would replay and skip. Changes nothing.
   fn handle_preview_seek(&self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<TSeekPreview>;
+  /// Continues redriveDeadLetters, with the same ids, after the dead letters that it has tried.
+  fn handle_continue_redrive(&self, queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>, resume_i_d: TMessageID) -> thrift::Result<TRedriven>;
+  /// Dead-letters the oldest message of a partition that has failed or is waiting for a retry, and returns its id. WRONG_STATE: there is
+  /// none, or it is not expectedID (1700000000000:12; empty: any). With dryRun nothing is changed.
+  fn handle_skip_message(&self, queue_name: Text, subscriber: Text, partition_i_d: i16, expected_i_d: String, dry_run: bool) -> thrift::Result<TMessageID>;
+  /// Finds the subscriber's dead letters that had one of these ids in any partition, without reading them.
+  fn handle_locate_dead_letters(&self, queue_name: Text, subscriber: Text, ids: Vec<TMessageID>) -> thrift::Result<Vec<TDeadLetterID>>;
 }
 
 pub struct HQueueAdminServiceSyncProcessor<H: HQueueAdminServiceSyncHandler> {
@@ -11168,6 +13418,15 @@ impl <H: HQueueAdminServiceSyncHandler> HQueueAdminServiceSyncProcessor<H> {
   }
   fn process_preview_seek(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_preview_seek(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_continue_redrive(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_continue_redrive(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_skip_message(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_skip_message(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_locate_dead_letters(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_locate_dead_letters(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -12734,6 +14993,186 @@ impl THQueueAdminServiceProcessFunctions {
       },
     }
   }
+  pub fn process_continue_redrive<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceContinueRedriveArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_continue_redrive(args.queue_name, args.subscriber, args.ids, args.resume_i_d) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("continueRedrive", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceContinueRedriveResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceContinueRedriveResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("continueRedrive", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("continueRedrive", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("continueRedrive", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("continueRedrive", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_skip_message<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceSkipMessageArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_skip_message(args.queue_name, args.subscriber, args.partition_i_d, args.expected_i_d, args.dry_run) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("skipMessage", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceSkipMessageResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceSkipMessageResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("skipMessage", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("skipMessage", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("skipMessage", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("skipMessage", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_locate_dead_letters<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceLocateDeadLettersArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_locate_dead_letters(args.queue_name, args.subscriber, args.ids) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("locateDeadLetters", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceLocateDeadLettersResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceLocateDeadLettersResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("locateDeadLetters", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("locateDeadLetters", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("locateDeadLetters", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("locateDeadLetters", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncProcessor<H> {
@@ -12817,6 +15256,15 @@ impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncPro
       },
       "previewSeek" => {
         self.process_preview_seek(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "continueRedrive" => {
+        self.process_continue_redrive(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "skipMessage" => {
+        self.process_skip_message(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "locateDeadLetters" => {
+        self.process_locate_dead_letters(message_ident.sequence_number, i_prot, o_prot)
       },
       method => {
         Err(
@@ -12923,8 +15371,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_60 = i_prot.read_string()?;
-            val.push(list_elem_60);
+            let list_elem_70 = i_prot.read_string()?;
+            val.push(list_elem_70);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -13046,8 +15494,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_61 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_61);
+            let list_elem_71 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_71);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -13898,9 +16346,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_62 = i_prot.read_string()?;
-            let map_val_63 = i_prot.read_string()?;
-            val.insert(map_key_62, map_val_63);
+            let map_key_72 = i_prot.read_string()?;
+            let map_val_73 = i_prot.read_string()?;
+            val.insert(map_key_72, map_val_73);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -14272,8 +16720,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_64 = i_prot.read_i16()?;
-            val.push(list_elem_64);
+            let list_elem_74 = i_prot.read_i16()?;
+            val.push(list_elem_74);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -14413,8 +16861,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_65 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_65);
+            let list_elem_75 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_75);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -14570,8 +17018,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_66 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_66);
+            let list_elem_76 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_76);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -14939,8 +17387,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_67 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_67);
+            let list_elem_77 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_77);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -15666,8 +18114,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_68 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_68);
+            let list_elem_78 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_78);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -15823,8 +18271,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_69 = i_prot.read_string()?;
-            val.push(list_elem_69);
+            let list_elem_79 = i_prot.read_string()?;
+            val.push(list_elem_79);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -16036,8 +18484,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_70 = i_prot.read_i16()?;
-            val.push(list_elem_70);
+            let list_elem_80 = i_prot.read_i16()?;
+            val.push(list_elem_80);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -16163,6 +18611,510 @@ impl HQueueAdminServicePreviewSeekResult {
 }
 
 //
+// HQueueAdminServiceContinueRedriveArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceContinueRedriveArgs {
+  queue_name: Text,
+  subscriber: Text,
+  ids: Vec<TDeadLetterID>,
+  resume_i_d: TMessageID,
+}
+
+impl HQueueAdminServiceContinueRedriveArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceContinueRedriveArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<Vec<TDeadLetterID>> = None;
+    let mut f_4: Option<TMessageID> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_81 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_81);
+          }
+          i_prot.read_list_end()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = TMessageID::read_from_in_protocol(i_prot)?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceContinueRedriveArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceContinueRedriveArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceContinueRedriveArgs.ids", &f_3)?;
+    verify_required_field_exists("HQueueAdminServiceContinueRedriveArgs.resume_i_d", &f_4)?;
+    let ret = HQueueAdminServiceContinueRedriveArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      ids: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      resume_i_d: f_4.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("continueRedrive_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("ids", TType::List, 3))?;
+    o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, self.ids.len() as i32))?;
+    for e in &self.ids {
+      e.write_to_out_protocol(o_prot)?;
+    }
+    o_prot.write_list_end()?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("resumeID", TType::Struct, 4))?;
+    self.resume_i_d.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceContinueRedriveResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceContinueRedriveResult {
+  result_value: Option<TRedriven>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceContinueRedriveResult {
+  fn ok_or(self) -> thrift::Result<TRedriven> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceContinueRedrive"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceContinueRedriveResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TRedriven> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TRedriven::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceContinueRedriveResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceContinueRedriveResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceSkipMessageArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceSkipMessageArgs {
+  queue_name: Text,
+  subscriber: Text,
+  partition_i_d: i16,
+  expected_i_d: String,
+  dry_run: bool,
+}
+
+impl HQueueAdminServiceSkipMessageArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSkipMessageArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<i16> = None;
+    let mut f_4: Option<String> = None;
+    let mut f_5: Option<bool> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i16()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_string()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_bool()?;
+          f_5 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceSkipMessageArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceSkipMessageArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceSkipMessageArgs.partition_i_d", &f_3)?;
+    verify_required_field_exists("HQueueAdminServiceSkipMessageArgs.expected_i_d", &f_4)?;
+    verify_required_field_exists("HQueueAdminServiceSkipMessageArgs.dry_run", &f_5)?;
+    let ret = HQueueAdminServiceSkipMessageArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      partition_i_d: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      expected_i_d: f_4.expect("auto-generated code should have checked for presence of required fields"),
+      dry_run: f_5.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("skipMessage_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("partitionID", TType::I16, 3))?;
+    o_prot.write_i16(self.partition_i_d)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("expectedID", TType::String, 4))?;
+    o_prot.write_string(&self.expected_i_d)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("dryRun", TType::Bool, 5))?;
+    o_prot.write_bool(self.dry_run)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceSkipMessageResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceSkipMessageResult {
+  result_value: Option<TMessageID>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceSkipMessageResult {
+  fn ok_or(self) -> thrift::Result<TMessageID> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceSkipMessage"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSkipMessageResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TMessageID> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TMessageID::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceSkipMessageResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceSkipMessageResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceLocateDeadLettersArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceLocateDeadLettersArgs {
+  queue_name: Text,
+  subscriber: Text,
+  ids: Vec<TMessageID>,
+}
+
+impl HQueueAdminServiceLocateDeadLettersArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceLocateDeadLettersArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<Vec<TMessageID>> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_82 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_82);
+          }
+          i_prot.read_list_end()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceLocateDeadLettersArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceLocateDeadLettersArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceLocateDeadLettersArgs.ids", &f_3)?;
+    let ret = HQueueAdminServiceLocateDeadLettersArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      ids: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("locateDeadLetters_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("ids", TType::List, 3))?;
+    o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, self.ids.len() as i32))?;
+    for e in &self.ids {
+      e.write_to_out_protocol(o_prot)?;
+    }
+    o_prot.write_list_end()?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceLocateDeadLettersResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceLocateDeadLettersResult {
+  result_value: Option<Vec<TDeadLetterID>>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceLocateDeadLettersResult {
+  fn ok_or(self) -> thrift::Result<Vec<TDeadLetterID>> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceLocateDeadLetters"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceLocateDeadLettersResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<Vec<TDeadLetterID>> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_83 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_83);
+          }
+          i_prot.read_list_end()?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceLocateDeadLettersResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceLocateDeadLettersResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::List, 0))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
 // HQueueBrokerService service client
 //
 
@@ -16174,6 +19126,8 @@ pub trait THQueueBrokerServiceSyncClient {
   fn redeliver(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, messages: Vec<TMessage>) -> thrift::Result<i32>;
   /// Finds every subscriber's dead letter for one message in a dead-letter queue.
   fn find_dead_letters(&mut self, queue_name: Text, partition_i_d: i16, id: TMessageID) -> thrift::Result<Vec<TKeptLetter>>;
+  /// Seeks those of the partitions that this broker owns, and returns the ones whose new checkpoints are stored.
+  fn seek_owned(&mut self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<Vec<i16>>;
 }
 
 pub trait THQueueBrokerServiceSyncClientMarker {}
@@ -16281,6 +19235,33 @@ impl <C: TThriftClient + THQueueBrokerServiceSyncClientMarker> THQueueBrokerServ
       result.ok_or()
     }
   }
+  fn seek_owned(&mut self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<Vec<i16>> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("seekOwned", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueBrokerServiceSeekOwnedArgs { queue_name, subscriber, position, partitions };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("seekOwned", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueBrokerServiceSeekOwnedResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -16295,6 +19276,8 @@ pub trait HQueueBrokerServiceSyncHandler {
   fn handle_redeliver(&self, queue_name: Text, subscriber: Text, partition_i_d: i16, messages: Vec<TMessage>) -> thrift::Result<i32>;
   /// Finds every subscriber's dead letter for one message in a dead-letter queue.
   fn handle_find_dead_letters(&self, queue_name: Text, partition_i_d: i16, id: TMessageID) -> thrift::Result<Vec<TKeptLetter>>;
+  /// Seeks those of the partitions that this broker owns, and returns the ones whose new checkpoints are stored.
+  fn handle_seek_owned(&self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<Vec<i16>>;
 }
 
 pub struct HQueueBrokerServiceSyncProcessor<H: HQueueBrokerServiceSyncHandler> {
@@ -16315,6 +19298,9 @@ impl <H: HQueueBrokerServiceSyncHandler> HQueueBrokerServiceSyncProcessor<H> {
   }
   fn process_find_dead_letters(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueBrokerServiceProcessFunctions::process_find_dead_letters(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_seek_owned(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueBrokerServiceProcessFunctions::process_seek_owned(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -16501,6 +19487,66 @@ impl THQueueBrokerServiceProcessFunctions {
       },
     }
   }
+  pub fn process_seek_owned<H: HQueueBrokerServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueBrokerServiceSeekOwnedArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_seek_owned(args.queue_name, args.subscriber, args.position, args.partitions) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("seekOwned", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueBrokerServiceSeekOwnedResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueBrokerServiceSeekOwnedResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("seekOwned", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("seekOwned", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("seekOwned", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("seekOwned", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueBrokerServiceSyncHandler> TProcessor for HQueueBrokerServiceSyncProcessor<H> {
@@ -16515,6 +19561,9 @@ impl <H: HQueueBrokerServiceSyncHandler> TProcessor for HQueueBrokerServiceSyncP
       },
       "findDeadLetters" => {
         self.process_find_dead_letters(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "seekOwned" => {
+        self.process_seek_owned(message_ident.sequence_number, i_prot, o_prot)
       },
       method => {
         Err(
@@ -16688,8 +19737,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_71 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_71);
+            let list_elem_84 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_84);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -16926,8 +19975,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_72 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_72);
+            let list_elem_85 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_85);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -16957,6 +20006,184 @@ impl HQueueBrokerServiceFindDeadLettersResult {
       o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
       for e in fld_var {
         e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueBrokerServiceSeekOwnedArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueBrokerServiceSeekOwnedArgs {
+  queue_name: Text,
+  subscriber: Text,
+  position: String,
+  partitions: Vec<i16>,
+}
+
+impl HQueueBrokerServiceSeekOwnedArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceSeekOwnedArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<String> = None;
+    let mut f_4: Option<Vec<i16>> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_string()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_86 = i_prot.read_i16()?;
+            val.push(list_elem_86);
+          }
+          i_prot.read_list_end()?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueBrokerServiceSeekOwnedArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueBrokerServiceSeekOwnedArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueBrokerServiceSeekOwnedArgs.position", &f_3)?;
+    verify_required_field_exists("HQueueBrokerServiceSeekOwnedArgs.partitions", &f_4)?;
+    let ret = HQueueBrokerServiceSeekOwnedArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      position: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      partitions: f_4.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("seekOwned_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("position", TType::String, 3))?;
+    o_prot.write_string(&self.position)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("partitions", TType::List, 4))?;
+    o_prot.write_list_begin(&TListIdentifier::new(TType::I16, self.partitions.len() as i32))?;
+    for e in &self.partitions {
+      o_prot.write_i16(*e)?;
+    }
+    o_prot.write_list_end()?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueBrokerServiceSeekOwnedResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueBrokerServiceSeekOwnedResult {
+  result_value: Option<Vec<i16>>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueBrokerServiceSeekOwnedResult {
+  fn ok_or(self) -> thrift::Result<Vec<i16>> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueBrokerServiceSeekOwned"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceSeekOwnedResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<Vec<i16>> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_87 = i_prot.read_i16()?;
+            val.push(list_elem_87);
+          }
+          i_prot.read_list_end()?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueBrokerServiceSeekOwnedResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueBrokerServiceSeekOwnedResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::List, 0))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::I16, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_i16(*e)?;
       }
       o_prot.write_list_end()?;
       o_prot.write_field_end()?

@@ -55,6 +55,11 @@ methods! {
     ConsumeMessages = "consumeMessages" ConsumeMessagesArgs(1: messages: Vec<TMessage>) -> i32;
 }
 
+// HQueueStreamService, which declares no error
+methods! {
+    OpenStream = "openStream" OpenStreamArgs() -> ();
+}
+
 // HQueueService
 methods! {
     MessageScannerOpen = "messageScannerOpen"
@@ -80,9 +85,15 @@ methods! {
     Unsubscribe = "unsubscribe" UnsubscribeArgs(1: registration_id: i64) -> ();
     MessageScannerReport = "messageScannerReport" MessageScannerReportArgs(1: id: ScannerID) -> TScanReport;
     Authenticate = "authenticate" AuthenticateArgs(1: token: String) -> ();
+    Ping = "ping" PingArgs() -> ();
     Publish = "publish" PublishArgs(1: queue_name: Text, 2: request: TPublishRequest) -> TPublishResult;
     ListDelayed = "listDelayed" ListDelayedArgs(1: queue_name: Text, 2: after_handle: String, 3: limit: i32) -> Vec<TDelayedPut>;
     CancelDelayed = "cancelDelayed" CancelDelayedArgs(1: queue_name: Text, 2: handle: String) -> ();
+    CommitFetched = "commitFetched" CommitFetchedArgs(
+        1: queue_name: Text, 2: subscriber: Text, 3: partition: i16, 4: next_id: TMessageID, 5: committed_id: TMessageID
+    ) -> bool;
+    PublishMany = "publishMany" PublishManyArgs(1: queue_name: Text, 2: requests: Vec<TPublishRequest>) -> Vec<TPublishOutcome>;
+    Attach = "attach" AttachArgs(1: queue_name: Text, 2: registration: TRegistration, 3: consumer_id: String) -> TAttached;
 }
 
 // HQueueAdminService
@@ -120,6 +131,14 @@ methods! {
         UpdateSubscriberArgs(1: queue_name: Text, 2: subscriber: Text, 3: changes: TSubscriberChanges) -> ();
     PreviewSeek = "previewSeek"
         PreviewSeekArgs(1: queue_name: Text, 2: subscriber: Text, 3: position: String, 4: partitions: Vec<i16>) -> TSeekPreview;
+    ContinueRedrive = "continueRedrive" ContinueRedriveArgs(
+        1: queue_name: Text, 2: subscriber: Text, 3: ids: Vec<TDeadLetterID>, 4: resume_id: TMessageID
+    ) -> TRedriven;
+    SkipMessage = "skipMessage" SkipMessageArgs(
+        1: queue_name: Text, 2: subscriber: Text, 3: partition: i16, 4: expected_id: String, 5: dry_run: bool
+    ) -> TMessageID;
+    LocateDeadLetters = "locateDeadLetters"
+        LocateDeadLettersArgs(1: queue_name: Text, 2: subscriber: Text, 3: ids: Vec<TMessageID>) -> Vec<TDeadLetterID>;
 }
 
 // HQueueBrokerService
@@ -129,4 +148,6 @@ methods! {
         RedeliverArgs(1: queue_name: Text, 2: subscriber: Text, 3: partition: i16, 4: messages: Vec<TMessage>) -> i32;
     FindDeadLetters = "findDeadLetters"
         FindDeadLettersArgs(1: queue_name: Text, 2: partition: i16, 3: id: TMessageID) -> Vec<TKeptLetter>;
+    SeekOwned = "seekOwned"
+        SeekOwnedArgs(1: queue_name: Text, 2: subscriber: Text, 3: position: String, 4: partitions: Vec<i16>) -> Vec<i16>;
 }

@@ -34,6 +34,7 @@ samples! {
     BTreeMap<String, String> = BTreeMap::from([("a".to_owned(), "1".to_owned()), ("é".to_owned(), String::new())]);
     Vec<String> = vec!["é".to_owned(), String::new()];
     TMessageID = TMessageID::new(1_700_000_000_000, 12);
+    Vec<TMessageID> = vec![TMessageID::sample()];
     TMessage = TMessage::new(TMessageID::sample(), 3, b"t".to_vec(), vec![1, 2], BTreeMap::from([("h".to_owned(), vec![9])]));
     Vec<TMessage> = vec![TMessage::sample(), TMessage::default()];
     TMessageScan = TMessageScan::new(TMessageID::sample(), None, texts());
@@ -56,14 +57,17 @@ samples! {
     TQueueStatus = TQueueStatus { subscriptions: Some(Vec::sample()), ..Default::default() };
     TClusterStatus = TClusterStatus { brokers: Some(vec![TBrokerStatus::default()]), ..Default::default() };
     TFetch = TFetch { max_messages: Some(7), wait_ms: Some(20), ..Default::default() };
-    TFetched = TFetched { messages: Some(Vec::sample()), next_i_d: Some(TMessageID::sample()) };
+    TFetched = TFetched { messages: Some(Vec::sample()), next_i_d: Some(TMessageID::sample()), ..Default::default() };
     Vec<TDeadLetterID> = vec![TDeadLetterID { partition: Some(3), id: Some(TMessageID::sample()) }];
-    TRedriven = TRedriven { accepted: Some(5), more: Some(true), error: None };
+    TRedriven = TRedriven { accepted: Some(5), more: Some(true), ..Default::default() };
     TKeptLetter = TKeptLetter { subscriber: Some(b"s".to_vec()), attempts: Some(3), ..Default::default() };
     Vec<TKeptLetter> = vec![TKeptLetter::sample()];
     Vec<TLostPartitions> = vec![TLostPartitions { queue_name: Some(b"q".to_vec()), partitions: Some(vec![0, 2]) }];
     TExplanation = TExplanation { topic: Some(vec![0, 255]), subscriptions: Some(vec![TMessageStanding::default()]), ..Default::default() };
-    HQueueError = HQueueError::new(2, "no such queue".to_owned());
+    HQueueError = HQueueError::new(2, "no such queue".to_owned(), 1);
+    Vec<TPublishRequest> = vec![TPublishRequest::sample()];
+    Vec<TPublishOutcome> = vec![TPublishOutcome::new(TPublishResult::sample(), HQueueError::sample(), 3)];
+    TAttached = TAttached::new("a:1".to_owned(), Vec::sample(), 1000);
 }
 
 /// Answers everything with a sample, or refuses everything.
@@ -160,10 +164,16 @@ same_bytes! {
     Unsubscribe unsubscribe handle_unsubscribe UnsubscribeArgs(registration_id: i64) -> ();
     MessageScannerReport message_scanner_report handle_message_scanner_report MessageScannerReportArgs(id: ScannerID) -> TScanReport;
     Authenticate authenticate handle_authenticate AuthenticateArgs(token: String) -> ();
+    Ping ping handle_ping PingArgs() -> ();
     Publish publish handle_publish PublishArgs(queue_name: Text, request: TPublishRequest) -> TPublishResult;
     ListDelayed list_delayed handle_list_delayed
         ListDelayedArgs(queue_name: Text, after_handle: String, limit: i32) -> Vec<TDelayedPut>;
     CancelDelayed cancel_delayed handle_cancel_delayed CancelDelayedArgs(queue_name: Text, handle: String) -> ();
+    CommitFetched commit_fetched handle_commit_fetched
+        CommitFetchedArgs(queue_name: Text, subscriber: Text, partition: i16, next_id: TMessageID, committed_id: TMessageID) -> bool;
+    PublishMany publish_many handle_publish_many
+        PublishManyArgs(queue_name: Text, requests: Vec<TPublishRequest>) -> Vec<TPublishOutcome>;
+    Attach attach handle_attach AttachArgs(queue_name: Text, registration: TRegistration, consumer_id: String) -> TAttached;
 }
 
 same_bytes! {
@@ -205,6 +215,12 @@ same_bytes! {
         UpdateSubscriberArgs(queue_name: Text, subscriber: Text, changes: TSubscriberChanges) -> ();
     PreviewSeek preview_seek handle_preview_seek
         PreviewSeekArgs(queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> TSeekPreview;
+    ContinueRedrive continue_redrive handle_continue_redrive
+        ContinueRedriveArgs(queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>, resume_id: TMessageID) -> TRedriven;
+    SkipMessage skip_message handle_skip_message
+        SkipMessageArgs(queue_name: Text, subscriber: Text, partition: i16, expected_id: String, dry_run: bool) -> TMessageID;
+    LocateDeadLetters locate_dead_letters handle_locate_dead_letters
+        LocateDeadLettersArgs(queue_name: Text, subscriber: Text, ids: Vec<TMessageID>) -> Vec<TDeadLetterID>;
 }
 
 same_bytes! {
@@ -214,6 +230,8 @@ same_bytes! {
         RedeliverArgs(queue_name: Text, subscriber: Text, partition: i16, messages: Vec<TMessage>) -> i32;
     FindDeadLetters find_dead_letters handle_find_dead_letters
         FindDeadLettersArgs(queue_name: Text, partition: i16, id: TMessageID) -> Vec<TKeptLetter>;
+    SeekOwned seek_owned handle_seek_owned
+        SeekOwnedArgs(queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> Vec<i16>;
 }
 
 #[test]

@@ -176,6 +176,8 @@ structs!(
     TScanReport,
     TPutResult,
     TPublishRequest,
+    TPublishOutcome,
+    TAttached,
     TPublishResult,
     TDelayedPut,
     TQueueChanges,

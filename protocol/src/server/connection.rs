@@ -9,8 +9,10 @@ use std::task::{Context, Poll};
 
 use bytes::BufMut;
 use tokio::io::{AsyncReadExt, AsyncWrite};
+use tokio::sync::oneshot;
 
-use super::budget::Share;
+use super::budget::{FREE_BYTES, Share};
+use super::contention::CONTENDED_STALL_MS;
 use super::handshake::{Established, Probation};
 use super::pace::Pace;
 use super::pipeline::{Limits, Pipeline};
@@ -20,6 +22,7 @@ use super::service::{Call, Hurry, Reply, Service};
 use super::shared::Shared;
 use super::throttle::Allowance;
 use super::watch::{NEVER, Watch};
+use crate::client::FrameStream;
 use crate::pieces::Pieces;
 use crate::tls::Stream;
 use crate::wire::{Foreign, Protocol};
@@ -51,6 +54,8 @@ pub(super) struct Connection {
     share: Share,
     allowance: Allowance,
     phase: Phase,
+    /// Who gets the socket once the last reply is written.
+    upgrade: Option<oneshot::Sender<FrameStream>>,
     /// The peer sends nothing more.
     peer_ended: bool,
     /// The peer has forwarded a call.
@@ -90,6 +95,7 @@ pub(super) enum End {
     Idle,
     Late(&'static str),
     Stopped,
+    Upgraded,
 }
 
 impl Connection {
@@ -111,6 +117,7 @@ impl Connection {
             parked: None,
             output: Pieces::default(),
             phase: Phase::Serving,
+            upgrade: None,
             peer_ended: false,
             is_broker: false,
             arriving: Some(Pace::begin(now)),
@@ -120,9 +127,12 @@ impl Connection {
     }
 
     /// Serves until the connection ends, and logs how, if anybody should know.
-    pub(super) async fn serve(mut self) {
+    /// Returns the stream that it has become, if any, and who gets it.
+    pub(super) async fn serve(mut self) -> Option<(FrameStream, oneshot::Sender<FrameStream>)> {
         let end = poll_fn(|cx| self.poll(cx)).await;
         self.report(&end);
+        let to = self.upgrade.take().filter(|_| matches!(end, End::Upgraded))?;
+        Some((FrameStream::new(self.socket, self.peer.to_string()), to))
     }
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
@@ -170,7 +180,7 @@ impl Connection {
     /// An unauthenticated peer gets one call at a time, so that its replies never use the memory that all connections share.
     fn takes_calls(&self) -> bool {
         let has_room = if self.watch.is_authenticated() { self.output.len() < OUTPUT_HIGH } else { self.is_drained() };
-        has_room && self.phase == Phase::Serving && !self.watch.is_closed()
+        has_room && self.phase == Phase::Serving && self.upgrade.is_none() && !self.watch.is_closed()
     }
 
     /// How many more bytes may be buffered before authentication. `None` after it.
@@ -326,6 +336,9 @@ impl Connection {
                 reply::encode(&mut self.output, dialect, &head, reply);
             }
         }
+        if any && self.upgrade.is_none() {
+            self.upgrade = self.watch.take_upgrade();
+        }
         if self.share.hold(self.input.buffer.len() + self.output.len()) { Ok(any) } else { Err(End::OverBudget) }
     }
 
@@ -351,6 +364,7 @@ impl Connection {
     fn finish(&mut self, cx: &mut Context<'_>, now: u64) -> Result<(), End> {
         match self.phase {
             Phase::Serving if self.peer_ended => Err(End::Left),
+            Phase::Serving if self.upgrade.is_some() => Err(End::Upgraded),
             Phase::Serving => Ok(()),
             Phase::Finishing { refused } => {
                 if !refused && self.socket.poll_read_ready(cx)?.is_pending() {
@@ -388,8 +402,24 @@ impl Connection {
         if deadline <= now {
             return Err(end);
         }
-        self.watch.stamp(deadline);
+        self.watch.stamp(deadline.min(self.check_contention(now)?));
         Ok(())
+    }
+
+    /// Ends a stalled transfer whose memory others are waiting for. Returns when to check again.
+    fn check_contention(&self, now: u64) -> Result<u64, End> {
+        let throttle = &self.shared.throttle;
+        let awaits_peer = self.pipeline.is_empty() && !self.allowance.is_waiting();
+        let leaving = self.leaving.filter(|_| self.output.len() > FREE_BYTES);
+        let arriving = self.arriving.filter(|_| awaits_peer && self.input.buffer.len() >= FREE_BYTES);
+        let (pace, waiters, why) = match (leaving, arriving) {
+            _ if self.is_broker => return Ok(NEVER),
+            (Some(pace), _) => (pace, &throttle.for_replies, "it does not read its replies, and others need the memory"),
+            (_, Some(pace)) => (pace, &throttle.for_requests, "its request has stalled, and others need the memory"),
+            (None, None) => return Ok(NEVER),
+        };
+        let due = pace.progress() + CONTENDED_STALL_MS;
+        if due <= now && waiters.any() { Err(End::Late(why)) } else { Ok(due) }
     }
 
     fn deadline(&self) -> (u64, End) {
@@ -429,7 +459,7 @@ impl Connection {
             }
             End::OverBudget => shared.log_over_budget(peer),
             End::Failed(error) => tracing::debug!(%peer, %error, "connection failed"),
-            End::Left | End::Refused | End::Stopped => {
+            End::Left | End::Refused | End::Stopped | End::Upgraded => {
                 tracing::debug!(%peer, ?end, unread = self.input.buffer.len(), "connection ended");
             }
         }

@@ -13,6 +13,7 @@ use tokio::time::{interval, sleep};
 use super::connection::Connection;
 use super::handshake::establish;
 use super::shared::Shared;
+use super::upgrade::hand_over;
 use super::watch::Watch;
 
 /// How often deadlines are looked at while a server stops: some are short.
@@ -110,5 +111,7 @@ impl Connections {
 
 async fn serve(shared: Arc<Shared>, watch: Arc<Watch>, socket: TcpStream, peer: SocketAddr) {
     let Some(established) = establish(&shared, &watch, socket, peer).await else { return };
-    Connection::new(shared, watch, established, peer).serve().await;
+    if let Some((stream, to)) = Connection::new(Arc::clone(&shared), Arc::clone(&watch), established, peer).serve().await {
+        hand_over(&shared, &watch, stream, to).await;
+    }
 }

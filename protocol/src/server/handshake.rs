@@ -99,7 +99,7 @@ fn plaintext_error() -> io::Error {
 
 /// Valid as the reply to any method of a broker, because all declare `HQueueError` as field 1.
 fn unauthenticated(protocol: Protocol, reason: &str) -> Reply {
-    let error = HQueueError { code: Some(TErrorCode::UNAUTHENTICATED.0), message: Some(reason.to_owned()) };
+    let error = HQueueError::new(TErrorCode::UNAUTHENTICATED.0, reason.to_owned(), None);
     Reply::Result(vec![Authenticate::encode_result(protocol, &Err(error)).into()])
 }
 

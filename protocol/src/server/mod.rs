@@ -11,6 +11,7 @@
 mod budget;
 mod connection;
 mod connections;
+mod contention;
 mod counters;
 mod handshake;
 mod listen;
@@ -25,9 +26,11 @@ mod service;
 mod session;
 mod shared;
 mod throttle;
+mod upgrade;
 mod watch;
 
 pub use budget::FREE_BYTES;
+pub use contention::Contention;
 pub use counters::ServerCounters;
 pub use listen::{Server, Stopped};
 pub use options::{BadServerOption, ServerOptions};

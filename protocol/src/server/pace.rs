@@ -38,6 +38,11 @@ impl Pace {
         self.bytes = self.bytes.saturating_add(bytes as u64);
     }
 
+    /// When the last byte was transferred, in milliseconds.
+    pub(super) fn progress(&self) -> u64 {
+        self.progress
+    }
+
     /// When it is given up unless it gets on, in milliseconds.
     pub(super) fn deadline(&self, limits: PaceLimits) -> u64 {
         let stalled = self.progress.saturating_add(limits.stall);

@@ -18,7 +18,7 @@ const PROTOCOL_ERROR: i32 = 7;
 pub(super) fn encode(out: &mut Pieces, dialect: Dialect, head: &Head, reply: Reply) {
     let (kind, text) = match reply {
         Reply::Result(pieces) => return encode_message(out, dialect, head, MessageType::Reply, pieces),
-        Reply::UnknownMethod => (UNKNOWN_METHOD, format!("there is no method {}", String::from_utf8_lossy(&head.method))),
+        Reply::UnknownMethod => (UNKNOWN_METHOD, format!("there is no method {}", crate::text::escaped(&head.method))),
         Reply::BadArguments(text) => (PROTOCOL_ERROR, text),
         Reply::Failed(text) => (INTERNAL_ERROR, text),
     };

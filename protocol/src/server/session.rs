@@ -3,7 +3,10 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use tokio::sync::oneshot;
+
 use super::watch::Watch;
+use crate::client::FrameStream;
 use crate::tls::{Certificate, Chain, Stream};
 
 /// Describes and controls one connection. Cheap to clone; does not keep the connection open.
@@ -57,6 +60,12 @@ impl Session {
     /// Starts no further call, interrupts long polls, and closes the connection after the replies in flight.
     pub fn close(&self) {
         self.watch.close();
+    }
+
+    /// Turns the connection into a stream, and sends it to `to` once the current call is answered. Call this just before returning the
+    /// reply of a method that does not overlap. The stream counts as one of the server's connections, but outlives the server.
+    pub fn upgrade(&self, to: oneshot::Sender<FrameStream>) {
+        self.watch.set_upgrade(to);
     }
 
     /// Whether the connection has ended or [`close`](Self::close) was called.

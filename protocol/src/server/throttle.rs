@@ -12,6 +12,7 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::budget::FREE_BYTES;
+use super::contention::{Contention, Waiters};
 
 /// Bytes per read on the overdraft. Small, so that little of the following request is read with it.
 const OVERDRAFT_READ_BYTES: usize = 64 << 10;
@@ -23,13 +24,29 @@ pub struct RequestThrottle {
     used: AtomicUsize,
     below_limit: Notify,
     overdraft: Arc<Semaphore>,
+    pub(super) for_requests: Waiters,
+    pub(super) for_replies: Waiters,
 }
 
 impl RequestThrottle {
     /// The limit can be exceeded by about one request, and by requests that other brokers forward.
     #[must_use]
     pub fn new(limit: usize) -> Arc<Self> {
-        Arc::new(Self { limit, used: AtomicUsize::new(0), below_limit: Notify::new(), overdraft: Arc::new(Semaphore::new(1)) })
+        Arc::new(Self {
+            limit,
+            used: AtomicUsize::new(0),
+            below_limit: Notify::new(),
+            overdraft: Arc::new(Semaphore::new(1)),
+            for_requests: Waiters::default(),
+            for_replies: Waiters::default(),
+        })
+    }
+
+    /// Reports that the service is waiting for memory that unread replies hold. Meanwhile, the server closes connections that have read
+    /// nothing of a large reply for 4 seconds.
+    #[must_use]
+    pub fn contend_for_replies(&self) -> Contention {
+        self.for_replies.join()
     }
 
     /// Bytes in use, not counting the first [`FREE_BYTES`] of each connection.
@@ -51,6 +68,7 @@ impl RequestThrottle {
         if self.used() < self.limit {
             return None;
         }
+        let _contention = self.for_requests.join();
         tokio::select! {
             permit = Arc::clone(&self.overdraft).acquire_owned() => permit.ok(),
             () = below_limit => None,

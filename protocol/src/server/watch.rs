@@ -3,9 +3,12 @@
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use futures_util::task::AtomicWaker;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::pace::millis;
+use crate::client::FrameStream;
 
 /// Milliseconds since a server began.
 #[derive(Clone, Copy, Debug)]
@@ -33,6 +36,7 @@ pub(super) struct Watch {
     task: AtomicWaker,
     authenticated: AtomicBool,
     closed: AtomicBool,
+    upgrade: Mutex<Option<oneshot::Sender<FrameStream>>>,
 }
 
 impl Watch {
@@ -42,6 +46,7 @@ impl Watch {
             task: AtomicWaker::new(),
             authenticated: authenticated.into(),
             closed: false.into(),
+            upgrade: Mutex::default(),
         }
     }
 
@@ -60,7 +65,17 @@ impl Watch {
 
     pub(super) fn close(&self) {
         self.closed.store(true, Ordering::Release);
+        self.take_upgrade();
         self.wake();
+    }
+
+    pub(super) fn set_upgrade(&self, to: oneshot::Sender<FrameStream>) {
+        let mut upgrade = self.upgrade.lock();
+        *upgrade = Some(to).filter(|_| !self.is_closed());
+    }
+
+    pub(super) fn take_upgrade(&self) -> Option<oneshot::Sender<FrameStream>> {
+        self.upgrade.lock().take()
     }
 
     /// Whom `wake` and `wake_if_due` wake.

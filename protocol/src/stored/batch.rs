@@ -6,6 +6,7 @@ use super::message::{self, BLANK_PREFIX, PREFIX_LEN, StoredMessage};
 use super::slice::StoredSlice;
 use super::topics::TopicTable;
 use crate::id::MessageId;
+use crate::key::KEY_HEADER;
 use crate::wire::WireError;
 
 /// Headers of a message: name and value.
@@ -20,13 +21,16 @@ pub struct PutBatch {
     /// How many bytes each message has.
     lengths: Vec<usize>,
     topics: TopicTable,
+    /// False if no message has a key header, which spares [`keys`](Self::keys) from looking.
+    pub(super) may_have_keys: bool,
+    pub(super) most_headers: usize,
 }
 
 impl PutBatch {
     /// Room for `bytes` bytes in `messages` messages before memory is taken again.
     #[must_use]
     pub fn with_capacity(messages: usize, bytes: usize) -> Self {
-        Self { bytes: Vec::with_capacity(bytes), lengths: Vec::with_capacity(messages), topics: TopicTable::default() }
+        Self { bytes: Vec::with_capacity(bytes), lengths: Vec::with_capacity(messages), ..Self::default() }
     }
 
     /// Adds a message from its parts.
@@ -38,6 +42,8 @@ impl PutBatch {
     pub fn push_with(&mut self, topic: &[u8], value: &[u8], headers: Headers<'_>, more: &[u8]) {
         let begin = self.begin_message();
         message::write_fields(&mut self.bytes, topic, value, headers, more);
+        self.may_have_keys |= !headers.is_empty() || !more.is_empty();
+        self.most_headers = self.most_headers.max(headers.len());
         self.end_message(begin);
         self.topics.add(topic, 1);
     }
@@ -46,8 +52,15 @@ impl PutBatch {
     pub fn push_fields(&mut self, topic: &[u8], fields: &[u8]) {
         let begin = self.begin_message();
         self.bytes.extend_from_slice(fields);
+        self.may_have_keys = true;
         self.end_message(begin);
         self.topics.add(topic, 1);
+    }
+
+    /// The largest number of headers in one message, not counting those added as encoded fields.
+    #[must_use]
+    pub const fn most_headers(&self) -> usize {
+        self.most_headers
     }
 
     /// Messages.
@@ -64,6 +77,12 @@ impl PutBatch {
             rest = behind;
             message::read(message)
         })
+    }
+
+    /// The key headers of the messages that have one. An empty key counts as none.
+    pub fn keys(&self) -> impl Iterator<Item = &[u8]> {
+        let messages = self.messages().take(if self.may_have_keys { usize::MAX } else { 0 });
+        messages.filter_map(|message| message.ok()?.header(KEY_HEADER)).filter(|key| !key.is_empty())
     }
 
     /// Bytes in stored form.

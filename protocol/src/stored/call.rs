@@ -6,7 +6,8 @@
 //! messageScannerGet                      field 0: struct        message    end
 //! fetch                                  field 0: struct
 //!                                          field 1: list, count messages
-//!                                          field 2: id          end        end
+//!                                          field 2: id
+//!                                          [field 3: id] [field 4: count]  end  end
 //! ```
 //!
 //! Messages are slices of what is stored, or one buffer in the compact protocol. Pieces follow one another on the wire.
@@ -63,24 +64,43 @@ pub fn scanner_get_result(protocol: Protocol, slice: Option<&StoredSlice>) -> Re
 
 /// The result of `fetch`, in pieces: the messages, and where the next one begins.
 pub fn fetch_result(protocol: Protocol, slices: &[StoredSlice], next: MessageId) -> Result<Vec<Bytes>, WireError> {
+    fetch_result_with(protocol, slices, next, None, 0)
+}
+
+/// Like [`fetch_result`], with the subscriber's committed position and the number of damaged messages that were skipped.
+pub fn fetch_result_with(
+    protocol: Protocol,
+    slices: &[StoredSlice],
+    next: MessageId,
+    committed: Option<MessageId>,
+    damaged: u64,
+) -> Result<Vec<Bytes>, WireError> {
     let mut begin = Vec::new();
     write_field(&mut begin, protocol, Kind::Struct, 0);
     begin_list(&mut begin, protocol, 1, slices);
-    let behind = match protocol {
-        Protocol::Binary => behind_messages::<Binary>(next),
-        Protocol::Compact => behind_messages::<Compact>(next),
+    let trailer = match protocol {
+        Protocol::Binary => fetch_trailer::<Binary>(next, committed, damaged),
+        Protocol::Compact => fetch_trailer::<Compact>(next, committed, damaged),
     };
     let mut pieces = enclosed(begin, encoded(protocol, slices)?);
     let end = pieces.len() - 1;
-    pieces.insert(end, behind.into());
+    pieces.insert(end, trailer.into());
     Ok(pieces)
 }
 
-/// What stands behind the list in a `TFetched`: field 2, and the end.
-fn behind_messages<E: Encode>(next: MessageId) -> Vec<u8> {
-    let mut out = Vec::with_capacity(32);
+/// The fields of a `TFetched` after its messages.
+fn fetch_trailer<E: Encode>(next: MessageId, committed: Option<MessageId>, damaged: u64) -> Vec<u8> {
+    let mut out = Vec::with_capacity(64);
     E::write_field(&mut out, Kind::Struct, 2, 1);
     write_id::<E>(&mut out, next);
+    if let Some(committed) = committed {
+        E::write_field(&mut out, Kind::Struct, 3, 2);
+        write_id::<E>(&mut out, committed);
+    }
+    if damaged > 0 {
+        E::write_field(&mut out, Kind::I64, 4, if committed.is_some() { 3 } else { 2 });
+        E::write_number(&mut out, Kind::I64, i64::try_from(damaged).unwrap_or(i64::MAX));
+    }
     E::write_end(&mut out);
     out
 }

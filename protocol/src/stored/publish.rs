@@ -60,11 +60,19 @@ impl PublishOptions {
     /// A hash of the topics, values, headers and requested due time. It ignores the order of headers, which many Thrift libraries do
     /// not keep. It is stored, so it must never change.
     pub fn content_hash(&self, batch: &PutBatch) -> Result<u64, WireError> {
+        self.content_hash_of(batch, |_| true)
+    }
+
+    /// Like [`content_hash`](Self::content_hash), with only the headers whose names `counts` accepts.
+    pub fn content_hash_of(&self, batch: &PutBatch, mut counts: impl FnMut(&str) -> bool) -> Result<u64, WireError> {
         let due = [self.deliver_at_ms, self.delay_ms].map(|ms| ms.unwrap_or(0).to_be_bytes());
         batch.messages().try_fold(xxh3_64(due.as_flattened()), |hash, message| {
             let (message, mut headers) = (message?, 0u64);
-            let add =
-                |name: &str, value: &[u8]| headers = headers.wrapping_add(xxh3_64_with_seed(value, xxh3_64(name.as_bytes())));
+            let add = |name: &str, value: &[u8]| {
+                if counts(name) {
+                    headers = headers.wrapping_add(xxh3_64_with_seed(value, xxh3_64(name.as_bytes())));
+                }
+            };
             visit_extras(&message, add, |_| {})?;
             let parts = [hash, xxh3_64(message.topic), xxh3_64(message.value), headers];
             Ok(xxh3_64(parts.map(u64::to_be_bytes).as_flattened()))
@@ -76,6 +84,11 @@ impl PublishOptions {
         Binary::write_field(out, Kind::String, 1, 0);
         Binary::write_string(out, queue);
         Binary::write_field(out, Kind::Struct, 2, 0);
+        self.write_request_head(out, partition, messages);
+    }
+
+    /// Writes a binary `TPublishRequest` up to the first message. The messages and one zero byte complete it.
+    pub fn write_request_head(&self, out: &mut Vec<u8>, partition: Option<i16>, messages: u32) {
         for (id, bytes) in [(3, &self.key), (4, &self.idempotency_key), (7, &self.producer_id)] {
             if let Some(bytes) = bytes {
                 Binary::write_field(out, Kind::String, id, 0);
@@ -126,6 +139,25 @@ pub fn with_key_header(batch: &PutBatch, key: &[u8]) -> Result<PutBatch, PutErro
     // The map's head, and two lengths.
     let growth = batch.count().saturating_mul(17 + KEY_HEADER.len() + key.len());
     let mut keyed = PutBatch::with_capacity(batch.count(), batch.byte_len().saturating_add(growth).min(MAX_STORED_PUT_BYTES));
+    append_with_key(&mut keyed, batch, key)?;
+    Ok(keyed)
+}
+
+impl PutBatch {
+    /// Appends the messages of `other`, and sets their key header if there is a `key`. After an error, some may have been appended.
+    pub fn append(&mut self, other: &Self, key: Option<&[u8]>) -> Result<(), PutError> {
+        if let Some(key) = key {
+            return append_with_key(self, other, key);
+        }
+        for message in other.messages() {
+            let message = message?;
+            self.push_fields(message.topic, message.raw.get(PREFIX_LEN..).unwrap_or_default());
+        }
+        Ok(())
+    }
+}
+
+fn append_with_key(keyed: &mut PutBatch, batch: &PutBatch, key: &[u8]) -> Result<(), PutError> {
     let (mut headers, mut unknown) = (Vec::new(), Vec::new());
     for message in batch.messages() {
         let (message, before) = (message?, keyed.byte_len());
@@ -147,7 +179,7 @@ pub fn with_key_header(batch: &PutBatch, key: &[u8]) -> Result<PutBatch, PutErro
             return Err(PutError::PutTooLarge { size, limit: MAX_STORED_PUT_BYTES });
         }
     }
-    Ok(keyed)
+    Ok(())
 }
 
 /// Visits the headers and the encoded unknown fields of a validated message.

@@ -15,6 +15,7 @@ use super::batch::PutBatch;
 use super::message::FIELD_DEPTH;
 use super::publish::PublishOptions;
 use super::put_error::PutError;
+use crate::key::KEY_HEADER;
 use crate::limits::{MAX_STORED_MESSAGE_BYTES, MAX_STORED_PUT_BYTES, MAX_TOPIC_BYTES};
 use crate::stored::PREFIX_LEN;
 use crate::wire::binary::Binary;
@@ -104,8 +105,15 @@ pub fn queue_of_put(protocol: Protocol, args: &[u8]) -> Option<&[u8]> {
     }
 }
 
+/// Reads a list of messages, which is all of `list`.
+pub(super) fn read_messages<E: Source>(list: &[u8], max_message_bytes: usize) -> Result<PutBatch, PutError> {
+    let mut reader = Reader::<E>::new(list, max_message_bytes);
+    reader.messages(Kind::List)?;
+    Ok(reader.finish(&[], None).batch)
+}
+
 /// A protocol from which messages are taken.
-trait Source: Encoding {
+pub(super) trait Source: Encoding {
     /// Fields can be copied as they are.
     const IS_STORED_FORM: bool;
 }
@@ -334,12 +342,14 @@ impl<'a, E: Source> Reader<'a, E> {
             Binary::write_field(out, Kind::Map, 5, last);
             Binary::write_map(out, Kind::String, Kind::String, count);
         }
+        self.batch.most_headers = self.batch.most_headers.max(count as usize);
         for _ in 0..count {
             let name = E::string(self.args, &mut self.at)?;
             let value = E::string(self.args, &mut self.at)?;
             if std::str::from_utf8(name).is_err() {
                 return Err(PutError::HeaderName { message: self.number() });
             }
+            self.batch.may_have_keys |= name == KEY_HEADER.as_bytes();
             if !E::IS_STORED_FORM {
                 let out = self.batch.fields_mut();
                 Binary::write_string(out, name);

@@ -1,6 +1,6 @@
 //! Encodes the result of a put. The generated code makes a dozen dynamic calls for every id.
 
-use crate::generated::TPublishResult;
+use crate::generated::{HQueueError, TPublishResult};
 use crate::id::MessageId;
 use crate::wire::binary::Binary;
 use crate::wire::compact::Compact;
@@ -15,12 +15,68 @@ pub fn put_result(protocol: Protocol, result: &TPublishResult) -> Vec<u8> {
     }
 }
 
+/// The result of one request of `publishMany`, or its error and partition.
+pub type PublishOutcome = Result<TPublishResult, (HQueueError, Option<i16>)>;
+
+/// The result of a `publishMany` call that threw no exception.
+#[must_use]
+pub fn publish_many_result(protocol: Protocol, outcomes: &[PublishOutcome]) -> Vec<u8> {
+    match protocol {
+        Protocol::Binary => encode_many::<Binary>(outcomes),
+        Protocol::Compact => encode_many::<Compact>(outcomes),
+    }
+}
+
 fn encode<E: Encode>(result: &TPublishResult) -> Vec<u8> {
+    let mut out = Vec::with_capacity(48 + 17 * result.ids.as_ref().map_or(0, Vec::len));
+    E::write_field(&mut out, Kind::Struct, 0, 0);
+    write_result::<E>(&mut out, result);
+    E::write_end(&mut out);
+    out
+}
+
+fn encode_many<E: Encode>(outcomes: &[PublishOutcome]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(16 + 56 * outcomes.len());
+    let out = &mut bytes;
+    E::write_field(out, Kind::List, 0, 0);
+    E::write_list(out, Kind::Struct, u32::try_from(outcomes.len()).unwrap_or(u32::MAX));
+    for outcome in outcomes {
+        match outcome {
+            Ok(result) => {
+                E::write_field(out, Kind::Struct, 1, 0);
+                write_result::<E>(out, result);
+            }
+            Err((error, partition)) => {
+                E::write_field(out, Kind::Struct, 2, 0);
+                write_error::<E>(out, error);
+                if let Some(partition) = *partition {
+                    E::write_field(out, Kind::I16, 3, 2);
+                    E::write_number(out, Kind::I16, partition.into());
+                }
+            }
+        }
+        E::write_end(out);
+    }
+    E::write_end(out);
+    bytes
+}
+
+fn write_error<E: Encode>(out: &mut Vec<u8>, error: &HQueueError) {
+    E::write_field(out, Kind::I32, 1, 0);
+    E::write_number(out, Kind::I32, error.code.unwrap_or_default().into());
+    E::write_field(out, Kind::String, 2, 1);
+    E::write_string(out, error.message.as_deref().unwrap_or_default().as_bytes());
+    if let Some(reason) = error.reason {
+        E::write_field(out, Kind::I32, 3, 2);
+        E::write_number(out, Kind::I32, reason.into());
+    }
+    E::write_end(out);
+}
+
+fn write_result<E: Encode>(out: &mut Vec<u8>, result: &TPublishResult) {
     let TPublishResult { partition_i_d, ids, duplicate, handle, deliver_at_ms, partitions, forwarded } = result;
-    let mut bytes = Vec::with_capacity(48 + 17 * ids.as_ref().map_or(0, Vec::len));
-    let (out, mut last) = (&mut bytes, 0);
+    let mut last = 0;
     let mut previous = |field: i16| std::mem::replace(&mut last, field);
-    E::write_field(out, Kind::Struct, 0, 0);
     if let Some(partition) = *partition_i_d {
         E::write_field(out, Kind::I16, 1, previous(1));
         E::write_number(out, Kind::I16, partition.into());
@@ -51,8 +107,6 @@ fn encode<E: Encode>(result: &TPublishResult) -> Vec<u8> {
         E::write_bool_field(out, forwarded, 7, previous(7));
     }
     E::write_end(out);
-    E::write_end(out);
-    bytes
 }
 
 #[cfg(test)]

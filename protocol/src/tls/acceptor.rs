@@ -12,13 +12,13 @@ use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-use super::brokers_only::BrokersOnly;
 use super::certificate::{Certificate, Chain};
 use super::error::{TlsError, explain};
 use super::pem::{Identity, Roots};
 use super::provider::provider;
 use super::read_ahead::ReadAhead;
 use super::stream::Stream;
+use super::verify::ClientVerifier;
 
 /// The first byte of a TLS connection.
 const HANDSHAKE_RECORD: u8 = 0x16;
@@ -44,14 +44,13 @@ pub enum ClientAuth {
 
 impl ClientAuth {
     fn into_verifier(self) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
-        let builder = |roots: Roots| WebPkiClientVerifier::builder_with_provider(roots.into_store(), provider());
-        match self {
-            Self::None => Ok(WebPkiClientVerifier::no_client_auth()),
-            Self::Optional(roots) => builder(roots).allow_unauthenticated().build().map_err(TlsError::new),
-            Self::Brokers { roots, names } => {
-                Ok(Arc::new(BrokersOnly { standard: builder(roots).build().map_err(TlsError::new)?, names }))
-            }
-        }
+        let (roots, brokers) = match self {
+            Self::None => return Ok(WebPkiClientVerifier::no_client_auth()),
+            Self::Optional(roots) => (roots, None),
+            Self::Brokers { roots, names } => (roots, Some(names)),
+        };
+        let standard = WebPkiClientVerifier::builder_with_provider(roots.store(), provider()).build().map_err(TlsError::new)?;
+        Ok(Arc::new(ClientVerifier { standard, roots, brokers }))
     }
 }
 

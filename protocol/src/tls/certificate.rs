@@ -20,6 +20,8 @@ pub struct Certificate {
     alternative_names: Vec<String>,
     not_after: i64,
     is_broker: bool,
+    lists_hosts: bool,
+    is_self_issued: bool,
 }
 
 impl Certificate {
@@ -37,14 +39,19 @@ impl Certificate {
             alternative_names: names.collect(),
             not_after: parsed.validity().not_after.timestamp(),
             is_broker: parsed.subject().iter_organizational_unit().any(|unit| unit.as_str().ok() == Some(BROKER_UNIT)),
+            lists_hosts: extension.is_some(),
+            is_self_issued: parsed.subject() == parsed.issuer(),
         })
     }
 
     /// Parses the first certificate in `pem`.
     pub fn from_pem(pem: &[u8]) -> Result<Self, TlsError> {
-        Self::from_der(
-            &CertificateDer::from_pem_slice(without_bom(pem)).map_err(|_| TlsError::new("expected a PEM certificate"))?,
-        )
+        Self::from_der(&CertificateDer::from_pem_slice(&normalize(pem)).map_err(|_| TlsError::new("expected a PEM certificate"))?)
+    }
+
+    /// Parses all certificates in `pem`.
+    pub fn all_from_pem(pem: &[u8]) -> Result<Vec<Self>, TlsError> {
+        certificates(pem)?.iter().map(|der| Self::from_der(der)).collect()
     }
 
     #[must_use]
@@ -67,7 +74,19 @@ impl Certificate {
     #[must_use]
     pub fn is_valid_for(&self, address: &str) -> bool {
         let Ok(name) = ServerName::try_from(host_of(address)) else { return false };
-        ParsedCertificate::try_from(&self.der).and_then(|parsed| verify_server_name(&parsed, &name)).is_ok()
+        self.has_host_in_subject(&name)
+            || ParsedCertificate::try_from(&self.der).and_then(|parsed| verify_server_name(&parsed, &name)).is_ok()
+    }
+
+    /// The common name counts as the host of a self-signed certificate without alternative names, as in OpenSSL.
+    pub(super) fn has_host_in_subject(&self, host: &ServerName<'_>) -> bool {
+        self.is_self_issued
+            && !self.lists_hosts
+            && self.common_name().is_some_and(|name| name.eq_ignore_ascii_case(&host.to_str()))
+    }
+
+    pub(super) fn names_a_host(&self) -> bool {
+        self.lists_hosts || (self.is_self_issued && self.common_name().is_some_and(|name| ServerName::try_from(name).is_ok()))
     }
 
     /// The expiry time, in Unix seconds.
@@ -83,9 +102,17 @@ impl Certificate {
     }
 }
 
-/// Some Windows editors start a file with a byte order mark, which would hide its first PEM section.
-pub(super) fn without_bom(pem: &[u8]) -> &[u8] {
-    pem.strip_prefix("\u{feff}".as_bytes()).unwrap_or(pem)
+pub(super) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&normalize(pem)).collect();
+    parsed.ok().filter(|all| !all.is_empty()).ok_or_else(|| TlsError::new("expected one or more PEM certificates"))
+}
+
+/// Undoes what would hide a section from the parser: byte order marks, UTF-16, indentation, and files joined without a line break.
+/// PEM is ASCII, so no other byte matters.
+pub(super) fn normalize(pem: &[u8]) -> Vec<u8> {
+    let text: String = pem.iter().filter(|byte| matches!(byte, 1..=0x7f)).map(|byte| char::from(*byte)).collect();
+    let text = text.replace("----------BEGIN", "-----\n-----BEGIN");
+    text.split(['\n', '\r']).flat_map(|line| [line.trim(), "\n"]).collect::<String>().into_bytes()
 }
 
 /// The certificates that a peer presented, its own first. Empty if it presented none.

@@ -1,6 +1,8 @@
 //! The client side of the handshake.
 
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::time::Duration;
 use std::{fmt, io};
 
 use parking_lot::RwLock;
@@ -9,16 +11,28 @@ use rustls::client::Resumption;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 
-use super::error::{TlsError, explain};
+use super::error::{Rejection, TlsError, explain};
+use super::offer::{Offer, OfferHistory};
 use super::pem::{Identity, Roots};
 use super::provider::provider;
 use super::read_ahead::ReadAhead;
 use super::stream::Stream;
+use super::verify::ServerVerifier;
 use crate::address::host_of;
+
+/// In TLS 1.3 a server rejects a certificate after the handshake, and accepts it silently.
+const ALERT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Opens TLS connections and verifies the server. Clones share one reloadable configuration.
 #[derive(Clone)]
-pub struct TlsConnector(Arc<RwLock<Arc<ClientConfig>>>);
+pub struct TlsConnector(Arc<RwLock<Settings>>);
+
+#[derive(Clone)]
+struct Settings {
+    config: Arc<ClientConfig>,
+    /// Set if the certificate may be withheld.
+    optional: Option<Identity>,
+}
 
 impl TlsConnector {
     /// Presents `identity` to servers that ask for a client certificate.
@@ -26,13 +40,21 @@ impl TlsConnector {
         let builder = ClientConfig::builder_with_provider(provider())
             .with_safe_default_protocol_versions()
             .map_err(TlsError::new)?
-            .with_root_certificates(roots.into_store());
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(ServerVerifier::new(roots)));
         let mut config = match identity {
             Some(identity) => builder.with_client_cert_resolver(identity.resolver()),
             None => builder.with_no_client_auth(),
         };
         config.resumption = Resumption::disabled();
-        Ok(Self(Arc::new(RwLock::new(Arc::new(config)))))
+        Ok(Self(Arc::new(RwLock::new(Settings { config: Arc::new(config), optional: None }))))
+    }
+
+    /// Like [`new`](Self::new), but a [`Dialer`](crate::dial::Dialer) connects without `identity` to a server that does not accept it.
+    pub fn with_optional_identity(roots: Roots, identity: &Identity) -> Result<Self, TlsError> {
+        let connector = Self::new(roots, Some(identity))?;
+        connector.0.write().optional = Some(identity.clone());
+        Ok(connector)
     }
 
     /// Trusts the system's CAs and presents no certificate.
@@ -42,19 +64,66 @@ impl TlsConnector {
 
     /// Uses the configuration of `new` for all later handshakes. Open connections are not affected.
     pub fn reload(&self, new: &Self) {
-        let config = Arc::clone(&new.0.read());
-        *self.0.write() = config;
+        let settings = new.0.read().clone();
+        *self.0.write() = settings;
     }
 
     /// Performs the handshake and verifies the certificate against the host of `address` (`host:port`). The caller sets the timeout.
     pub async fn connect(&self, address: &str, socket: TcpStream) -> io::Result<Stream> {
-        let host = host_of(address);
-        let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, format!("{host:?} is not a valid TLS host name")))?;
-        let connector = tokio_rustls::TlsConnector::from(Arc::clone(&self.0.read()));
-        let stream = Box::pin(connector.connect(name, ReadAhead::new(socket))).await.map_err(handshake_failed)?;
-        Ok(Stream::tls(stream.into()))
+        let config = Arc::clone(&self.0.read().config);
+        handshake(config, server_name(address)?, socket).await.map_err(handshake_failed)
     }
+
+    /// Like [`connect`](Self::connect), with the server's `history` deciding whether to present an optional identity. If the server
+    /// rejects that choice, the other one is tried on a socket from `reopen`.
+    pub(crate) async fn connect_adaptive(
+        &self,
+        address: &str,
+        socket: TcpStream,
+        history: &OfferHistory,
+        reopen: impl Future<Output = io::Result<TcpStream>>,
+    ) -> io::Result<Stream> {
+        let Settings { config, optional } = self.0.read().clone();
+        let Some(identity) = optional else { return self.connect(address, socket).await };
+        let (name, offer) = (server_name(address)?, || Arc::new(Offer::new(identity.clone(), history)));
+        match handshake_with(offer(), &config, name.clone(), socket).await {
+            Err(error) if Rejection::of(&error).is_some() => handshake_with(offer(), &config, name, reopen.await?).await,
+            result => result,
+        }
+        .map_err(handshake_failed)
+    }
+}
+
+fn server_name(address: &str) -> io::Result<ServerName<'static>> {
+    let host = host_of(address);
+    ServerName::try_from(host.to_owned())
+        .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, format!("{host:?} is not a valid TLS host name")))
+}
+
+async fn handshake(config: Arc<ClientConfig>, name: ServerName<'static>, socket: TcpStream) -> io::Result<Stream> {
+    let stream = Box::pin(tokio_rustls::TlsConnector::from(config).connect(name, ReadAhead::new(socket))).await;
+    Ok(Stream::tls(stream.map_err(explain)?.into()))
+}
+
+async fn handshake_with(
+    offer: Arc<Offer>,
+    config: &ClientConfig,
+    name: ServerName<'static>,
+    socket: TcpStream,
+) -> io::Result<Stream> {
+    let mut config = config.clone();
+    config.client_auth_cert_resolver = Arc::clone(&offer) as _;
+    let stream = handshake(Arc::new(config), name, socket).await;
+    let rejected =
+        |error| Rejection::of_handshake(&error).and_then(|rejection| offer.rejected(rejection)).map_or(error, Into::into);
+    let mut stream = stream.map_err(rejected)?.reporting_to(Arc::clone(&offer));
+    if offer.is_doubtful() {
+        if let Ok(read) = tokio::time::timeout(ALERT_TIMEOUT, poll_fn(|cx| stream.poll_peek(cx))).await {
+            read?;
+        }
+        offer.accepted();
+    }
+    Ok(stream)
 }
 
 fn handshake_failed(error: io::Error) -> io::Error {
@@ -63,7 +132,7 @@ fn handshake_failed(error: io::Error) -> io::Error {
         io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => {
             "the peer closed the connection; it may expect plaintext".to_owned()
         }
-        _ => explain(error).to_string(),
+        _ => error.to_string(),
     };
     io::Error::new(kind, format!("TLS handshake failed: {reason}"))
 }

@@ -6,6 +6,8 @@ use std::io;
 use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 
+pub(super) const NO_HOSTS: &str = "lists no hosts; issue it with a subjectAltName";
+
 /// A certificate or key cannot be used. The text never contains key material.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
@@ -16,19 +18,49 @@ impl TlsError {
         Self(reason.to_string())
     }
 
+    pub(super) fn of_certificate(error: &Error) -> Self {
+        match error {
+            Error::InvalidCertificate(problem) => Self(format!("the certificate {}", certificate_problem(problem))),
+            other => Self::new(other),
+        }
+    }
+
     pub(super) fn context(self, source: impl Display) -> Self {
         Self(format!("{source}: {self}"))
     }
 }
 
 /// The peer did not accept our certificate. In TLS 1.3 a client learns this only from its first read.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("{0}")]
-struct Rejection(&'static str);
+pub(super) struct Rejection(&'static str);
+
+impl Rejection {
+    /// The rejection in an error that [`explain`] has returned.
+    pub(super) fn of(error: &io::Error) -> Option<Self> {
+        error.get_ref()?.downcast_ref().copied()
+    }
+
+    /// Like [`of`](Self::of), during a handshake. TLS 1.2 has no alert of its own for a missing certificate.
+    pub(super) fn of_handshake(error: &io::Error) -> Option<Self> {
+        match error.get_ref()?.downcast_ref() {
+            Some(Error::AlertReceived(AlertDescription::HandshakeFailure)) => {
+                rejection(AlertDescription::CertificateRequired).map(Self)
+            }
+            _ => Self::of(error),
+        }
+    }
+}
+
+impl From<Rejection> for io::Error {
+    fn from(rejection: Rejection) -> Self {
+        Self::new(io::ErrorKind::InvalidData, rejection)
+    }
+}
 
 /// Whether the peer rejected the handshake, and so has processed nothing that was sent.
 pub(crate) fn is_rejection(error: &io::Error) -> bool {
-    error.get_ref().is_some_and(|inner| inner.is::<Rejection>())
+    Rejection::of(error).is_some()
 }
 
 /// Whether bytes from a plaintext connection start with a TLS alert record.
@@ -40,7 +72,7 @@ pub(crate) fn is_alert(bytes: &[u8]) -> bool {
 pub(super) fn explain(error: io::Error) -> io::Error {
     let text = match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
         Some(Error::AlertReceived(alert)) => {
-            return rejection(*alert).map_or(error, |reason| io::Error::new(io::ErrorKind::InvalidData, Rejection(reason)));
+            return rejection(*alert).map_or(error, |reason| Rejection(reason).into());
         }
         Some(Error::InvalidCertificate(problem)) => format!("the peer's certificate {}", certificate_problem(problem)),
         Some(Error::NoCertificatesPresented) => "the peer presented no certificate".to_owned(),
@@ -73,12 +105,47 @@ fn certificate_problem(problem: &CertificateError) -> String {
         CertificateError::NotValidYetContext { not_before, .. } => {
             format!("is not valid before {}; check the clocks", date(*not_before))
         }
-        CertificateError::NotValidForNameContext { expected, presented } => {
-            format!("is not valid for host {}; it lists [{}]", expected.to_str(), presented.join(", "))
+        CertificateError::NotValidForNameContext { expected, presented } if presented.is_empty() => {
+            format!("is not valid for host {}: it {NO_HOSTS}", expected.to_str())
         }
+        CertificateError::NotValidForNameContext { expected, presented } => {
+            let hosts: Vec<_> = presented.iter().map(|name| bare_name(name)).collect();
+            format!("is not valid for host {}; it lists [{}]", expected.to_str(), hosts.join(", "))
+        }
+        CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
+            "is not issued for this use: a server's extended key usage needs serverAuth, and a client's clientAuth".to_owned()
+        }
+        CertificateError::BadEncoding => "is not valid X.509".to_owned(),
+        CertificateError::Expired => "has an invalid validity period".to_owned(),
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+        | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "uses an unsupported algorithm, such as SHA-1 or the curve P-521".to_owned()
+        }
+        CertificateError::Other(other) => match other.0.downcast_ref() {
+            Some(problem) => chain_problem(problem),
+            None => format!("is invalid: {other}"),
+        },
         CertificateError::ApplicationVerificationFailure => "does not belong to a broker".to_owned(),
         other => format!("is invalid: {other}"),
     }
+}
+
+fn chain_problem(problem: &webpki::Error) -> String {
+    let words = match problem {
+        webpki::Error::CaUsedAsEndEntity => "is self-signed or a CA's, and is not itself among the trusted certificates",
+        webpki::Error::EndEntityUsedAsCa => "is signed by a certificate that is not a CA's",
+        webpki::Error::UnsupportedCertVersion => "is not X.509 version 3; issue it again with a subjectAltName",
+        webpki::Error::UnsupportedCriticalExtension => "has an unsupported critical extension",
+        webpki::Error::NameConstraintViolation => "lists a host that its CA may not certify",
+        webpki::Error::PathLenConstraintViolated | webpki::Error::MaximumPathDepthExceeded => "has too many intermediate CAs",
+        other => return format!("is invalid: {other}"),
+    };
+    words.to_owned()
+}
+
+/// rustls formats a name as `DnsName("a")` or `IpAddress(::1)`.
+fn bare_name(name: &str) -> &str {
+    name.split_once('(').map_or(name, |(_, rest)| rest.trim_matches(['"', ')']))
 }
 
 fn date(time: UnixTime) -> jiff::Timestamp {

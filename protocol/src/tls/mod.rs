@@ -4,14 +4,15 @@
 //! while in use, and both produce a [`Stream`]. Sessions are never resumed, so every connection verifies the current certificates.
 
 mod acceptor;
-mod brokers_only;
 mod certificate;
 mod connector;
 mod error;
+mod offer;
 mod pem;
 mod provider;
 mod read_ahead;
 mod stream;
+mod verify;
 
 pub(crate) use acceptor::reject_plaintext;
 pub use acceptor::{ClientAuth, TlsAcceptor, starts_with_handshake};
@@ -19,5 +20,6 @@ pub use certificate::{BROKER_UNIT, Certificate, Chain};
 pub use connector::TlsConnector;
 pub use error::TlsError;
 pub(crate) use error::{is_alert, is_rejection};
+pub(crate) use offer::OfferHistory;
 pub use pem::{Identity, Roots};
 pub use stream::Stream;

@@ -6,25 +6,29 @@ use std::sync::{Arc, LazyLock};
 
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
-use super::certificate::{Certificate, Chain, without_bom};
-use super::error::TlsError;
+use super::certificate::{Certificate, Chain, certificates, normalize};
+use super::error::{NO_HOSTS, TlsError};
 use super::provider::provider;
+use super::verify::ServerVerifier;
 
-/// The certificate authorities that are trusted to sign a peer's certificate.
+/// The certificates that are trusted: to sign a peer's certificate, or as a peer's own.
 #[derive(Clone, Debug)]
-pub struct Roots(Arc<RootCertStore>);
+pub struct Roots {
+    store: Arc<RootCertStore>,
+    certificates: Arc<[CertificateDer<'static>]>,
+}
 
 impl Roots {
     /// Trusts every certificate in `pem`.
     pub fn from_pem(pem: &[u8]) -> Result<Self, TlsError> {
-        let mut store = RootCertStore::empty();
-        for certificate in certificates(pem)? {
-            store.add(certificate).map_err(|error| TlsError::new(error).context("invalid CA certificate"))?;
+        let (mut store, certificates) = (RootCertStore::empty(), certificates(pem)?);
+        for certificate in &certificates {
+            store.add(certificate.clone()).map_err(|error| TlsError::of_certificate(&error))?;
         }
-        Ok(Self(Arc::new(store)))
+        Ok(Self { store: Arc::new(store), certificates: certificates.into() })
     }
 
     pub fn from_file(path: impl AsRef<Path>) -> Result<Self, TlsError> {
@@ -41,8 +45,8 @@ impl Roots {
                 tracing::warn!(%error, "cannot read all of the system's CA certificates");
             }
             let mut store = RootCertStore::empty();
-            store.add_parsable_certificates(found.certs);
-            Roots(Arc::new(store))
+            store.add_parsable_certificates(found.certs.iter().cloned());
+            Roots { store: Arc::new(store), certificates: found.certs.into() }
         });
         SYSTEM.clone()
     }
@@ -50,11 +54,27 @@ impl Roots {
     /// Also trusts the [system's](Self::system) CAs. Not for client certificates: anyone can get one from a public CA.
     #[must_use]
     pub fn with_system(&self) -> Self {
-        Self(Arc::new(self.0.roots.iter().chain(&Self::system().0.roots).cloned().collect()))
+        let system = Self::system();
+        Self {
+            store: Arc::new(self.store.roots.iter().chain(&system.store.roots).cloned().collect()),
+            certificates: self.certificates.iter().chain(system.certificates.iter()).cloned().collect(),
+        }
     }
 
-    pub(super) fn into_store(self) -> Arc<RootCertStore> {
-        self.0
+    /// Checks that a client with these roots would accept a server with `identity`, at one of the hosts that it names.
+    pub fn check_server(&self, identity: &Identity) -> Result<(), TlsError> {
+        let (own, intermediates) = identity.chain.0.split_first().ok_or_else(|| TlsError::new("the certificate is missing"))?;
+        let verifier = ServerVerifier::new(self.clone());
+        verifier.check_trust(own, intermediates, UnixTime::now()).map_err(|error| TlsError::of_certificate(&error))?;
+        if identity.certificate.names_a_host() { Ok(()) } else { Err(TlsError::new(format!("the certificate {NO_HOSTS}"))) }
+    }
+
+    pub(super) fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
+        self.certificates.iter().any(|trusted| trusted == certificate)
+    }
+
+    pub(super) fn store(&self) -> Arc<RootCertStore> {
+        Arc::clone(&self.store)
     }
 }
 
@@ -71,11 +91,14 @@ impl Identity {
     pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, TlsError> {
         let certificate = Certificate::from_pem(chain)?;
         // The parser's error may quote the file.
-        let key = PrivateKeyDer::from_pem_slice(without_bom(key))
+        let key = PrivateKeyDer::from_pem_slice(&normalize(key))
             .map_err(|_| TlsError::new("expected an unencrypted PEM private key"))?;
         let key = CertifiedKey::from_der(certificates(chain)?, key, &provider()).map_err(|error| match error {
-            rustls::Error::InconsistentKeys(_) => TlsError::new("the private key does not match the certificate"),
-            other => TlsError::new(other),
+            rustls::Error::InconsistentKeys(_) => {
+                TlsError::new("the private key does not match the certificate, which must be the first in its file")
+            }
+            rustls::Error::InvalidCertificate(_) => TlsError::of_certificate(&error),
+            _ => TlsError::new("unsupported private key: use RSA with 2048 to 4096 bits, ECDSA P-256 or P-384, or Ed25519"),
         })?;
         Ok(Self { chain: Chain(key.cert.clone()), key: Arc::new(key), certificate })
     }
@@ -97,7 +120,17 @@ impl Identity {
     }
 
     pub(super) fn resolver(&self) -> Arc<SingleCertAndKey> {
-        Arc::new(Arc::clone(&self.key).into())
+        Arc::new(self.key().into())
+    }
+
+    pub(super) fn key(&self) -> Arc<CertifiedKey> {
+        Arc::clone(&self.key)
+    }
+
+    /// Whether a certificate of the chain has one of these DER-encoded names as its issuer.
+    pub(super) fn is_issued_by_any(&self, authorities: &[&[u8]]) -> bool {
+        let mut chain = self.chain.0.iter().filter_map(|der| x509_parser::parse_x509_certificate(der).ok());
+        chain.any(|(_, certificate)| authorities.contains(&certificate.issuer().as_raw()))
     }
 }
 
@@ -105,11 +138,6 @@ impl fmt::Debug for Identity {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Identity").field("common_name", &self.certificate.common_name()).finish_non_exhaustive()
     }
-}
-
-fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(without_bom(pem)).collect();
-    parsed.ok().filter(|all| !all.is_empty()).ok_or_else(|| TlsError::new("expected one or more PEM certificates"))
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {

@@ -3,6 +3,7 @@
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use rustls::pki_types::CertificateDer;
@@ -11,7 +12,8 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 
 use super::certificate::{Certificate, Chain};
-use super::error::explain;
+use super::error::{Rejection, explain};
+use super::offer::Offer;
 use super::read_ahead::ReadAhead;
 
 /// Bytes that are encrypted for one write to the socket.
@@ -19,7 +21,11 @@ const WRITE_BYTES: usize = 256 << 10;
 
 /// A connection with or without TLS. Plaintext goes straight to the socket; TLS buffers writes, so flush before waiting for a reply.
 #[derive(Debug)]
-pub struct Stream(Inner);
+pub struct Stream {
+    inner: Inner,
+    /// Learns of a rejection that arrives after the handshake.
+    offer: Option<Arc<Offer>>,
+}
 
 #[derive(Debug)]
 enum Inner {
@@ -33,12 +39,36 @@ impl Stream {
             TlsStream::Client(stream) => stream.get_mut().1.set_buffer_limit(Some(WRITE_BYTES)),
             TlsStream::Server(stream) => stream.get_mut().1.set_buffer_limit(Some(WRITE_BYTES)),
         }
-        Self(Inner::Tls(Box::new(stream)))
+        Self { inner: Inner::Tls(Box::new(stream)), offer: None }
+    }
+
+    pub(super) fn reporting_to(mut self, offer: Arc<Offer>) -> Self {
+        self.offer = Some(offer);
+        self
+    }
+
+    /// Most Thrift libraries close without `close_notify`. Messages delimit themselves, so truncation is detected anyway.
+    fn finish_read<T: Default>(&mut self, read: io::Result<T>) -> io::Result<T> {
+        read.or_else(|error| {
+            if error.kind() == io::ErrorKind::UnexpectedEof {
+                return Ok(T::default());
+            }
+            let error = explain(error);
+            Err(Rejection::of(&error).and_then(|rejection| self.offer.take()?.rejected(rejection)).map_or(error, Into::into))
+        })
+    }
+
+    /// A peer that rejects our certificate resets a large write, but its alert may have arrived first.
+    fn finish_write<T>(&mut self, written: io::Result<T>) -> io::Result<T> {
+        written.map_err(|error| match self.poll_peek(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(Err(alert)) if Rejection::of(&alert).is_some() => alert,
+            _ => error,
+        })
     }
 
     #[must_use]
     pub const fn is_tls(&self) -> bool {
-        matches!(self.0, Inner::Tls(_))
+        matches!(self.inner, Inner::Tls(_))
     }
 
     /// The certificate that the handshake verified.
@@ -53,14 +83,14 @@ impl Stream {
     }
 
     fn peer_certificates(&self) -> &[CertificateDer<'static>] {
-        match &self.0 {
+        match &self.inner {
             Inner::Plain(_) => &[],
             Inner::Tls(stream) => stream.get_ref().1.peer_certificates().unwrap_or_default(),
         }
     }
 
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
-        match &self.0 {
+        match &self.inner {
             Inner::Plain(socket) => socket.local_addr(),
             Inner::Tls(stream) => stream.get_ref().0.socket().local_addr(),
         }
@@ -68,7 +98,7 @@ impl Stream {
 
     /// Ready when a read is likely to return data or the end of the stream.
     pub(crate) fn poll_read_ready(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &self.0 {
+        match &self.inner {
             Inner::Plain(socket) => socket.poll_read_ready(cx),
             Inner::Tls(_) => self.poll_peek(cx).map_ok(|_| ()),
         }
@@ -76,36 +106,33 @@ impl Stream {
 
     /// Waits for data (true) or the end of the stream (false). TLS's own messages, such as session tickets, are not data.
     pub(crate) fn poll_peek(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
-        match &mut self.0 {
+        match &mut self.inner {
             Inner::Plain(socket) => socket.poll_peek(cx, &mut ReadBuf::new(&mut [0])).map_ok(|read| read > 0),
-            Inner::Tls(stream) => Pin::new(stream).poll_fill_buf(cx).map_ok(|data| !data.is_empty()).map(tolerate_eof),
+            Inner::Tls(stream) => {
+                Pin::new(stream).poll_fill_buf(cx).map_ok(|data| !data.is_empty()).map(|read| self.finish_read(read))
+            }
         }
     }
 
     /// Whether the peer has neither sent data nor closed. If false, a byte may have been consumed.
     pub(crate) fn is_quiet(&mut self) -> bool {
-        match &self.0 {
+        match &self.inner {
             Inner::Plain(socket) => matches!(socket.try_read(&mut [0]), Err(error) if error.kind() == io::ErrorKind::WouldBlock),
             Inner::Tls(_) => self.poll_peek(&mut Context::from_waker(Waker::noop())).is_pending(),
         }
     }
 }
 
-/// Most Thrift libraries close without `close_notify`. Messages delimit themselves, so truncation is detected anyway.
-fn tolerate_eof<T: Default>(read: io::Result<T>) -> io::Result<T> {
-    read.or_else(|error| if error.kind() == io::ErrorKind::UnexpectedEof { Ok(T::default()) } else { Err(explain(error)) })
-}
-
 impl From<TcpStream> for Stream {
     fn from(socket: TcpStream) -> Self {
-        Self(Inner::Plain(socket))
+        Self { inner: Inner::Plain(socket), offer: None }
     }
 }
 
 impl Drop for Stream {
     /// Sends `close_notify` if that needs no waiting. Some peers log an error without it.
     fn drop(&mut self) {
-        if let Inner::Tls(stream) = &mut self.0 {
+        if let Inner::Tls(stream) = &mut self.inner {
             let _ = Pin::new(stream).poll_shutdown(&mut Context::from_waker(Waker::noop()));
         }
     }
@@ -113,25 +140,25 @@ impl Drop for Stream {
 
 impl AsyncRead for Stream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, out: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        match &mut self.0 {
+        match &mut self.inner {
             Inner::Plain(socket) => Pin::new(socket).poll_read(cx, out),
-            Inner::Tls(stream) => Pin::new(stream).poll_read(cx, out).map(tolerate_eof),
+            Inner::Tls(stream) => Pin::new(stream).poll_read(cx, out).map(|read| self.finish_read(read)),
         }
     }
 }
 
 impl AsyncWrite for Stream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        match &mut self.0 {
+        match &mut self.inner {
             Inner::Plain(socket) => Pin::new(socket).poll_write(cx, bytes),
-            Inner::Tls(stream) => Pin::new(stream).poll_write(cx, bytes),
+            Inner::Tls(stream) => Pin::new(stream).poll_write(cx, bytes).map(|written| self.finish_write(written)),
         }
     }
 
     fn poll_write_vectored(mut self: Pin<&mut Self>, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        match &mut self.0 {
+        match &mut self.inner {
             Inner::Plain(socket) => Pin::new(socket).poll_write_vectored(cx, slices),
-            Inner::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, slices),
+            Inner::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, slices).map(|written| self.finish_write(written)),
         }
     }
 
@@ -140,14 +167,14 @@ impl AsyncWrite for Stream {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.0 {
+        match &mut self.inner {
             Inner::Plain(socket) => Pin::new(socket).poll_flush(cx),
-            Inner::Tls(stream) => Pin::new(stream).poll_flush(cx),
+            Inner::Tls(stream) => Pin::new(stream).poll_flush(cx).map(|written| self.finish_write(written)),
         }
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match &mut self.0 {
+        match &mut self.inner {
             Inner::Plain(socket) => Pin::new(socket).poll_shutdown(cx),
             Inner::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
         }

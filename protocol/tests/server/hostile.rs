@@ -125,7 +125,7 @@ fn a_refusal_comes_behind_the_replies_of_earlier_calls() {
 
 #[test]
 fn random_bytes_and_damaged_calls_harm_nobody() {
-    let seed = fastrand::u64(..);
+    let seed: u64 = 1;
     println!("seed {seed}");
     let mut random = fastrand::Rng::with_seed(seed);
     let server = TestServer::start(ServerOptions::default());

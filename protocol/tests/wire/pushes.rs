@@ -10,7 +10,7 @@ use hqueue_protocol::generated::{
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{Fetch, Method};
 use hqueue_protocol::stored::{
-    PutBatch, StoredSlice, consume_call, fetch_result, scanner_get_result, scanner_list_result, to_compact,
+    PutBatch, StoredSlice, consume_call, fetch_result_with, scanner_get_result, scanner_list_result, to_compact,
 };
 use hqueue_protocol::wire::{Dialect, MessageHeader, MessageType, Protocol, Transport, header};
 use proptest::prelude::*;
@@ -171,13 +171,16 @@ fn a_batch_made_of_parts_is_what_the_generated_code_writes() {
 fn the_generated_client_reads_what_was_fetched() {
     proptest!(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() },
         |(messages in prop::collection::vec(any_message(), 0..40), cuts in prop::collection::vec(any::<usize>(), 0..6),
-          timestamp in 0..=i64::MAX, sequence in 0..=i16::MAX)| {
+          timestamp in 0..=i64::MAX, sequence in 0..=i16::MAX, committed in prop::option::of(0..9_i64), damaged in 0..3_i64)| {
         let (delivered, slices) = slices_of(&messages, &cuts);
         for protocol in PROTOCOLS {
-            let result = fetch_result(protocol, &slices, MessageId::new(timestamp, sequence)).unwrap();
+            let (next, since) = (MessageId::new(timestamp, sequence), committed.map(|ms| MessageId::new(ms, 1)));
+            let result = fetch_result_with(protocol, &slices, next, since, damaged.unsigned_abs()).unwrap();
             let fetched = client(protocol, &reply(protocol, "fetch", result.clone())).fetch(vec![], 0, TFetch::default()).unwrap();
             prop_assert_eq!(fetched.messages.as_ref(), Some(&delivered));
             prop_assert_eq!(fetched.next_i_d.as_ref(), Some(&TMessageID::new(timestamp, sequence)));
+            prop_assert_eq!(&fetched.committed_i_d, &committed.map(|ms| TMessageID::new(ms, 1)));
+            prop_assert_eq!(fetched.damaged.unwrap_or(0), damaged);
             prop_assert_eq!(result.concat(), Fetch::encode_result(protocol, &Ok(fetched)));
         }
     });

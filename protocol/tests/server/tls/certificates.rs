@@ -114,3 +114,61 @@ fn unusable_pem_is_explained() {
     assert_fails(Roots::from_file("missing.pem"), "cannot read missing.pem");
     Roots::from_pem(format!("\u{feff}{}", certificate.replace('\n', "\r\n")).as_bytes()).unwrap();
 }
+
+/// Like the certificate and key from `openssl req -x509`, with `host` as the common name.
+fn self_signed(host: &str, change: impl FnOnce(&mut CertificateParams)) -> (String, String) {
+    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    params.distinguished_name.push(DnType::CommonName, host);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    change(&mut params);
+    (params.self_signed(&key).unwrap().pem(), key.serialize_pem())
+}
+
+#[tokio::test]
+async fn a_certificate_that_is_itself_trusted_is_accepted_within_its_limits() {
+    let listing = |host: &'static str| {
+        move |params: &mut CertificateParams| {
+            params.subject_alt_names = CertificateParams::new([host.into()]).unwrap().subject_alt_names
+        }
+    };
+    let for_clients =
+        |params: &mut CertificateParams| params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
+    for ((pem, key), cause) in [
+        (self_signed("127.0.0.1", |_| {}), None),
+        (self_signed("mq", listing("127.0.0.1")), None),
+        (self_signed("mq", |_| {}), Some("lists no hosts")),
+        (self_signed("127.0.0.1", listing("mq.test")), Some("it lists [mq.test]")),
+        (self_signed("127.0.0.1", expired), Some("expired at 2001-02-03")),
+        (self_signed("127.0.0.1", for_clients), Some("serverAuth")),
+    ] {
+        let (identity, roots) =
+            (Identity::from_pem(pem.as_bytes(), key.as_bytes()).unwrap(), Roots::from_pem(pem.as_bytes()).unwrap());
+        let acceptor = TlsAcceptor::new(&identity, ClientAuth::Optional(roots.clone())).unwrap();
+        let server = Running::start(ServerSecurity::new(acceptor)).await;
+        let client = |roots| server.client(Credentials::tls(TlsConnector::new(roots, Some(&identity)).unwrap()));
+        if let Some(cause) = cause {
+            assert_fails(echo(&client(roots), 1).await, cause);
+            continue;
+        }
+        echo(&client(roots), 1).await.unwrap();
+        assert!(server.sessions()[0].certificate().is_some());
+        let namesake = Roots::from_pem(self_signed("127.0.0.1", |_| {}).0.as_bytes()).unwrap();
+        assert_fails(echo(&client(namesake), 1).await, "not itself among the trusted certificates");
+    }
+}
+
+#[test]
+fn pem_is_read_as_it_is_saved_pasted_and_joined() {
+    let ((first, _), (pem, key)) = (self_signed("a", |_| {}), self_signed("b", |_| {}));
+    let forms: [fn(&str) -> Vec<u8>; 5] = [
+        |text| format!("\u{feff}{text}").into(),
+        |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        |text| text.replace('\n', "\r\n").into(),
+        |text| format!("  {}", text.replace('\n', " \n  ")).into(),
+        |text| text.trim_end().into(),
+    ];
+    for form in forms {
+        let identity = Identity::from_pem(&form(&pem), &form(&key)).unwrap();
+        Roots::from_pem(&[form(&first), form(&pem)].concat()).unwrap().check_server(&identity).unwrap();
+    }
+}

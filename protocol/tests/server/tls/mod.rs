@@ -1,6 +1,7 @@
 //! TLS and authentication, between this crate's server and its two clients.
 
 mod certificates;
+mod optional_identity;
 mod sessions;
 
 use std::net::SocketAddr;
@@ -85,7 +86,7 @@ impl Service for Echo {
             Reply::Result(vec![match &call.method[..] {
                 b"authenticate" => {
                     let is_right = Authenticate::decode_args(call.protocol, &call.args).unwrap().token == TOKEN;
-                    let wrong = HQueueError::new(TErrorCode::UNAUTHENTICATED.0, "unknown token".to_owned());
+                    let wrong = HQueueError::new(TErrorCode::UNAUTHENTICATED.0, "unknown token".to_owned(), None);
                     Authenticate::encode_result(call.protocol, &is_right.then(|| session.set_authenticated()).ok_or(wrong)).into()
                 }
                 b"consumeMessages" => ConsumeMessages::encode_result(call.protocol, &Ok(0)).into(),

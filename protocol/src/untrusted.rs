@@ -1,0 +1,139 @@
+//! Makes text that came from a user safe to repeat in an error, a log line or a terminal.
+
+use std::borrow::Cow;
+use std::fmt::Write;
+
+/// The limit of an error's text.
+pub const MAX_ERROR_BYTES: usize = 2000;
+
+const MASK: &str = "***";
+/// The prefix of a signing secret and of a token, each with the least number of characters that follow it.
+const SECRETS: [(&str, usize); 2] = [("whsec_", 1), ("hq_", 43)];
+
+/// Returns `text` as one printable line without secrets. Beyond `max_bytes` the middle is left out, because an error often ends with
+/// what was expected. Backslashes are kept, so text can pass through this more than once.
+pub fn sanitized(text: &str, max_bytes: usize) -> String {
+    let masked = SECRETS.iter().fold(mask_urls(text), |text, (prefix, least)| mask_after(&text, prefix, *least));
+    let mut out = String::new();
+    shortened(&masked, max_bytes).chars().for_each(|c| push_printable(&mut out, c));
+    shortened(&out, max_bytes).into_owned()
+}
+
+/// Makes bytes safe for a terminal and for line-based tools. Printable UTF-8 is kept, and the rest is escaped: `\t`, `\n`, `\r`, `\\`,
+/// `\xff` for a byte and `\u{200b}` for a character.
+pub fn escaped(bytes: &[u8]) -> Cow<'_, str> {
+    if let Ok(text) = std::str::from_utf8(bytes)
+        && text.chars().all(|c| c != '\\' && is_printable(c))
+    {
+        return Cow::Borrowed(text);
+    }
+    let mut out = String::with_capacity(bytes.len() + 16);
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            out.extend((c == '\\').then_some(c));
+            push_printable(&mut out, c);
+        }
+        for byte in chunk.invalid() {
+            let _ = write!(out, "\\x{byte:02x}");
+        }
+    }
+    Cow::Owned(out)
+}
+
+fn push_printable(out: &mut String, c: char) {
+    let _ = match c {
+        '\t' | '\n' | '\r' => write!(out, "{}", c.escape_default()),
+        c if is_printable(c) => out.write_char(c),
+        c if c.is_ascii() => write!(out, "\\x{:02x}", u32::from(c)),
+        c => write!(out, "{}", c.escape_unicode()),
+    };
+}
+
+/// Neither a control character, nor invisible, nor a bidirectional control.
+fn is_printable(c: char) -> bool {
+    !c.is_control() && !matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
+}
+
+fn shortened(text: &str, max_bytes: usize) -> Cow<'_, str> {
+    if text.len() <= max_bytes {
+        return Cow::Borrowed(text);
+    }
+    let head = (0..=max_bytes / 2).rev().find_map(|end| text.get(..end)).unwrap_or_default();
+    let tail = (text.len() - max_bytes / 4..text.len()).find_map(|start| text.get(start..)).unwrap_or_default();
+    Cow::Owned(format!("{head}…{tail}"))
+}
+
+fn mask_after(text: &str, prefix: &str, least: usize) -> String {
+    let (mut out, mut rest) = (String::new(), text);
+    while let Some((before, after)) = rest.split_once(prefix) {
+        let next = after.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "+/=-_".contains(c));
+        let secret = after.strip_suffix(next).unwrap_or_default();
+        let is_secret = secret.len() >= least && !before.ends_with(|c: char| c.is_ascii_alphanumeric());
+        out.extend([before, prefix, if is_secret { MASK } else { secret }]);
+        rest = next;
+    }
+    out + rest
+}
+
+/// Masks the credentials and the query of each URL.
+fn mask_urls(text: &str) -> String {
+    let (mut out, mut rest) = (String::new(), text);
+    while let Some((before, after)) = rest.split_once("://") {
+        let word = after.split(|c: char| c.is_whitespace() || "\"`\\".contains(c)).next().unwrap_or_default();
+        let url = word.trim_end_matches([':', ';', ',', '.', ')', '\'']);
+        let (location, query) = url.split_once('?').map_or((url, ""), |(location, _)| (location, "?***"));
+        let authority = location.split('/').next().unwrap_or_default();
+        let from_host = authority.rfind('@').and_then(|at| location.get(at..));
+        out.extend([before, "://", from_host.map_or("", |_| MASK), from_host.unwrap_or(location), query]);
+        rest = after.strip_prefix(url).unwrap_or_default();
+    }
+    out + rest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secrets_and_control_characters_are_replaced_once() {
+        let token = format!("no file hq_{}.", "a".repeat(43));
+        for (text, shown) in [
+            ("a\nb\r\x1b[31m\u{202e} \\n é", "a\\nb\\r\\x1b[31m\\u{202e} \\n é"),
+            ("string \"whsec_AB+/c=\", expected whsec_ or whsec_...", "string \"whsec_***\", expected whsec_ or whsec_..."),
+            (&token, "no file hq_***."),
+            ("queue hq_orders", "queue hq_orders"),
+            ("\"http://u:p@ss@h:1/a@b?t=x\": no", "\"http://***@h:1/a@b?***\": no"),
+            ("https://h/?t=x: refused; use tls://h:1 or http://", "https://h/?***: refused; use tls://h:1 or http://"),
+        ] {
+            assert_eq!([text, shown].map(|text| sanitized(text, 100)), [shown; 2]);
+        }
+    }
+
+    #[test]
+    fn long_text_keeps_its_start_and_its_end() {
+        for filler in ["é", "\0", "x"] {
+            let shown = sanitized(&format!("invalid {}: expected a name", filler.repeat(100_000)), 101);
+            assert!(shown.len() <= 101 && shown.starts_with("invalid ") && shown.ends_with(": expected a name"), "{shown}");
+        }
+    }
+
+    #[test]
+    fn printable_text_stays_as_it_is() {
+        for text in ["", "plain text", "héllo ✓", "\"quoted\" it's", "e\u{301}"] {
+            assert!(matches!(escaped(text.as_bytes()), Cow::Borrowed(t) if t == text), "{text}");
+        }
+    }
+
+    #[test]
+    fn everything_else_is_escaped() {
+        for (bytes, shown) in [
+            (&b"a\tb\nc\r"[..], "a\\tb\\nc\\r"),
+            (b"\\", "\\\\"),
+            (b"\x1b[31m\0\x7f", "\\x1b[31m\\x00\\x7f"),
+            (b"\xff\xfeok\xc3", "\\xff\\xfeok\\xc3"),
+            ("\u{202e}x\u{85}".as_bytes(), "\\u{202e}x\\u{85}"),
+        ] {
+            assert_eq!(escaped(bytes), shown);
+        }
+    }
+}
