@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::watch;
 
@@ -52,6 +53,18 @@ pub trait Coordinator: Debug + Send + Sync + 'static {
     /// `NoNode`, `BadVersion` (a negative version matches nothing), `TooLarge`; the node is then as it was.
     fn set<'a>(&'a self, path: &'a str, payload: &'a [u8], version: Option<i32>)
     -> BoxFuture<'a, Result<i32, CoordinationError>>;
+
+    /// Like [`set`](Self::set), for a node that the caller is likely to write again within `time`. Watches show this write without
+    /// reading it back. In return, they may show someone else's write only after `time`, or when a write of ours has failed.
+    fn set_unwatched<'a>(
+        &'a self,
+        path: &'a str,
+        payload: &'a [u8],
+        version: i32,
+        _time: Duration,
+    ) -> BoxFuture<'a, Result<i32, CoordinationError>> {
+        self.set(path, payload, Some(version))
+    }
 
     /// Removes a node without children; `version` as in [`set`](Self::set). The root cannot be removed (`BadPath`).
     ///

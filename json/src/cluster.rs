@@ -44,6 +44,9 @@ pub struct Broker {
     partitions: Option<i32>,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     balancer: bool,
+    /// The release that it runs. Absent while it is offline.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
 }
 
 impl From<TBrokerStatus> for Broker {
@@ -55,6 +58,7 @@ impl From<TBrokerStatus> for Broker {
             session: broker.session,
             partitions: broker.partitions,
             balancer: broker.balancer.unwrap_or_default(),
+            version: broker.version,
         }
     }
 }

@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use hqueue_protocol::limits::MAX_TOPIC_BYTES;
 use serde::de::{Error, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
 /// A parsed header takes several times the memory of its JSON.
@@ -31,18 +32,20 @@ pub struct NewMessage<'a> {
     #[serde(borrow)]
     #[schema(value_type = Option<String>)]
     topic_base64: Option<Text<'a>>,
+    /// A string is stored as its text, and any other JSON value as it is written.
     #[serde(borrow)]
-    #[schema(value_type = Option<String>, example = "order 17")]
-    value: Option<Text<'a>>,
+    #[schema(value_type = Option<serde_json::Value>, example = "order 17")]
+    value: Option<AnyValue<'a>>,
     #[serde(borrow)]
     #[schema(value_type = Option<String>)]
     value_base64: Option<Text<'a>>,
+    /// Each is stored like `value`.
+    #[serde(borrow)]
+    #[schema(value_type = Option<BTreeMap<String, serde_json::Value>>)]
+    headers: Option<Headers<'a, AnyValue<'a>>>,
     #[serde(borrow)]
     #[schema(value_type = Option<BTreeMap<String, String>>)]
-    headers: Option<Headers<'a>>,
-    #[serde(borrow)]
-    #[schema(value_type = Option<BTreeMap<String, String>>)]
-    headers_base64: Option<Headers<'a>>,
+    headers_base64: Option<Headers<'a, Text<'a>>>,
 }
 
 /// A validated [`NewMessage`] with its base64 decoded.
@@ -65,9 +68,9 @@ impl<'a> NewMessage<'a> {
         if !(1..=MAX_TOPIC_BYTES).contains(&topic.len()) {
             return Err(InvalidMessage(format!("the topic has {} bytes, but must have 1 to {MAX_TOPIC_BYTES}", topic.len())));
         }
-        let value = one_of("value", self.value, self.value_base64)?;
-        let plain = self.headers.unwrap_or_default().0.into_iter().map(|(name, value)| (name, Ok(value.into_bytes())));
-        let binary = self.headers_base64.unwrap_or_default().0.into_iter().map(|(name, value)| (name, value.decode("headers")));
+        let value = one_of("value", self.value.map(|value| value.0), self.value_base64)?;
+        let plain = self.headers.into_iter().flat_map(|all| all.0).map(|(name, value)| (name, Ok(value.0.into_bytes())));
+        let binary = self.headers_base64.into_iter().flat_map(|all| all.0).map(|(name, value)| (name, value.decode("headers")));
         let mut headers = BTreeMap::new();
         for (Text(name), value) in plain.chain(binary) {
             if headers.contains_key(&name) {
@@ -108,17 +111,36 @@ impl<'a> Text<'a> {
     }
 }
 
-/// The entries of an object, including repeated names.
-#[derive(Debug, Default)]
-struct Headers<'a>(Vec<(Text<'a>, Text<'a>)>);
+/// The text of a string, or the JSON of any other value. That is not parsed, so numbers stay exact and keys keep their order.
+#[derive(Debug)]
+struct AnyValue<'a>(Text<'a>);
 
-impl<'de: 'a, 'a> Deserialize<'de> for Headers<'a> {
+impl<'de: 'a, 'a> Deserialize<'de> for AnyValue<'a> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(Self::default())
+        let json = <&RawValue>::deserialize(deserializer)?.get();
+        let text = match json.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
+            Some(text) if text.contains('\\') => {
+                Cow::Owned(serde_json::from_str(json).map_err(|_| Error::custom("the string has an unpaired surrogate"))?)
+            }
+            Some(text) => Cow::Borrowed(text),
+            None if json == "null" => return Err(Error::custom("null is not a value: omit it, or give a string")),
+            None => Cow::Borrowed(json),
+        };
+        Ok(Self(Text(text)))
     }
 }
 
-impl<'de: 'a, 'a> Visitor<'de> for Headers<'a> {
+/// The entries of an object, including repeated names.
+#[derive(Debug)]
+struct Headers<'a, V>(Vec<(Text<'a>, V)>);
+
+impl<'de: 'a, 'a, V: Deserialize<'de>> Deserialize<'de> for Headers<'a, V> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self(Vec::new()))
+    }
+}
+
+impl<'de: 'a, 'a, V: Deserialize<'de>> Visitor<'de> for Headers<'a, V> {
     type Value = Self;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

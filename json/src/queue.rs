@@ -156,10 +156,11 @@ pub struct OfflinePartition {
 pub struct NewQueue {
     #[schema(example = "orders")]
     name: String,
-    #[schema(minimum = 1, maximum = 32767, example = 4)]
-    partitions: i32,
+    #[schema(minimum = 1, maximum = 32767, default = 4)]
+    partitions: Option<i32>,
+    /// The default is 7 days.
     #[schema(minimum = 1, example = 86400)]
-    ttl_seconds: i64,
+    ttl_seconds: Option<i64>,
     max_bytes: Option<i64>,
     /// `reject` or `drop_oldest`
     when_full: Option<String>,
@@ -174,8 +175,8 @@ impl From<NewQueue> for TQueueSpec {
     fn from(queue: NewQueue) -> Self {
         Self {
             name: Some(queue.name.into_bytes()),
-            partitions: Some(queue.partitions),
-            ttl_seconds: Some(queue.ttl_seconds),
+            partitions: Some(queue.partitions.unwrap_or(4)),
+            ttl_seconds: Some(queue.ttl_seconds.unwrap_or(604_800)),
             configuration: queue.configuration,
             max_bytes: queue.max_bytes,
             when_full: queue.when_full,

@@ -8,6 +8,7 @@ use hqueue_protocol::generated::{
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::options::{self, OptionValue, header_lines};
 use crate::patch::not_null;
 use crate::text::{escaped, list, name};
 
@@ -140,16 +141,27 @@ impl From<TSeekPreview> for SeekPreview {
 #[derive(Debug, Serialize, ToSchema)]
 pub struct Redriven {
     accepted: i32,
-    /// Repeat the request to redrive the rest.
+    /// More dead letters remain, and none has failed.
     more: bool,
-    /// Why the redrive stopped. Dead letters that were not accepted are kept.
+    /// Why the redrive stopped, or why the first dead letter failed. Those that were not accepted are kept.
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
+    /// Dead letters that failed again, or whose partition is offline.
+    failed: i32,
+    /// Repeat the request with this cursor to redrive the rest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cursor: Option<String>,
 }
 
 impl From<TRedriven> for Redriven {
     fn from(result: TRedriven) -> Self {
-        Self { accepted: result.accepted.unwrap_or_default(), more: result.more.unwrap_or_default(), error: result.error }
+        Self {
+            accepted: result.accepted.unwrap_or_default(),
+            more: result.more.unwrap_or_default(),
+            error: result.error,
+            failed: result.failed.unwrap_or_default(),
+            cursor: result.resume_i_d.and_then(|id| Some(format!("{}:{}", id.timestamp?, id.sequence_i_d?))),
+        }
     }
 }
 
@@ -166,20 +178,24 @@ pub struct NewSubscriber {
     /// The start position. The default is `latest`.
     from: Option<String>,
     /// The flags of `hqueue add_subscriber` without the dashes, such as `"call-timeout": "5s"`.
-    options: Option<BTreeMap<String, String>>,
+    options: Option<BTreeMap<String, OptionValue>>,
     /// Webhook signing secrets. They are never returned.
     secrets: Option<Vec<String>>,
+    /// Headers for every webhook request, such as an API key. They are never returned.
+    #[serde(default, deserialize_with = "header_lines")]
+    #[schema(value_type = Option<BTreeMap<String, OptionValue>>, nullable = false)]
+    headers: Option<String>,
 }
 
 impl From<NewSubscriber> for TSubscriberSpec {
-    fn from(NewSubscriber { name, addresses, topics, partitions, from, options, secrets }: NewSubscriber) -> Self {
+    fn from(NewSubscriber { name, addresses, topics, partitions, from, options, secrets, headers }: NewSubscriber) -> Self {
         Self {
             name: Some(name.into()),
             addresses,
             topics: topics.map(to_bytes),
             partitions,
             start_position: from,
-            options,
+            options: Some(options::to_wire(options, headers)),
             secrets,
         }
     }
@@ -196,15 +212,19 @@ pub struct SubscriberChanges {
     #[serde(default, deserialize_with = "not_null")]
     #[schema(nullable = false)]
     topics: Option<Vec<String>>,
-    options: Option<BTreeMap<String, String>>,
+    options: Option<BTreeMap<String, OptionValue>>,
     #[serde(default, deserialize_with = "not_null")]
     #[schema(nullable = false)]
     secrets: Option<Vec<String>>,
+    /// Replaces all fixed webhook headers. `{}` removes them.
+    #[serde(default, deserialize_with = "header_lines")]
+    #[schema(value_type = Option<BTreeMap<String, OptionValue>>, nullable = false)]
+    headers: Option<String>,
 }
 
 impl From<SubscriberChanges> for TSubscriberChanges {
-    fn from(SubscriberChanges { addresses, topics, options, secrets }: SubscriberChanges) -> Self {
-        Self { addresses, topics: topics.map(to_bytes), options, secrets }
+    fn from(SubscriberChanges { addresses, topics, options, secrets, headers }: SubscriberChanges) -> Self {
+        Self { addresses, topics: topics.map(to_bytes), options: Some(options::to_wire(options, headers)), secrets }
     }
 }
 

@@ -4,6 +4,7 @@ use std::net::Ipv6Addr;
 
 use hqueue_protocol::dial::split_tls;
 use hqueue_protocol::generated::TRegistration;
+use hqueue_protocol::text::bracket_hint;
 use serde::{Deserialize, Serialize};
 
 use crate::record::{Record, from_json, text};
@@ -32,12 +33,21 @@ pub fn is_address(text: &str) -> bool {
 /// often just join the host and port of their socket.
 pub fn check_address(address: &str) -> Result<(), String> {
     let bracketed = || address.rsplit_once(':').is_some_and(|(host, port)| is_address(&format!("[{host}]:{port}")));
-    if is_address(address) || bracketed() { Ok(()) } else { Err(format!("invalid address {address:?}: expected host:port")) }
+    if is_address(address) || bracketed() {
+        Ok(())
+    } else {
+        Err(format!("invalid address {address:?}: expected host:port{}", bracket_hint(address)))
+    }
 }
 
 /// Validates the address of a subscriber's Thrift server: `host:port` or `tls://host:port`.
 pub fn check_endpoint(address: &str) -> Result<(), String> {
-    check_address(split_tls(address).1).map_err(|_| format!("invalid address {address:?}: expected host:port or tls://host:port"))
+    if address.contains(['@', '?']) {
+        // Probably a webhook's URL, whose credentials must not be repeated.
+        return Err("invalid address: expected host:port or tls://host:port, not a URL".to_owned());
+    }
+    check_address(split_tls(address).1)
+        .map_err(|_| format!("invalid address {address:?}: expected host:port or tls://host:port{}", bracket_hint(address)))
 }
 
 /// The payload of an `address` node: JSON, or plain `[tls://]host:port`.
@@ -100,5 +110,45 @@ impl Record for AddressRecord {
             false => Ok(Self { address: text.trim_matches(['"', '\'']).to_owned(), ..Self::default() }),
         });
         record.map_err(|reason| format!("the address cannot be read: {reason}"))?.validated()
+    }
+}
+
+/// The payload of an `address` node, including the fields that [`AddressRecord`] predates.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct EndpointRecord {
+    #[serde(flatten)]
+    pub address: AddressRecord,
+    /// The endpoint serves `openStream`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stream: bool,
+    /// The id of a consumer that is attached to the broker that wrote the node. Its address is never dialed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub attached: Option<String>,
+}
+
+impl EndpointRecord {
+    #[must_use]
+    pub const fn listening(address: AddressRecord, stream: bool) -> Self {
+        Self { address, stream, attached: None }
+    }
+
+    /// Validates the consumer's id.
+    pub fn attached(address: AddressRecord, consumer: &str) -> Result<Self, String> {
+        if !(1..=128).contains(&consumer.len()) || !consumer.bytes().all(|b| b.is_ascii_alphanumeric() || b"_.-".contains(&b)) {
+            return Err("invalid consumer id: expected 1 to 128 of the characters A-Z a-z 0-9 _ . -".to_owned());
+        }
+        Ok(Self { address, stream: false, attached: Some(consumer.to_owned()) })
+    }
+}
+
+impl Record for EndpointRecord {
+    fn from_payload(payload: &[u8]) -> Result<Self, String> {
+        let address = AddressRecord::from_payload(payload)?;
+        match from_json(payload) {
+            Ok(Self { attached: Some(consumer), .. }) => Self::attached(address, &consumer),
+            Ok(Self { stream, .. }) => Ok(Self::listening(address, stream)),
+            Err(_) => Ok(Self::listening(address, false)),
+        }
     }
 }

@@ -13,6 +13,7 @@ pub struct Assignment {
     /// Sorted and disjoint.
     ranges: Vec<Range>,
     over: BTreeSet<String>,
+    manual: BTreeSet<i16>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +29,8 @@ struct Payload {
     brokers: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     over: BTreeSet<String>,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    manual: BTreeSet<i16>,
 }
 
 impl Record for Assignment {}
@@ -42,7 +45,7 @@ impl Assignment {
                 _ => ranges.push(Range { first: partition, last: partition, broker: Arc::clone(broker) }),
             }
         }
-        Self { ranges, over }
+        Self { ranges, over, manual: BTreeSet::new() }
     }
 
     /// Decodes the assignment of a queue with this many partitions.
@@ -60,14 +63,23 @@ impl Assignment {
     #[must_use]
     pub fn moved(&self, partition: i16, broker: &str, partitions: i16) -> Self {
         let target = |p| self.broker_of(p).filter(|_| p != partition).map_or_else(|| broker.into(), Arc::clone);
-        Self::of(&(0..partitions).map(target).collect::<Vec<_>>(), self.over.clone())
+        Self { manual: self.manual.clone(), ..Self::of(&(0..partitions).map(target).collect::<Vec<_>>(), self.over.clone()) }
+    }
+
+    /// Records that an operator has placed the partition, so that it is not moved because of its load.
+    pub fn set_manual(&mut self, partition: i16) {
+        self.manual.insert(partition);
+    }
+
+    pub fn is_manual(&self, partition: i16) -> bool {
+        self.manual.contains(&partition)
     }
 
     /// Returns a copy of a complete assignment in which the given partitions have the given brokers.
     #[must_use]
     pub fn with(&self, fixed: &BTreeMap<i16, Arc<str>>, partitions: i16) -> Self {
         let brokers: Vec<_> = (0..partitions).map_while(|p| fixed.get(&p).or(self.broker_of(p)).cloned()).collect();
-        Self::of(&brokers, self.over.clone())
+        Self { manual: self.manual.clone(), ..Self::of(&brokers, self.over.clone()) }
     }
 
     /// The brokers that the queue was last balanced over. Empty with local logs.
@@ -108,7 +120,7 @@ impl From<Assignment> for Payload {
             let range = if first == last { first.to_string() } else { format!("{first}-{last}") };
             brokers.entry(broker.to_string()).and_modify(|list| list.extend([",", &range])).or_insert(range);
         }
-        Self { brokers, over: assignment.over }
+        Self { brokers, over: assignment.over, manual: assignment.manual }
     }
 }
 
@@ -130,7 +142,7 @@ impl TryFrom<Payload> for Assignment {
         ranges.sort_by_key(|range| range.first);
         match ranges.iter().zip(ranges.iter().skip(1)).find(|(a, b)| a.last >= b.first) {
             Some((_, b)) => Err(format!("partition {} is assigned to two brokers", b.first)),
-            None => Ok(Self { ranges, over: payload.over }),
+            None => Ok(Self { ranges, over: payload.over, manual: payload.manual }),
         }
     }
 }

@@ -57,6 +57,18 @@ impl Checkpoint {
     }
 
     pub fn to_payload(self) -> Vec<u8> {
+        self.to_payload_with(())
+    }
+
+    /// The payload, followed by the fields of `more`.
+    pub(crate) fn to_payload_with(self, more: impl Serialize) -> Vec<u8> {
+        #[derive(Serialize)]
+        struct Both<T> {
+            #[serde(flatten)]
+            payload: Payload,
+            #[serde(flatten)]
+            more: T,
+        }
         let payload = Payload {
             timestamp: self.id.timestamp,
             sequence: self.id.sequence,
@@ -65,7 +77,7 @@ impl Checkpoint {
             attempts_to: self.attempts_to.map(|id| id.to_string()),
             began: self.began.map(|id| id.to_string()),
         };
-        serde_json::to_vec(&payload).unwrap_or_default()
+        serde_json::to_vec(&Both { payload, more }).unwrap_or_default()
     }
 
     pub fn from_payload(payload: &[u8], version: i32) -> Result<Self, String> {

@@ -1,5 +1,7 @@
 //! Records that describe the cluster and its brokers.
 
+use std::collections::BTreeMap;
+
 use hqueue_coordination::Node;
 use serde::{Deserialize, Serialize};
 
@@ -42,6 +44,60 @@ impl Record for BrokerRecord {
         from_json(payload).and_then(|record: Self| check_address(&record.address).map(|()| record))
     }
 }
+
+/// The whole payload of a broker's node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MemberRecord {
+    #[serde(flatten)]
+    pub broker: BrokerRecord,
+    /// Whether the broker can reach the shared store. `None` with local logs, and for a release that reports neither this nor its load.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reaches_store: Option<bool>,
+}
+
+impl MemberRecord {
+    pub const fn new(broker: BrokerRecord, reaches_store: Option<bool>) -> Self {
+        Self { broker, reaches_store }
+    }
+}
+
+impl Record for MemberRecord {
+    fn from_payload(payload: &[u8]) -> Result<Self, String> {
+        from_json(payload).and_then(|record: Self| check_address(&record.broker.address).map(|()| record))
+    }
+}
+
+/// A broker's recent traffic in bytes per second, including a fixed amount per message.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct LoadRecord {
+    /// The busiest partitions, by queue.
+    pub queues: BTreeMap<String, BTreeMap<i16, u64>>,
+    /// The sum of all other partitions.
+    pub rest: u64,
+}
+
+impl Record for LoadRecord {}
+
+/// The version that a broker ran when it was last seen.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct VersionRecord {
+    pub version: String,
+    /// Set for the first of the two releases with the version 0.1.0.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub first_release: bool,
+}
+
+impl VersionRecord {
+    pub const fn new(version: String, first_release: bool) -> Self {
+        Self { version, first_release }
+    }
+}
+
+impl Record for VersionRecord {}
 
 /// The current owner of a partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

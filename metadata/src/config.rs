@@ -10,6 +10,7 @@ use hqueue_protocol::text::{is_keyword, keyword, trim};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::options::MAX_SPAN;
 use crate::{MAX_CONNECTIONS, OptionError, SubscriptionOptions};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +40,8 @@ impl SubscriptionConfig {
     /// The defaults of a subscription that is being created. `default()` is what an empty stored record means.
     #[must_use]
     pub fn for_new_subscription() -> Self {
-        Self { connections: Some(Connections::Auto), ..Self::default() }
+        let base = SubscriptionOptions { max_span: MAX_SPAN, ..SubscriptionOptions::default() };
+        Self { base, connections: Some(Connections::Auto), ..Self::default() }
     }
 
     /// The options by name, in the form that [`set`](Self::set) takes.

@@ -31,6 +31,7 @@ impl MetadataError {
             Self::Coordination(CoordinationError::NoNode(_)) => TErrorCode::NOT_FOUND,
             Self::Coordination(CoordinationError::TooLarge { .. }) | Self::Quota(_) => TErrorCode::TOO_LARGE,
             Self::Coordination(CoordinationError::Away(_)) | Self::Contended(_) => TErrorCode::BUSY,
+            Self::Coordination(CoordinationError::NoSpace(_)) => TErrorCode::NO_SPACE,
             _ => TErrorCode::FAILED,
         }
     }

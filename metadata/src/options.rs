@@ -7,6 +7,8 @@ use hqueue_protocol::wire::{Protocol, Transport};
 use hqueue_protocol::{duration, size};
 use serde::{Deserialize, Serialize};
 
+pub(crate) const MAX_SPAN: u32 = 1_000_000;
+
 /// How a subscription is served.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
@@ -14,7 +16,7 @@ pub struct SubscriptionOptions {
     /// Backoff before the first retry; it doubles with each failure. Default 1 s, 10 ms to `retry-max`.
     #[serde(with = "milliseconds")]
     pub retry_min: Duration,
-    /// Maximum backoff between retries. Default 60 s, at most 1 h.
+    /// Maximum backoff between retries. Default 60 s, at most 24 h.
     #[serde(with = "milliseconds")]
     pub retry_max: Duration,
     /// Timeout of one call. Default 30 s, 100 ms to 1 h.
@@ -49,7 +51,8 @@ pub struct SubscriptionOptions {
     pub ordering: Ordering,
     /// Calls in flight per partition, with --ordering none. Default 4, 1 to 16.
     pub calls: u32,
-    /// How many messages delivery may run ahead of the checkpoint, with --ordering key or none. Default 2,000, 1 to 1,000,000.
+    /// How many messages delivery may run ahead of the checkpoint, with --ordering key or none; 1 to 1,000,000.
+    /// Default 2,000, which is what a stored record without it means. A new subscription gets 1,000,000.
     pub max_span: u32,
 }
 
@@ -197,8 +200,8 @@ impl SubscriptionOptions {
             ms.filter(|ms| (min_ms..=max_ms).contains(ms)).map(Duration::from_millis).ok_or_else(|| bad(wanted))
         };
         match OPTION_NAMES.iter().copied().find(|known| is_keyword(name, known)).unwrap_or_default() {
-            "retry-min" => self.retry_min = time(10, 3_600_000, "a duration from 10ms to 1h")?,
-            "retry-max" => self.retry_max = time(10, 3_600_000, "a duration from 10ms to 1h")?,
+            "retry-min" => self.retry_min = time(10, 86_400_000, "a duration from 10ms to 24h")?,
+            "retry-max" => self.retry_max = time(10, 86_400_000, "a duration from 10ms to 24h")?,
             "call-timeout" => self.call_timeout = time(100, 3_600_000, "a duration from 100ms to 1h")?,
             "linger" => self.linger = time(0, 5000, "a duration from 0ms to 5s")?,
             "batch-messages" => self.batch_messages = number(1, 100_000, "a number from 1 to 100000")?,
@@ -210,7 +213,7 @@ impl SubscriptionOptions {
             "rate-messages" => self.rate_messages = number(0, u32::MAX, "a number from 0 to 4294967295")?,
             "rate-bytes" => self.rate_bytes = bytes(0, u32::MAX, "a size from 0 to 4294967295 bytes")?,
             "calls" => self.calls = number(1, 16, "a number from 1 to 16")?,
-            "max-span" => self.max_span = number(1, 1_000_000, "a number from 1 to 1000000")?,
+            "max-span" => self.max_span = number(1, MAX_SPAN, "a number from 1 to 1000000")?,
             "transport" => {
                 let choices = [("auto", T::Auto), ("buffered", T::Buffered), ("framed", T::Framed)];
                 self.transport = keyword(value, &choices).ok_or_else(|| bad("auto, buffered or framed"))?;

@@ -225,6 +225,7 @@ impl QueueRecord {
     }
 
     /// Warnings about configuration keys that have no known effect on the store.
+    #[deprecated = "use `StoreAdmin::notices`"]
     pub fn notices(&self, in_hbase: bool) -> Vec<String> {
         let keys = self.configuration.keys();
         if in_hbase {
@@ -236,6 +237,7 @@ impl QueueRecord {
     }
 
     /// Rejects a size limit and misspelled keys. The store validates the values.
+    #[deprecated = "use `StoreAdmin::check_size_limit` and `StoreAdmin::check_settings`"]
     pub fn check_for_hbase(&self) -> Result<(), String> {
         if let Some(max_bytes) = self.retention.max_bytes {
             return Err(format!(

@@ -12,7 +12,7 @@ use hqueue_coordination::{
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::{AddressRecord, MetadataError, Record, TopicsRecord, paths};
+use crate::{EndpointRecord, MetadataError, Record, TopicsRecord, paths};
 
 /// Partitions written concurrently.
 const CONCURRENCY: usize = 40;
@@ -65,11 +65,12 @@ impl RegistrationWriter {
         primaries: Arc<Primaries>,
         queue: &str,
         subscriber: &str,
-        address: &AddressRecord,
+        endpoint: &EndpointRecord,
         topics: &TopicsRecord,
     ) -> Self {
-        let (queue, subscriber, id) = (queue.to_owned(), subscriber.to_owned(), address.registration.unwrap_or_default());
-        let payloads = [topics.to_payload(), address.to_payload()];
+        let (queue, subscriber, id) =
+            (queue.to_owned(), subscriber.to_owned(), endpoint.address.registration.unwrap_or_default());
+        let payloads = [topics.to_payload(), endpoint.to_payload()];
         Self { coordinator, primaries, queue, subscriber, id, payloads, sessions: Mutex::default(), placed: Mutex::default() }
     }
 
@@ -107,7 +108,13 @@ impl RegistrationWriter {
 
     /// Removes this registration's nodes, and never those of another.
     pub async fn remove(&self) -> Result<(), MetadataError> {
-        let removals = self.placed.lock().keys().map(|(p, names)| self.remove_pair(*p, *names)).collect();
+        self.retain(|_| false).await
+    }
+
+    /// Removes its nodes from the other partitions.
+    pub async fn retain(&self, keep: impl Fn(i16) -> bool) -> Result<(), MetadataError> {
+        let removals =
+            self.placed.lock().keys().filter(|(p, _)| !keep(*p)).map(|(p, names)| self.remove_pair(*p, *names)).collect();
         run_all(removals).await
     }
 

@@ -13,7 +13,10 @@ use serde_json::Value;
 use crate::cluster::{BALANCER_OFF, FormatRecord};
 use crate::record::{from_json, patch};
 use crate::registration::Primaries;
-use crate::{AddressRecord, Assignment, Checkpoint, MetadataError, QueueRecord, Record, RegistrationWriter, SubscriptionRecord};
+use crate::{
+    AddressRecord, Assignment, Checkpoint, EndpointRecord, MetadataError, QueueRecord, Record, RegistrationWriter,
+    SubscriptionRecord,
+};
 use crate::{QueueState, TopicsRecord, Versioned, paths};
 
 /// The newest layout version that this release supports. A tree without a version node has version 1.
@@ -239,7 +242,19 @@ impl MetadataStore {
         address: &AddressRecord,
         topics: &TopicsRecord,
     ) -> RegistrationWriter {
-        RegistrationWriter::new(Arc::clone(&self.coordinator), Arc::clone(&self.primaries), queue, subscriber, address, topics)
+        self.endpoint_registration(queue, subscriber, &EndpointRecord::listening(address.clone(), false), topics)
+    }
+
+    /// Like [`registration`](Self::registration), for any kind of endpoint.
+    #[must_use]
+    pub fn endpoint_registration(
+        &self,
+        queue: &str,
+        subscriber: &str,
+        endpoint: &EndpointRecord,
+        topics: &TopicsRecord,
+    ) -> RegistrationWriter {
+        RegistrationWriter::new(Arc::clone(&self.coordinator), Arc::clone(&self.primaries), queue, subscriber, endpoint, topics)
     }
 
     /// Writes `payload` if the node is missing or blank. Returns the node, whoever wrote it.

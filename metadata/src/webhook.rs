@@ -57,7 +57,8 @@ impl WebhookUrl {
             return Err(invalid("percent-encode spaces, # and other special characters"));
         }
         if !is_address(&url.host_and_port()) {
-            return Err(invalid("expected a host with an optional port from 1 to 65535; percent-encode / and ? in a password"));
+            let expected = "expected a host with an optional port from 1 to 65535; percent-encode / and ? in a password";
+            return Err(invalid(expected) + hqueue_protocol::text::bracket_hint(host));
         }
         Ok(url)
     }

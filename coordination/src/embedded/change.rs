@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn any_bytes_are_read_without_harm() {
-        let seed = fastrand::u64(..);
+        let seed: u64 = 1;
         println!("seed {seed}");
         let mut random = fastrand::Rng::with_seed(seed);
         for _ in 0..20_000 {

@@ -5,7 +5,7 @@
 //!   and is joined when the last one ends.
 //! * Ephemeral nodes are in memory only. The numbers of sequential ones are kept, so that they rise over restarts too.
 //! * Without space on the disk, or after a write that failed, persistent nodes cannot be written: the error says so. Reads, watches and
-//!   ephemeral nodes go on.
+//!   ephemeral nodes go on. So do the writes that may use the [reserve](EmbeddedCoordinator::open_with_reserve).
 
 mod change;
 mod queue;
@@ -19,7 +19,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::thread::{self, JoinHandle};
 
-use hqueue_storage::disk::Disk;
+use hqueue_storage::disk::{Disk, Reserve};
 use hqueue_storage::journal::{Journal, JournalError};
 use tokio::sync::{oneshot, watch};
 use uuid::Uuid;
@@ -29,13 +29,16 @@ use self::queue::{Item, Queue};
 use self::stage::{Write, Written};
 use self::tree::Tree;
 use self::watches::Watches;
-use self::writer::Writer;
+use self::writer::{Emergency, Writer};
 use crate::{
     BoxFuture, CoordinationError, Coordinator, Created, MAX_PAYLOAD_BYTES, Node, NodeKind, Observed, SessionState, check_path,
 };
 
 /// The journal's file in the folder given to [`EmbeddedCoordinator::open`].
 pub const JOURNAL_NAME: &str = "coordination.journal";
+
+const RESERVE_NAME: &str = "reserve";
+const RESERVE_BYTES: u64 = 1 << 20;
 
 /// A session on a tree that this process keeps. Dropping it ends the session; dropping the last one of a tree waits for the write in
 /// hand.
@@ -77,6 +80,20 @@ impl EmbeddedCoordinator {
     /// # Errors
     /// `Damaged` says what to do; see [`Journal::open`].
     pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<Self, JournalError> {
+        Self::start(disk, dir, None)
+    }
+
+    /// Like [`open`](Self::open), and sets 1 MiB aside for a full disk. Deletions may use it, and so may updates of the paths for which
+    /// `frees_space` returns true.
+    ///
+    /// # Errors
+    /// Those of `open`.
+    pub fn open_with_reserve(disk: Arc<dyn Disk>, dir: &Path, frees_space: fn(&str) -> bool) -> Result<Self, JournalError> {
+        let reserve = Arc::new(Reserve::new(Arc::clone(&disk), dir.join(RESERVE_NAME), RESERVE_BYTES));
+        Self::start(disk, dir, Some(Emergency { reserve, frees_space }))
+    }
+
+    fn start(disk: Arc<dyn Disk>, dir: &Path, emergency: Option<Emergency>) -> Result<Self, JournalError> {
         let mut tree = Tree::default();
         let journal = Journal::open(disk, dir, JOURNAL_NAME, &mut |record| tree.apply(Change::decode(record)?))?;
         let (nodes, bytes, is_new) = (tree.len(), journal.byte_len(), journal.is_new());
@@ -84,7 +101,8 @@ impl EmbeddedCoordinator {
         let inner = Arc::new(Inner { tree: RwLock::new(tree), sessions: Mutex::default(), queue: Queue::new() });
         let session = Session::new();
         inner.sessions().live.insert(session.id, Arc::clone(&session));
-        let writer = Writer::new(Arc::clone(&inner), journal);
+        emergency.iter().for_each(|emergency| emergency.reserve.refill());
+        let writer = Writer::new(Arc::clone(&inner), journal, emergency);
         let thread = thread::Builder::new().name("coordination".to_owned()).spawn(move || writer.run());
         let thread = thread.map_err(|error| JournalError::Io {
             what: "starting the writer thread",

@@ -40,13 +40,13 @@ pub(super) struct Stage<'a> {
     /// Nodes that the writes so far have touched; `None`: gone.
     touched: HashMap<Arc<str>, Option<Brief>>,
     changes: Vec<Change>,
-    /// Why nothing can be kept, if so: then only ephemeral nodes may be written.
+    /// Why the current write cannot be stored, if so: then it may only touch ephemeral nodes.
     unkept: Option<&'a CoordinationError>,
 }
 
 impl<'a> Stage<'a> {
-    pub(super) fn new(tree: &'a Tree, unkept: Option<&'a CoordinationError>) -> Self {
-        Self { tree, touched: HashMap::new(), changes: Vec::new(), unkept }
+    pub(super) fn new(tree: &'a Tree) -> Self {
+        Self { tree, touched: HashMap::new(), changes: Vec::new(), unkept: None }
     }
 
     /// The changes of the writes that were accepted, in order.
@@ -55,7 +55,13 @@ impl<'a> Stage<'a> {
     }
 
     /// Accepts a write of `session`, or says why not; nothing has changed then.
-    pub(super) fn write(&mut self, session: i64, write: &Write) -> Result<Written, CoordinationError> {
+    pub(super) fn write(
+        &mut self,
+        session: i64,
+        write: &Write,
+        unkept: Option<&'a CoordinationError>,
+    ) -> Result<Written, CoordinationError> {
+        self.unkept = unkept;
         match write {
             Write::Create { path, payload, kind } => self.create(session, path, payload, *kind),
             Write::Set { path, payload, version } => self.set(path, payload, *version),

@@ -6,29 +6,48 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use hqueue_storage::disk::Reserve;
 use hqueue_storage::journal::{Journal, JournalError, RecordBatch};
 
 use super::change::Change;
 use super::queue::{Call, Item};
-use super::stage::{Stage, Written};
+use super::stage::{Stage, Write, Written};
 use super::{Inner, Session};
 use crate::{CoordinationError, parent_of};
 
 /// What the writer answers its calls, in their order.
 type Outcomes = Vec<Result<Written, CoordinationError>>;
 
+/// Space for the writes that free a full disk. Others, such as checkpoints, would soon use it up.
+#[derive(Clone, Debug)]
+pub(super) struct Emergency {
+    pub(super) reserve: Arc<Reserve>,
+    pub(super) frees_space: fn(&str) -> bool,
+}
+
+impl Emergency {
+    fn admits(&self, write: &Write) -> bool {
+        match write {
+            Write::Create { .. } => false,
+            Write::Set { path, .. } => (self.frees_space)(path),
+            Write::Delete { .. } => true,
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Writer {
     inner: Arc<Inner>,
     journal: Journal,
     batch: RecordBatch,
+    emergency: Option<Emergency>,
     /// The last append failed.
     failing: bool,
 }
 
 impl Writer {
-    pub(super) fn new(inner: Arc<Inner>, journal: Journal) -> Self {
-        Self { inner, journal, batch: RecordBatch::default(), failing: false }
+    pub(super) fn new(inner: Arc<Inner>, journal: Journal, emergency: Option<Emergency>) -> Self {
+        Self { inner, journal, batch: RecordBatch::default(), emergency, failing: false }
     }
 
     /// Serves until the last session has ended.
@@ -64,9 +83,10 @@ impl Writer {
     }
 
     fn commit(&mut self, calls: Vec<Call>) {
-        let (mut outcomes, mut changes) = self.decide(&calls, None);
+        let (mut outcomes, mut changes) = self.decide(&calls, |_| None);
         if let Err(error) = self.keep(&changes) {
-            (outcomes, changes) = self.decide(&calls, Some(&error));
+            (outcomes, changes) =
+                self.commit_from_reserve(&calls, &error).unwrap_or_else(|error| self.decide(&calls, |_| Some(&error)));
         }
         self.show(changes);
         for (call, outcome) in calls.into_iter().zip(outcomes) {
@@ -78,22 +98,46 @@ impl Writer {
         }
     }
 
-    fn decide(&self, calls: &[Call], unkept: Option<&CoordinationError>) -> (Outcomes, Vec<Change>) {
+    /// After an append has failed with `error`, stores only the calls that may use the reserve.
+    fn commit_from_reserve(
+        &mut self,
+        calls: &[Call],
+        error: &CoordinationError,
+    ) -> Result<(Outcomes, Vec<Change>), CoordinationError> {
+        let emergency =
+            self.emergency.clone().filter(|_| matches!(error, CoordinationError::NoSpace(_))).ok_or_else(|| error.clone())?;
+        let (outcomes, changes) = self.decide(calls, |write| (!emergency.admits(write)).then_some(error));
+        if self.encode(&changes) {
+            let is_no_space = |error: &JournalError| matches!(error, JournalError::NoSpace { .. });
+            let stored = emergency.reserve.lend(self.batch.byte_len() as u64, is_no_space, || self.journal.append(&self.batch));
+            emergency.reserve.refill();
+            stored.map_err(error_of)?;
+        }
+        Ok((outcomes, changes))
+    }
+
+    /// `unkept` says why a write cannot be stored, if so.
+    fn decide<'a>(&self, calls: &[Call], unkept: impl Fn(&Write) -> Option<&'a CoordinationError>) -> (Outcomes, Vec<Change>) {
         let tree = self.inner.tree();
         let sessions = self.inner.sessions();
-        let mut stage = Stage::new(&tree, unkept);
+        let mut stage = Stage::new(&tree);
         let mut decide = |call: &Call| match sessions.live.contains_key(&call.session) {
-            true => stage.write(call.session, &call.write),
+            true => stage.write(call.session, &call.write, unkept(&call.write)),
             false => Err(CoordinationError::Closed),
         };
         let outcomes = calls.iter().map(&mut decide).collect();
         (outcomes, stage.into_changes())
     }
 
-    fn keep(&mut self, changes: &[Change]) -> Result<(), CoordinationError> {
+    /// Fills the batch, and returns whether there is anything to store.
+    fn encode(&mut self, changes: &[Change]) -> bool {
         self.batch.clear();
         changes.iter().for_each(|change| change.keep(&mut |parts| self.batch.push(parts)));
-        if self.batch.is_empty() {
+        !self.batch.is_empty()
+    }
+
+    fn keep(&mut self, changes: &[Change]) -> Result<(), CoordinationError> {
+        if !self.encode(changes) {
             return Ok(());
         }
         // If the disk still fails, the append reports the original error.
@@ -105,6 +149,7 @@ impl Writer {
             _ => {}
         }
         self.failing = kept.is_err();
+        self.emergency.iter().filter(|_| kept.is_ok()).for_each(|emergency| emergency.reserve.refill());
         kept.map_err(error_of)
     }
 

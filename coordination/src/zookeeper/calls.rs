@@ -80,6 +80,9 @@ pub(super) fn owner(ephemeral_owner: i64) -> Option<i64> {
     (ephemeral_owner != 0 && ephemeral_owner != CONTAINER).then_some(ephemeral_owner)
 }
 
+/// What `Unimplemented` means if the server has the request: the client library has no variants for these two errors.
+pub(super) const OVER_QUOTA: &str = "a ZooKeeper quota is exceeded, or the server is throttling requests";
+
 /// What is left: the connection ended, or the server refuses.
 pub(super) fn failure(wire: &Wire, path: &str, error: ZkError) -> E {
     let full = wire.root().full(path);
@@ -88,6 +91,7 @@ pub(super) fn failure(wire: &Wire, path: &str, error: ZkError) -> E {
             E::Away(format!("the session with ZooKeeper ended ({error:?})"))
         }
         ZkError::NoAuth | ZkError::InvalidACL => E::Failed(format!("ZooKeeper denies this user access to {full} ({error:?})")),
+        ZkError::Unimplemented => E::Failed(format!("{full}: {OVER_QUOTA}")),
         _ => E::Failed(format!("ZooKeeper answers {error:?} for {full}")),
     }
 }

@@ -38,7 +38,7 @@ use std::time::Duration;
 
 use tokio::runtime::Builder;
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use self::establish::Failure;
 pub use self::options::{
@@ -158,6 +158,13 @@ impl ZooKeeperCoordinator {
         })
     }
 
+    async fn write(&self, path: &str, payload: &[u8], version: Option<i32>) -> Result<i32, CoordinationError> {
+        let connection = self.shared.connection()?;
+        check(path, payload)?;
+        let (path, payload) = (path.to_owned(), payload.to_vec());
+        connection.call(|wire| async move { calls::set(&wire, &path, &payload, version).await }).await
+    }
+
     fn begin_end(&self) {
         self.shared.announce(SessionState::Closed);
         self.closing.send_replace(true);
@@ -220,10 +227,24 @@ impl Coordinator for ZooKeeperCoordinator {
         version: Option<i32>,
     ) -> BoxFuture<'a, Result<i32, CoordinationError>> {
         Box::pin(async move {
-            let connection = self.shared.connection()?;
-            check(path, payload)?;
-            let (path, payload) = (path.to_owned(), payload.to_vec());
-            connection.call(|wire| async move { calls::set(&wire, &path, &payload, version).await }).await
+            let result = self.write(path, payload, version).await;
+            self.shared.watches.resume(path);
+            result
+        })
+    }
+
+    fn set_unwatched<'a>(
+        &'a self,
+        path: &'a str,
+        payload: &'a [u8],
+        version: i32,
+        time: Duration,
+    ) -> BoxFuture<'a, Result<i32, CoordinationError>> {
+        Box::pin(async move {
+            self.shared.watches.pause(path, Instant::now() + time);
+            let result = self.write(path, payload, Some(version)).await;
+            self.shared.watches.written(path, payload, result.as_ref().ok().copied());
+            result
         })
     }
 

@@ -136,11 +136,13 @@ impl Sessions {
         let establishing = async {
             let Ready { wire, runtime } = ready.await.map_err(|_| Failure::passing("the ZooKeeper client failed to start"))?;
             // In the client's thread, where the crate logs nothing, and not cancelled if it takes too long.
+            let suspicion = Arc::new(super::establish::Suspicion::new());
             let task = runtime.spawn({
-                let (wire, auth) = (Arc::clone(&wire), self.options.auth.clone());
-                async move { establish(&wire, auth.as_ref()).await }
+                let (wire, auth, suspicion) = (Arc::clone(&wire), self.options.auth.clone(), Arc::clone(&suspicion));
+                async move { establish(&wire, auth.as_ref(), &suspicion).await }
             });
-            let session = task.await.unwrap_or_else(|_| Err(Failure::passing("the client ended")))?;
+            let ended = || suspicion.get().cloned().unwrap_or_else(|| Failure::passing("the client ended"));
+            let session = task.await.unwrap_or_else(|_| Err(ended()))?;
             Ok((wire, runtime, session))
         };
         let established = timeout(ESTABLISH, establishing).await;

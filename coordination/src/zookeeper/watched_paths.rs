@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::root;
 use crate::Observed;
@@ -33,6 +34,8 @@ struct Entry<T> {
 enum Progress {
     /// It was read, and the next change is an event.
     Idle,
+    /// We are writing the node, so changes of its data are ignored. It is read again at this time.
+    Paused(Instant),
     Marked,
     Reading,
     /// Something happened while it was being read.
@@ -86,7 +89,7 @@ impl<T: PartialEq + Absent> Paths<T> {
         }
         let entry = self.entries.get_mut(&path)?;
         match entry.progress {
-            Progress::Idle => {
+            Progress::Idle | Progress::Paused(_) => {
                 entry.progress = Progress::Marked;
                 Some(path)
             }
@@ -96,6 +99,20 @@ impl<T: PartialEq + Absent> Paths<T> {
             }
             Progress::Marked | Progress::ReadingStale => None,
         }
+    }
+
+    /// Has no effect on a path that is about to be read.
+    pub(super) fn pause(&mut self, path: &str, until: Instant) {
+        if let Some(entry) =
+            self.entries.get_mut(path).filter(|entry| matches!(entry.progress, Progress::Idle | Progress::Paused(_)))
+        {
+            entry.progress = Progress::Paused(until);
+        }
+    }
+
+    /// The snapshots of a path, if it is paused.
+    pub(super) fn paused(&self, path: &str) -> Option<&watch::Sender<Observed<T>>> {
+        self.entries.get(path).filter(|entry| matches!(entry.progress, Progress::Paused(_))).map(|entry| &entry.sender)
     }
 
     pub(super) fn set_exists(&mut self, path: &str, exists: bool) {
@@ -118,8 +135,14 @@ impl<T: PartialEq + Absent> Paths<T> {
     }
 
     pub(super) fn due(&self, turn: u64, turns: u64, mut due: impl FnMut(Arc<str>)) {
+        let now = Instant::now();
         for (path, entry) in &self.entries {
-            if entry.progress == Progress::Idle && u64::from(entry.turn) % turns.max(1) == turn && root::check(path).is_ok() {
+            let is_due = match entry.progress {
+                Progress::Idle => u64::from(entry.turn) % turns.max(1) == turn,
+                Progress::Paused(until) => until <= now,
+                _ => false,
+            };
+            if is_due && root::check(path).is_ok() {
                 due(Arc::clone(path));
             }
         }

@@ -9,6 +9,7 @@ use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
 
 use super::watched_paths::{Paths, SWEEP_FROM};
 use crate::{Node, Observed};
@@ -132,7 +133,8 @@ impl Watches {
             registered.children.set_exists(path, event == Event::Created);
         }
         // A list of children that waits for its node does so with the same watch as a node.
-        if event != Event::ChildrenChanged {
+        let is_ignored = event == Event::DataChanged && registered.nodes.paused(path).is_some();
+        if event != Event::ChildrenChanged && !is_ignored {
             registered.mark(Kind::Node, path);
         }
         if event != Event::DataChanged {
@@ -140,6 +142,36 @@ impl Watches {
         }
         drop(registered);
         self.marked.notify_waiters();
+    }
+
+    /// Stops reading a node when its data changes. A watch fires only once, so keeping it costs a read for each of our own writes.
+    pub(super) fn pause(&self, path: &str, until: Instant) {
+        self.lock().nodes.pause(path, until);
+    }
+
+    /// Shows our write of a paused node, which resulted in `version`. After a failed write the node is read again.
+    pub(super) fn written(&self, path: &str, payload: &[u8], version: Option<i32>) {
+        let show = |shown: &mut Observed<Option<Node>>| match (shown, version) {
+            (Observed::Seen(Some(node)), Some(version)) if node.version < version => {
+                (node.payload, node.version) = (payload.to_vec(), version);
+                true
+            }
+            _ => false,
+        };
+        let is_shown = self.lock().nodes.paused(path).is_some_and(|snapshots| snapshots.send_if_modified(show));
+        if !is_shown {
+            self.resume(path);
+        }
+    }
+
+    /// Reads a node again if it is paused.
+    pub(super) fn resume(&self, path: &str) {
+        let mut registered = self.lock();
+        if registered.nodes.paused(path).is_some() {
+            registered.mark(Kind::Node, path);
+            drop(registered);
+            self.marked.notify_waiters();
+        }
     }
 
     /// Marks those whose turn it is, of `turns`: each path has one turn in a round.
@@ -273,6 +305,36 @@ mod tests {
         watches.done(epoch, &job, Found::Node(node(b"b")));
         assert_eq!(*receiver.borrow(), Observed::Seen(node(b"b")));
         assert_eq!(next(&watches, epoch), None);
+    }
+
+    #[test]
+    fn a_paused_node_shows_our_writes_and_is_read_only_when_it_may_differ() {
+        let watches = Watches::new();
+        let (receiver, epoch) = (watches.watch_node("/n"), watches.begin());
+        let later = Instant::now() + std::time::Duration::from_secs(3600);
+        let reasons: [&dyn Fn(); 4] = [
+            &|| watches.written("/n", b"refused", None),
+            &|| watches.event(epoch, Event::Deleted, "/n"),
+            &|| watches.resume("/n"),
+            &|| {
+                watches.pause("/n", Instant::now());
+                watches.mark_turn(u64::MAX, 1);
+            },
+        ];
+        let mut job = next(&watches, epoch).unwrap();
+        for reason in reasons {
+            watches.done(epoch, &job, Found::Node(node(b"read")));
+            for version in 1..4 {
+                watches.pause("/n", later);
+                watches.event(epoch, Event::DataChanged, "/n");
+                watches.written("/n", b"ours", Some(version));
+                watches.mark_turn(0, 1);
+                assert_eq!(*receiver.borrow(), Observed::Seen(node(b"ours").map(|node| Node { version, ..node })));
+                assert_eq!(next(&watches, epoch), None);
+            }
+            reason();
+            job = next(&watches, epoch).unwrap();
+        }
     }
 
     #[test]

@@ -75,6 +75,12 @@ impl Wire {
         self.zk.create2(full, payload.to_vec(), acl.clone(), mode).await
     }
 
+    /// Creates an empty ephemeral node with the request that every version of ZooKeeper has.
+    pub(super) async fn probe_create(&self, full: &str) -> Result<(), ZkError> {
+        self.count();
+        self.zk.create(full, Vec::new(), Acl::read_unsafe().clone(), CreateMode::Ephemeral).await.map(drop)
+    }
+
     pub(super) async fn acl(&self, path: &str) -> Result<Option<(Vec<Acl>, Stat)>, ZkError> {
         self.count();
         none_if_missing(self.zk.get_acl(&self.root.full(path)).await)

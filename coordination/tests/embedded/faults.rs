@@ -49,6 +49,30 @@ async fn a_full_disk_refuses_persistent_writes_until_there_is_space() {
 }
 
 #[tokio::test]
+async fn only_writes_that_free_space_use_the_reserve() {
+    let disk = SimulatedDisk::new();
+    let open =
+        || EmbeddedCoordinator::open_with_reserve(Arc::new(disk.clone()), Path::new(DIR), |path| path == "/queue").unwrap();
+    let c = open();
+    for path in ["/queue", "/checkpoint", "/0", "/1"] {
+        c.create(path, b"", NodeKind::Persistent).await.unwrap();
+    }
+    c.close().await;
+    for round in 0..2 {
+        disk.set_free_bytes(Some(0));
+        let c = open();
+        let (checkpoint, queue) = tokio::join!(c.set("/checkpoint", b"1", None), c.set("/queue", b"disabled", None));
+        assert!(matches!(checkpoint, Err(E::NoSpace(_))), "{checkpoint:?}");
+        assert_eq!(queue, Ok(round + 1));
+        c.delete(&format!("/{round}"), None).await.unwrap();
+        assert!(matches!(c.create("/new", b"", NodeKind::Persistent).await, Err(E::NoSpace(_))));
+        c.close().await;
+    }
+    let expected = [("/checkpoint".to_owned(), (Vec::new(), 0)), ("/queue".to_owned(), (b"disabled".to_vec(), 2))];
+    assert_eq!(dump(&open()).await, expected.into());
+}
+
+#[tokio::test]
 async fn a_full_disk_does_not_stop_a_start_or_an_end() {
     let disk = SimulatedDisk::new();
     let c = open(&disk);

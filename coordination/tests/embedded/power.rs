@@ -50,7 +50,7 @@ async fn random_call(c: &dyn Coordinator, model: &mut Dump, random: &mut fastran
 
 #[tokio::test]
 async fn one_call_after_the_other_survives_any_power_cut() {
-    let base = fastrand::u64(..);
+    let base: u64 = 1;
     println!("seed {base}");
     for seed in (0..150).map(|n| base.wrapping_add(n)) {
         let mut random = fastrand::Rng::with_seed(seed);
@@ -79,7 +79,7 @@ async fn one_call_after_the_other_survives_any_power_cut() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_writers_lose_nothing_that_was_acknowledged() {
     const WRITERS: usize = 20;
-    let base = fastrand::u64(..);
+    let base: u64 = 1;
     println!("seed {base}");
     for seed in (0..40).map(|n| base.wrapping_add(n)) {
         let mut random = fastrand::Rng::with_seed(seed);

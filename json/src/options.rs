@@ -1,0 +1,74 @@
+//! A subscriber's options and fixed webhook headers, as input.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::de::{Error, Visitor};
+use serde::{Deserialize, Deserializer};
+use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
+use utoipa::openapi::{RefOr, Schema};
+use utoipa::{PartialSchema, ToSchema};
+
+/// The option that carries fixed webhook headers over Thrift, one `Name: value` per line.
+const HEADERS_OPTION: &str = "webhook-headers";
+
+/// A string, or the text of a number.
+pub(crate) struct OptionValue(String);
+
+impl<'de> Deserialize<'de> for OptionValue {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(ValueVisitor).map(Self)
+    }
+}
+
+impl PartialSchema for OptionValue {
+    fn schema() -> RefOr<Schema> {
+        ObjectBuilder::new().schema_type(SchemaType::from_iter([Type::String, Type::Number])).into()
+    }
+}
+
+impl ToSchema for OptionValue {}
+
+struct ValueVisitor;
+
+impl Visitor<'_> for ValueVisitor {
+    type Value = String;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string or a number")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<String, E> {
+        Ok(text.to_owned())
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<String, E> {
+        Ok(number.to_string())
+    }
+
+    fn visit_i64<E: Error>(self, number: i64) -> Result<String, E> {
+        Ok(number.to_string())
+    }
+
+    fn visit_f64<E: Error>(self, number: f64) -> Result<String, E> {
+        Ok(number.to_string())
+    }
+}
+
+/// Reads an object of header names and values as the text of [`HEADERS_OPTION`].
+pub(crate) fn header_lines<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    let line = |(name, OptionValue(value)): (String, _)| {
+        // A key that was read from a file often ends in a line break.
+        let value = value.trim();
+        if name.contains([':', '\n']) || value.contains('\n') {
+            return Err(Error::custom("a header cannot contain a line break, or a colon in its name"));
+        }
+        Ok(format!("{name}: {value}\n"))
+    };
+    BTreeMap::<String, OptionValue>::deserialize(deserializer)?.into_iter().map(line).collect::<Result<_, _>>().map(Some)
+}
+
+pub(crate) fn to_wire(options: Option<BTreeMap<String, OptionValue>>, headers: Option<String>) -> BTreeMap<String, String> {
+    let options = options.into_iter().flatten().map(|(name, value)| (name, value.0));
+    options.chain(headers.map(|lines| (HEADERS_OPTION.to_owned(), lines))).collect()
+}

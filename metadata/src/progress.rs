@@ -1,0 +1,171 @@
+//! What a checkpoint node records besides the checkpoint itself.
+//!
+//! All of it is optional. A reader that ignores it repeats some deliveries and loses nothing.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use hqueue_protocol::id::MessageId;
+use serde::{Deserialize, Serialize};
+
+use crate::Checkpoint;
+use crate::record::from_json;
+
+/// The state of delivery after the checkpoint.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Progress {
+    /// Ranges of finished messages, in ascending order.
+    pub finished: Vec<RangeInclusive<MessageId>>,
+    /// How many messages those ranges hold, or 0 if unknown.
+    pub count: u64,
+    /// By key hash: the messages with that key after this id are unfinished, even inside a range.
+    pub unfinished_keys: BTreeMap<u64, MessageId>,
+    /// Messages that later ones have overtaken, and whose dead letters are not stored yet. In ascending order.
+    pub dead: Vec<MessageId>,
+    /// A hash of the topics that the ranges apply to.
+    pub topics: u64,
+    /// Dead letters since a message was last consumed.
+    pub dead_in_a_row: u32,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct Fields {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    dead_in_a_row: Option<u32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    finished: Option<Finished>,
+}
+
+/// Ids other than `after` have timestamps relative to it.
+#[derive(Serialize, Deserialize)]
+struct Finished {
+    /// The checkpoint that this belongs to. Editing the checkpoint by hand invalidates the rest.
+    after: String,
+    topics: String,
+    count: u64,
+    ranges: String,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    except_keys: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    dead: String,
+}
+
+impl Progress {
+    /// The payload of a checkpoint node, and whether it is complete. To stay within `max_bytes`, it omits the last ranges.
+    #[must_use]
+    pub fn to_payload(&self, checkpoint: Checkpoint, max_bytes: usize) -> (Vec<u8>, bool) {
+        let mut ranges = self.finished.len();
+        loop {
+            let fields = Fields {
+                dead_in_a_row: Some(self.dead_in_a_row).filter(|n| *n > 0),
+                finished: self.first(ranges, checkpoint.id),
+            };
+            let payload = checkpoint.to_payload_with(fields);
+            if payload.len() <= max_bytes || ranges == 0 {
+                return (payload, ranges == self.finished.len());
+            }
+            ranges = (ranges * max_bytes / payload.len()).min(ranges * 7 / 8);
+        }
+    }
+
+    /// Reads the payload of a node whose checkpoint is at `checkpoint`. Whatever is invalid or stale is left out.
+    #[must_use]
+    pub fn from_payload(payload: &[u8], checkpoint: MessageId) -> Self {
+        let fields: Fields = from_json(payload).unwrap_or_default();
+        let progress = fields.finished.and_then(|finished| finished.parse(checkpoint)).unwrap_or_default();
+        Self { dead_in_a_row: fields.dead_in_a_row.unwrap_or_default(), ..progress }
+    }
+
+    fn first(&self, count: usize, after: MessageId) -> Option<Finished> {
+        let ranges = self.finished.get(..count)?;
+        let end = *ranges.last()?.end();
+        let text = |id: &MessageId| format!("{}:{}", id.timestamp - after.timestamp, id.sequence);
+        let keys = self.unfinished_keys.iter().filter(|(_, id)| **id < end);
+        Some(Finished {
+            after: after.to_string(),
+            topics: format!("{:x}", self.topics),
+            count: if count == self.finished.len() { self.count } else { 0 },
+            ranges: join(ranges.iter().map(|range| format!("{}-{}", text(range.start()), text(range.end())))),
+            except_keys: keys.map(|(key, id)| (format!("{key:x}"), text(id.max(&after)))).collect(),
+            dead: join(self.dead.iter().filter(|id| **id < end).map(text)),
+        })
+    }
+}
+
+impl Finished {
+    fn parse(self, checkpoint: MessageId) -> Option<Progress> {
+        let id = |text: &str| {
+            let (offset, sequence) = text.split_once(':')?;
+            Some(MessageId::new(checkpoint.timestamp.checked_add(offset.parse().ok()?)?, sequence.parse().ok()?))
+        };
+        let range = |text: &str| text.split_once('-').and_then(|(first, last)| Some(id(first)?..=id(last)?));
+        let hash = |text: &str| u64::from_str_radix(text, 16).ok();
+        let progress = Progress {
+            finished: self.ranges.split_whitespace().map(range).collect::<Option<_>>()?,
+            count: self.count,
+            unfinished_keys: self.except_keys.iter().map(|(key, after)| hash(key).zip(id(after))).collect::<Option<_>>()?,
+            dead: self.dead.split_whitespace().map(id).collect::<Option<_>>()?,
+            topics: hash(&self.topics)?,
+            dead_in_a_row: 0,
+        };
+        let bounds = progress.finished.iter().flat_map(|range| [*range.start(), *range.end()]);
+        let is_sorted = std::iter::once(checkpoint).chain(bounds).is_sorted() && progress.dead.is_sorted();
+        (is_sorted && self.after == checkpoint.to_string()).then_some(progress)
+    }
+}
+
+fn join(words: impl Iterator<Item = String>) -> String {
+    words.collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const START: i64 = 1_700_000_000_000;
+
+    fn id(offset: i64) -> MessageId {
+        MessageId::new(START + offset, 7)
+    }
+
+    fn sample(ranges: i64) -> Progress {
+        Progress {
+            finished: (0..ranges).map(|n| id(n * 10 + 2)..=id(n * 10 + 9)).collect(),
+            count: 5,
+            unfinished_keys: [(0xabc, id(4))].into(),
+            dead: vec![id(1)],
+            topics: 0xf,
+            dead_in_a_row: 3,
+        }
+    }
+
+    #[test]
+    fn the_payload_is_as_documented_and_stays_a_checkpoint() {
+        let (payload, is_complete) = sample(2).to_payload(Checkpoint::at(id(0)), 1000);
+        let expected = r#"{"timestamp":1700000000000,"sequence":7,"dead_in_a_row":3,"finished":{"after":"1700000000000:7","topics":"f","count":5,"ranges":"2:7-9:7 12:7-19:7","except_keys":{"abc":"4:7"},"dead":"1:7"}}"#;
+        assert_eq!((String::from_utf8_lossy(&payload).as_ref(), is_complete), (expected, true));
+        assert_eq!(Progress::from_payload(&payload, id(0)), sample(2));
+        assert_eq!(Checkpoint::from_payload(&payload, 0), Ok(Checkpoint::at(id(0))));
+        assert_eq!(Progress::default().to_payload(Checkpoint::at(id(0)), 0).0, Checkpoint::at(id(0)).to_payload());
+    }
+
+    #[test]
+    fn too_many_ranges_are_cut_from_the_end() {
+        let (payload, is_complete) = sample(5000).to_payload(Checkpoint::at(id(0)), 4096);
+        let read = Progress::from_payload(&payload, id(0));
+        assert!(payload.len() <= 4096 && !is_complete && read.finished.len() > 100 && read.count == 0);
+        assert!(sample(5000).finished.starts_with(&read.finished));
+    }
+
+    #[test]
+    fn an_edited_node_skips_nothing() {
+        let payload = String::from_utf8(sample(2).to_payload(Checkpoint::at(id(0)), 1000).0).unwrap();
+        assert_eq!(Progress::from_payload(payload.as_bytes(), id(-50)).finished, []);
+        for (from, to) in
+            [("2:7-9:7", "9:7-2:7"), ("4:7", "x"), ("\"abc\"", "\"key\""), ("12:7", "9223372036854775807:0"), ("5,", "[],")]
+        {
+            assert_eq!(Progress::from_payload(payload.replace(from, to).as_bytes(), id(0)).finished, [], "{to}");
+        }
+    }
+}
