@@ -7,16 +7,52 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use uuid::Uuid;
 
-use crate::store::{CommitListener, MessageStore, QueueSpec, QueueStore, StoreError};
+use crate::store::{CommitListener, MessageStore, QueueSpec, QueueStore, StoreError, StoredQueue};
 
 /// Store-specific settings or properties of a queue, by key.
 pub type Properties = BTreeMap<String, String>;
 
+/// What the broker must know about a kind of store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Capabilities {
+    /// What messages to users call it.
+    pub name: &'static str,
+    /// All brokers see the same messages, so any of them can [acquire](QueueStore::acquire) any partition.
+    pub is_shared: bool,
+    /// Calls may take arbitrarily long, and are safe to cancel.
+    pub may_hang: bool,
+}
+
+impl Capabilities {
+    pub const LOCAL: Self = Self { name: "the store", is_shared: false, may_hang: false };
+
+    /// A database that all brokers reach over the network.
+    #[must_use]
+    pub const fn shared(name: &'static str) -> Self {
+        Self { name, is_shared: true, may_hang: true }
+    }
+}
+
 /// The operations that depend on how a store lays out a queue. The defaults suit a store that is private to one broker.
 pub trait StoreAdmin: MessageStore {
-    /// Whether messages are stored on other machines. Calls to such a store may hang, and are safe to cancel.
+    /// Whether messages are stored on other machines. It only selects the default [`capabilities`](Self::capabilities).
     fn is_remote(&self) -> bool {
         false
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        if self.is_remote() { Capabilities::shared("the store") } else { Capabilities::LOCAL }
+    }
+
+    /// Rejects a size limit that the store cannot enforce, with advice for the user.
+    fn check_size_limit(&self, _max_bytes: u64) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// What a user should know about valid settings, such as that one has no effect.
+    fn notices(&self, settings: &Properties) -> Vec<String> {
+        settings.keys().map(|key| format!("{key} is kept, but has no effect on the embedded log")).collect()
     }
 
     /// Validates the store-specific settings of a new queue.
@@ -37,6 +73,11 @@ pub trait StoreAdmin: MessageStore {
     /// Records that the store has held this queue before, so that opening it fails if its data is missing.
     fn expect_queue(&self, _name: &str, _uid: Uuid) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(ready(Ok(())))
+    }
+
+    /// The part of [`MessageStore::stored_queues`] that has this name.
+    fn stored_queues_named<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<StoredQueue>, StoreError>> {
+        Box::pin(async move { Ok(self.stored_queues().await?.into_iter().filter(|stored| stored.name == name).collect()) })
     }
 
     /// Releases this broker's handle to a queue and keeps its messages.

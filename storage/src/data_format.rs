@@ -6,7 +6,8 @@ use std::path::Path;
 
 use crate::disk::{Disk, read_file, write_file_atomically};
 
-/// The version that this release writes, and the newest that it reads. Raise it before writing a new kind of block.
+/// The version that this release writes, and the newest that it reads. Raise it before storing anything that a release
+/// of the current version would mishandle.
 pub const VERSION: u32 = 1;
 
 /// The file whose first line is the broker's name.
@@ -46,12 +47,23 @@ pub fn upgrade(disk: &dyn Disk, data: &Path, version: u32) -> io::Result<()> {
     if check(disk, data)? >= version {
         return Ok(());
     }
+    fence(disk, data)?;
+    write_file_atomically(disk, &data.join(FORMAT_FILE), format!("{version}\n").as_bytes())
+}
+
+/// Stops the first release from starting on a directory.
+pub(crate) fn fence(disk: &dyn Disk, data: &Path) -> io::Result<()> {
     let path = data.join(BROKER_NAME_FILE);
     let name = read_file(disk, &path, MAX_FILE_BYTES)?;
-    if !name.ends_with(FENCE) {
-        write_file_atomically(disk, &path, &[&name, FENCE].concat())?;
+    if name.ends_with(FENCE) { Ok(()) } else { write_file_atomically(disk, &path, &[&name, FENCE].concat()) }
+}
+
+/// Whether this is a broker's directory on which the first release can start.
+pub(crate) fn admits_first_release(disk: &dyn Disk, data: &Path) -> io::Result<bool> {
+    match read_file(disk, &data.join(BROKER_NAME_FILE), MAX_FILE_BYTES) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(false),
+        name => Ok(!name?.ends_with(FENCE)),
     }
-    write_file_atomically(disk, &data.join(FORMAT_FILE), format!("{version}\n").as_bytes())
 }
 
 /// An error about what is stored, as opposed to a failure of the disk.

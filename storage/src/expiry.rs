@@ -1,9 +1,10 @@
-//! The time by which messages expire: the wall clock, unless it has just jumped.
+//! The guarded clock, which every irreversible step uses instead of the wall clock.
 //!
-//! A wall clock that goes a day ahead by mistake must not make a day's messages expire. So a jump of more than [`JUMP_MS`] against the
-//! monotonic clock is doubted until the two have agreed for [`BELIEVED_AFTER_MS`]; until then time goes on as the monotonic clock says
-//! (or as the wall clock says, if that is earlier: messages that arrive behind a step back carry its time, and must have their whole
-//! TTL). After a restart the wall clock is believed at once, as there is nothing to hold against it.
+//! A jump of more than [`JUMP_MS`] against the monotonic clock is doubted until it has lasted for [`BELIEVED_AFTER_MS`]. Until then
+//! there are two candidates for the time: the wall clock, and what it would show without the jump. New data is stamped with the later
+//! one, and expires or becomes due by the earlier one, so nothing happens early whichever is right.
+//!
+//! A wrong clock at startup cannot be told from a long downtime. For the same period, expired data is therefore hidden but kept.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -14,6 +15,38 @@ pub const JUMP_MS: i64 = 60_000;
 
 /// A jump is believed when the wall clock has gone on beside the monotonic one for so long. Milliseconds.
 pub const BELIEVED_AFTER_MS: i64 = 600_000;
+
+/// A reading of the guarded clock. Times are in milliseconds since 1970 UTC, and are equal unless a jump is doubted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GuardedTime {
+    /// Decides what has expired or is due.
+    pub earliest_ms: i64,
+    /// The start of a new TTL, deduplication window or delay.
+    pub latest_ms: i64,
+    uptime_ms: i64,
+}
+
+impl GuardedTime {
+    /// A time that is not in doubt.
+    #[must_use]
+    pub const fn exact(now_ms: i64) -> Self {
+        Self { earliest_ms: now_ms, latest_ms: now_ms, uptime_ms: i64::MAX }
+    }
+
+    /// What is left of the period after startup in which expired data is kept, or 0.
+    #[must_use]
+    pub fn grace_ms(&self) -> i64 {
+        BELIEVED_AFTER_MS.saturating_sub(self.uptime_ms).max(0)
+    }
+
+    /// Whether data that has outlived `ttl_ms` may be deleted. Once the store has run for that long, everything from before its start
+    /// has expired whatever the wall clock shows.
+    #[must_use]
+    pub fn may_delete(&self, ttl_ms: i64) -> bool {
+        self.uptime_ms >= ttl_ms.min(BELIEVED_AFTER_MS)
+    }
+}
 
 /// Tells the time by which messages expire. It learns of jumps only when it is asked: ask it at least every few minutes.
 #[derive(Clone, Copy, Debug)]
@@ -55,8 +88,7 @@ impl ExpiryClock {
 
     /// The time to expire by, in milliseconds since 1970 UTC, when the clocks show this; and what is to be reported.
     pub fn now(&mut self, wall_ms: i64, monotonic_ms: i64) -> (i64, Option<ClockReport>) {
-        let passed_ms = monotonic_ms.saturating_sub(self.believed.monotonic_ms);
-        let expected_ms = self.believed.wall_ms.saturating_add(passed_ms);
+        let expected_ms = self.expected_ms(monotonic_ms);
         let by_ms = wall_ms.saturating_sub(expected_ms);
         if within(by_ms, JUMP_MS) {
             self.believed = Moment { wall_ms, monotonic_ms };
@@ -77,23 +109,39 @@ impl ExpiryClock {
             }
         }
     }
+
+    /// What the wall clock would show without a doubted jump.
+    const fn expected_ms(&self, monotonic_ms: i64) -> i64 {
+        self.believed.wall_ms.saturating_add(monotonic_ms.saturating_sub(self.believed.monotonic_ms))
+    }
 }
 
 /// The same clock for many, with its reports in the log.
 #[derive(Debug)]
-pub struct SharedExpiryClock(Mutex<ExpiryClock>);
+pub struct SharedExpiryClock {
+    expiry: Mutex<ExpiryClock>,
+    started_monotonic_ms: i64,
+}
 
 impl SharedExpiryClock {
     /// Believes the wall clock as it is now.
     #[must_use]
     pub fn starting(clock: &dyn Clock) -> Self {
-        Self(Mutex::new(ExpiryClock::starting(clock.now_ms(), clock.monotonic_ms())))
+        let started_monotonic_ms = clock.monotonic_ms();
+        Self { expiry: Mutex::new(ExpiryClock::starting(clock.now_ms(), started_monotonic_ms)), started_monotonic_ms }
     }
 
     /// The time by which messages expire. Milliseconds since 1970 UTC.
     pub fn now_ms(&self, clock: &dyn Clock) -> i64 {
-        let mut expiry = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (now_ms, report) = expiry.now(clock.now_ms(), clock.monotonic_ms());
+        self.read(clock).earliest_ms
+    }
+
+    /// Reads the guarded clock, and logs a jump.
+    pub fn read(&self, clock: &dyn Clock) -> GuardedTime {
+        let mut expiry = self.expiry.lock().unwrap_or_else(PoisonError::into_inner);
+        let (wall_ms, monotonic_ms) = (clock.now_ms(), clock.monotonic_ms());
+        let (earliest_ms, report) = expiry.now(wall_ms, monotonic_ms);
+        let latest_ms = wall_ms.max(expiry.expected_ms(monotonic_ms));
         drop(expiry);
         match report {
             Some(ClockReport::Doubted { by_ms }) => tracing::warn!(
@@ -106,7 +154,7 @@ impl SharedExpiryClock {
             Some(ClockReport::Corrected) => tracing::info!("the wall clock has returned to the expected time"),
             None => {}
         }
-        now_ms
+        GuardedTime { earliest_ms, latest_ms, uptime_ms: monotonic_ms.saturating_sub(self.started_monotonic_ms) }
     }
 }
 

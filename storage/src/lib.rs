@@ -14,6 +14,8 @@ pub mod data_format;
 pub mod dedup;
 pub mod delayed;
 pub mod disk;
+#[doc(hidden)]
+pub mod engine;
 pub mod expiry;
 pub mod file_queue;
 pub mod journal;

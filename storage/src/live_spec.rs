@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicI16, Ordering};
 use parking_lot::RwLock;
 use uuid::Uuid;
 
+use crate::expiry::GuardedTime;
 use crate::store::{QueueSpec, SizeLimit};
 
 /// A shorter TTL that applied earlier. Messages that expired under it stay expired.
@@ -31,12 +32,15 @@ struct Retention {
     ttl_ms: i64,
     former: Option<FormerTtl>,
     limit: Option<SizeLimit>,
+    /// The TTL was lowered while the queue was open.
+    was_shortened: bool,
 }
 
 impl LiveSpec {
     #[must_use]
     pub fn new(QueueSpec { name, uid, partitions, ttl_ms, limit }: QueueSpec) -> Self {
-        Self { name, uid, partitions: partitions.into(), retention: RwLock::new(Retention { ttl_ms, former: None, limit }) }
+        let retention = RwLock::new(Retention { ttl_ms, former: None, limit, was_shortened: false });
+        Self { name, uid, partitions: partitions.into(), retention }
     }
 
     pub fn partitions(&self) -> i16 {
@@ -58,6 +62,12 @@ impl LiveSpec {
         now_ms.saturating_sub(ttl_ms).max(earlier)
     }
 
+    /// Whether expired messages may be deleted, or only hidden. Lowering the TTL is a request to delete, so it ends the grace period.
+    pub fn may_delete(&self, now: GuardedTime) -> bool {
+        let Retention { ttl_ms, was_shortened, .. } = *self.retention.read();
+        was_shortened || now.may_delete(ttl_ms)
+    }
+
     pub fn snapshot(&self) -> QueueSpec {
         let Retention { ttl_ms, limit, .. } = *self.retention.read();
         QueueSpec { name: self.name.clone(), uid: self.uid, partitions: self.partitions(), ttl_ms, limit }
@@ -65,7 +75,10 @@ impl LiveSpec {
 
     /// The store must be ready to serve the added partitions.
     pub fn update(&self, spec: &QueueSpec, former: Option<FormerTtl>) {
-        *self.retention.write() = Retention { ttl_ms: spec.ttl_ms, former, limit: spec.limit };
+        let mut retention = self.retention.write();
+        let was_shortened = retention.was_shortened || spec.ttl_ms < retention.ttl_ms;
+        *retention = Retention { ttl_ms: spec.ttl_ms, former, limit: spec.limit, was_shortened };
+        drop(retention);
         self.partitions.fetch_max(spec.partitions, Ordering::AcqRel);
     }
 }

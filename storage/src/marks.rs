@@ -1,28 +1,27 @@
-//! What keeps brokers that share a store from giving an id twice.
+//! Id reservations, which keep brokers that share a store from assigning an id twice.
 //!
-//! A call to a store on other machines that timed out may be carried out at any later time, also after its broker has lost the
-//! partition. If that broker and its successor could give the same id, the late write would replace a message that was acknowledged.
-//! So a broker gives only ids whose millisecond lies below a **mark**, which it has reserved where all brokers meet:
+//! A write that timed out may be applied at any later time, even after its broker has lost the partition. If the next owner could use
+//! the same id, the late write would replace an acknowledged message. A broker therefore assigns only ids whose timestamp is below its
+//! **mark**, which it keeps in the coordinator:
 //!
-//! * Each broker has one mark, which only goes up, and outlives it.
-//! * A mark belongs to the session in which it was reserved: a new session reserves anew.
-//! * A partition uses only the mark of the session in which it was acquired.
-//! * Whoever acquires a partition begins at the highest mark of all brokers, dead ones included, and above the last row there is. That
-//!   mark is read *after* the partition has become its own: a former owner whose session has ended reserves nothing more in it.
+//! * Each broker has one mark, which only rises and outlives the broker.
+//! * A mark is valid only in the session that reserved it, and only for partitions that were acquired in that session.
+//! * A new owner starts at the highest mark of all brokers, dead ones included. It reads the marks after claiming the partition, when
+//!   the former owner can reserve no more.
 //!
-//! Whatever a former owner may still write then has ids below all that its successors give. A row that was never acknowledged may
-//! appear or not; one that was acknowledged is never overwritten.
+//! Marks are ahead of the clock, so a store may start lower if it knows the highest id of all former owners. For that, each owner
+//! announces itself in the store before its first write, and then **confirms** that its session still lives.
 
 use std::fmt::Debug;
 
 use futures_util::future::BoxFuture;
 
-/// Up to where ids may be given in a session.
+/// How far ids are reserved in a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Mark {
-    /// Another one for every session.
+    /// Differs for every session.
     pub session: u64,
-    /// The milliseconds of ids given in it are less.
+    /// The timestamps of its ids must be less than this.
     pub below_ms: i64,
 }
 
@@ -35,18 +34,23 @@ pub struct MarkError {
 
 /// The marks of all brokers, as one of them sees them.
 pub trait Marks: Debug + Send + Sync + 'static {
-    /// The session that is held now, as far as is known here, with its mark (0: none is reserved yet). `None`: there is no session.
+    /// The current session with its mark, which is 0 before the first reservation. `None` once the session may have ended.
     fn current(&self) -> Option<Mark>;
 
-    /// Moves our mark up to `below_ms` at least, unless it is there already. Answered when it is durable where all brokers meet, and
-    /// belongs to the session in the answer.
+    /// Durably raises this broker's mark to at least `below_ms`, and returns it with the session in which it is valid.
     fn reserve(&self, below_ms: i64) -> BoxFuture<'_, Result<Mark, MarkError>>;
 
-    /// The highest mark that any broker has reserved before this was called, in whatever session, living or dead. 0: there is none.
+    /// The highest mark that any broker has reserved before this was called, including dead brokers. 0 if there is none.
     fn highest(&self) -> BoxFuture<'_, Result<i64, MarkError>>;
+
+    /// [`highest`](Self::highest), and the highest mark of brokers that may write without confirming, as older releases do.
+    #[doc(hidden)]
+    fn highest_and_unconfirmed(&self) -> BoxFuture<'_, Result<(i64, i64), MarkError>> {
+        Box::pin(async { self.highest().await.map(|highest| (highest, highest)) })
+    }
 }
 
-/// For a store that one process has for itself and whose writes end with it: every id is free.
+/// Allows every id, for a store that fences its writes or that has only one writer.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoMarks;
 

@@ -20,6 +20,7 @@ mod cursors;
 mod ids;
 mod lifecycle;
 mod limits;
+mod owners;
 mod recorder;
 mod retention;
 mod scan;
@@ -36,8 +37,10 @@ use futures_util::future::BoxFuture;
 pub use self::clock::ManualClock;
 pub use self::recorder::Recorder;
 pub use self::scan::{Message, Scanned, scan, try_scan};
+use self::table::SHARED_CASES;
 pub use self::table::{CASES, LIMIT_CASES};
 pub use self::world::{Queue, START_MS, Topic, World, batch};
+use crate::marks::Marks;
 use crate::store::{MessageStore, StoreError};
 
 /// No case may take longer unless the harness says so; one that does waits for something that never comes.
@@ -47,6 +50,16 @@ const DEADLINE: Duration = Duration::from_secs(60);
 pub trait Harness: Send + Sync + 'static {
     /// A store over what earlier stores of this harness have left; the case has closed those. Time is taken from `clock`.
     fn open(&self, clock: Arc<ManualClock>) -> BoxFuture<'_, Result<Arc<dyn MessageStore>, StoreError>>;
+
+    /// Opens the same data as one of several brokers, which owns only the partitions that it acquires. Needed for
+    /// [`shared_conformance_tests!`](crate::shared_conformance_tests). A store that fences its writes may ignore `marks`.
+    fn open_shared(
+        &self,
+        _clock: Arc<ManualClock>,
+        _marks: Arc<dyn Marks>,
+    ) -> BoxFuture<'_, Result<Arc<dyn MessageStore>, StoreError>> {
+        panic!("the harness does not open shared stores")
+    }
 
     /// How long a case may take.
     fn deadline(&self) -> Duration {
@@ -67,8 +80,12 @@ pub struct Case {
 /// # Panics
 /// If the store does not do what the case says, or there is no such case.
 pub fn run(name: &str, harness: impl Harness) {
-    let case =
-        CASES.iter().chain(LIMIT_CASES).find(|case| case.name == name).unwrap_or_else(|| panic!("there is no case {name}"));
+    let case = CASES
+        .iter()
+        .chain(LIMIT_CASES)
+        .chain(SHARED_CASES)
+        .find(|case| case.name == name)
+        .unwrap_or_else(|| panic!("there is no case {name}"));
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     let deadline = harness.deadline();
     runtime.block_on(async {

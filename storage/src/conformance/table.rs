@@ -1,6 +1,6 @@
 //! Every case once: from here come the table and the tests of each implementation.
 
-use super::{Case, appends, concurrency, counts, cursors, ids, lifecycle, limits, retention, truncation, ttl};
+use super::{Case, appends, concurrency, counts, cursors, ids, lifecycle, limits, owners, retention, truncation, ttl};
 
 /// Hands the names of all cases to another macro.
 #[doc(hidden)]
@@ -57,6 +57,8 @@ macro_rules! each_conformance_case {
                 a_reader_is_told_what_expired,
                 a_ttl_without_end_never_expires,
                 an_odd_arrival_neither_holds_nor_kills_its_neighbours,
+                a_put_during_a_step_back_keeps_its_ttl,
+                a_start_with_the_clock_ahead_only_hides,
             }
             truncation::{
                 nothing_is_read_after_a_truncation,
@@ -114,6 +116,25 @@ macro_rules! each_limit_case {
     };
 }
 
+/// The cases of stores that brokers share.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! each_shared_case {
+    ($then:path => $($arguments:tt)*) => {
+        $then! {
+            ($($arguments)*)
+            owners::{
+                only_an_acquired_partition_is_served,
+                ids_and_numbers_continue_after_a_release,
+                a_former_owner_overwrites_nothing,
+                the_next_owner_knows_tags_until_a_truncation,
+                a_former_owner_cannot_change_delayed_rows,
+                added_partitions_and_a_new_ttl_apply_to_every_owner,
+            }
+        }
+    };
+}
+
 /// Makes the tables in this file.
 macro_rules! case_table {
     (($name:ident) $($file:ident::{ $($case:ident,)* })*) => {
@@ -126,6 +147,7 @@ macro_rules! case_table {
 }
 each_conformance_case!(case_table => CASES);
 each_limit_case!(case_table => LIMIT_CASES);
+each_shared_case!(case_table => SHARED_CASES);
 
 /// Makes a test of every case for one implementation: a module's name, and an expression that makes a fresh
 /// [`Harness`](crate::conformance::Harness).
@@ -147,6 +169,17 @@ macro_rules! conformance_tests_without_limits {
         mod $implementation {
             use super::*;
             $crate::each_conformance_case!($crate::__conformance_tests => $harness);
+        }
+    };
+}
+
+/// The additional cases for a store that brokers share.
+#[macro_export]
+macro_rules! shared_conformance_tests {
+    ($implementation:ident: $harness:expr) => {
+        mod $implementation {
+            use super::*;
+            $crate::each_shared_case!($crate::__conformance_tests => $harness);
         }
     };
 }

@@ -153,11 +153,43 @@ pub(super) async fn an_odd_arrival_neither_holds_nor_kills_its_neighbours(world:
     world.store.close().await;
     world.clock.set_wall(START_MS + MINUTE_MS);
     let queue = world.reopened(queue).await;
-    ids.clear();
     ids.extend(&odd);
     ids.extend(queue.put(0, &["behind"; 2]).await);
+    expect(&queue, &ids).await;
+    world.clock.advance(HOUR_MS);
+    expect(&queue, &ids[2..]).await;
+    world.clock.advance(1);
+    expect(&queue, &odd).await;
+}
+
+pub(super) async fn a_put_during_a_step_back_keeps_its_ttl(world: &mut World) {
+    let queue = world.queue_with_ttl(1, HOUR_MS).await;
+    world.clock.advance(HOUR_MS);
+    let mut ids = queue.put(0, &["before"]).await;
+    world.clock.set_wall(START_MS - HOUR_MS);
+    ids.extend(queue.put(0, &["during"]).await);
+    world.clock.set_wall(START_MS + HOUR_MS);
     world.clock.advance(HOUR_MS);
     expect(&queue, &ids).await;
     world.clock.advance(1);
-    expect(&queue, &odd).await;
+    expect(&queue, &[]).await;
+}
+
+pub(super) async fn a_start_with_the_clock_ahead_only_hides(world: &mut World) {
+    let mut queue = world.queue_with_ttl(1, HOUR_MS).await;
+    let ids = queue.put(0, &["v"; 3]).await;
+    // The clock is corrected by a restart, while the store runs, and too late.
+    for (minutes, restarts, wanted) in [(9, true, &ids[..]), (9, false, &ids), (10, true, &[])] {
+        world.store.close().await;
+        world.clock.set_wall(START_MS + 24 * HOUR_MS);
+        queue = world.reopened(queue).await;
+        expect(&queue, &[]).await;
+        world.clock.advance(minutes * MINUTE_MS);
+        expect(&queue, &[]).await;
+        world.clock.set_wall(START_MS + MINUTE_MS);
+        if restarts {
+            queue = world.reopened(queue).await;
+        }
+        expect(&queue, wanted).await;
+    }
 }

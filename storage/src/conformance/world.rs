@@ -7,6 +7,7 @@ use hqueue_protocol::stored::PutBatch;
 use uuid::Uuid;
 
 use super::{Harness, ManualClock, Recorder, Scanned, scan};
+use crate::marks::Marks;
 use crate::store::{
     Append, Committed, Cursor, MessageStore, PartitionStatistics, QueueSpec, QueueStore, ReadBatch, SizeLimit, StoreError,
     TailRead,
@@ -34,6 +35,11 @@ impl World {
         let clock = Arc::new(ManualClock::at(START_MS));
         let store = harness.open(Arc::clone(&clock)).await.unwrap();
         Self { harness, clock, store }
+    }
+
+    /// The store of another broker.
+    pub(super) async fn join(&self, marks: Arc<dyn Marks>) -> Arc<dyn MessageStore> {
+        self.harness.open_shared(Arc::clone(&self.clock), marks).await.unwrap()
     }
 
     /// A restart: closes the store and opens another over what it left.

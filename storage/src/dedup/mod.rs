@@ -1,11 +1,13 @@
 //! Deduplication of puts. A put carries a [`Tag`]; a store persists a [`Receipt`] with its messages and keeps the unexpired receipts
 //! in a [`ReceiptTable`].
 
+mod budget;
 mod receipt;
 mod table;
 
 use futures_util::future::BoxFuture;
 
+pub use self::budget::{limit_memory, memory_used};
 pub use self::receipt::{Identity, Receipt, Tag};
 pub use self::table::{MAX_KEYS, ReceiptTable, Skipped};
 use crate::store::{IdRuns, StoreError};

@@ -4,12 +4,15 @@ use std::collections::BTreeMap;
 
 use hqueue_protocol::limits::PRODUCER_BATCHES;
 
+use super::budget::{Account, KEYS, PRODUCERS};
 use super::receipt::{Identity, Receipt, Tag};
 
 /// Further idempotency keys are rejected: forgetting one early would break its guarantee silently.
 pub const MAX_KEYS: usize = 500_000;
 /// Pairs of producer and partition. Most are finished producers, so the least recently used are forgotten.
 const MAX_PRODUCERS: usize = 50_000;
+/// A table keeps this many producers even when the memory for them is used up.
+const MIN_PRODUCERS: usize = 1024;
 /// The time between two passes that free expired receipts, normally and at the key limit.
 const SWEEP_MS: u64 = 10_000;
 const FULL_SWEEP_MS: u64 = 1_000;
@@ -32,12 +35,21 @@ pub enum Skipped {
 /// A partition and a hash.
 type Slot = (i16, [u8; 16]);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct ReceiptTable {
     keys: BTreeMap<Slot, Receipt>,
     /// The latest batches, oldest first.
     producers: BTreeMap<Slot, Vec<Receipt>>,
     swept_ms: i64,
+    key_memory: Account,
+    producer_memory: Account,
+}
+
+impl Default for ReceiptTable {
+    fn default() -> Self {
+        let (key_memory, producer_memory) = (Account::new(&KEYS), Account::new(&PRODUCERS));
+        Self { keys: BTreeMap::new(), producers: BTreeMap::new(), swept_ms: 0, key_memory, producer_memory }
+    }
 }
 
 impl ReceiptTable {
@@ -52,7 +64,7 @@ impl ReceiptTable {
             Identity::Key { hash, .. } => match self.keys.get(&(partition, hash)) {
                 Some(earlier) if earlier.expires_ms > now_ms => repeats(earlier),
                 _ if tag.lookup_only => Err(Skipped::Unknown),
-                None if self.keys.len() >= MAX_KEYS => Err(Skipped::TooManyKeys),
+                None if self.is_full() => Err(Skipped::TooManyKeys),
                 _ => Ok(()),
             },
             Identity::Producer { hash, sequence } => {
@@ -87,11 +99,13 @@ impl ReceiptTable {
                     batches.reserve_exact(1);
                     batches.push(receipt);
                 }
-                if self.producers.len() > MAX_PRODUCERS {
+                let limit = if self.producer_memory.has_room() { MAX_PRODUCERS } else { MIN_PRODUCERS };
+                if self.producers.len() > limit {
                     self.evict_producers();
                 }
             }
         }
+        self.account();
     }
 
     /// Forgets a put that has failed.
@@ -108,6 +122,7 @@ impl ReceiptTable {
                 }
             }
         }
+        self.account();
     }
 
     /// Replaces the receipts of a partition.
@@ -119,6 +134,7 @@ impl ReceiptTable {
         }
         clear(&mut self.keys, partition);
         clear(&mut self.producers, partition);
+        self.account();
         receipts.into_iter().for_each(|receipt| self.insert(receipt));
     }
 
@@ -128,17 +144,27 @@ impl ReceiptTable {
 
     /// Frees expired receipts, unless that was done recently.
     pub fn sweep(&mut self, now_ms: i64) {
-        if now_ms.abs_diff(self.swept_ms) >= if self.keys.len() < MAX_KEYS { SWEEP_MS } else { FULL_SWEEP_MS } {
+        if now_ms.abs_diff(self.swept_ms) >= if self.is_full() { FULL_SWEEP_MS } else { SWEEP_MS } {
             self.swept_ms = now_ms;
             self.keys.retain(|_, receipt| receipt.expires_ms > now_ms);
             self.producers.retain(|_, batches| batches.last().is_some_and(|last| last.expires_ms > now_ms));
+            self.account();
         }
+    }
+
+    fn is_full(&self) -> bool {
+        self.keys.len() >= MAX_KEYS || !self.key_memory.has_room()
+    }
+
+    fn account(&mut self) {
+        self.key_memory.set(self.keys.len());
+        self.producer_memory.set(self.producers.len());
     }
 
     fn evict_producers(&mut self) {
         let mut by_age: Vec<_> =
             self.producers.iter().map(|(slot, batches)| (batches.last().map(|b| b.expires_ms), *slot)).collect();
-        for (_, slot) in by_age.select_nth_unstable(MAX_PRODUCERS / 5).0.iter() {
+        for (_, slot) in by_age.select_nth_unstable(self.producers.len() / 5).0.iter() {
             self.producers.remove(slot);
         }
     }

@@ -13,7 +13,7 @@ mod table;
 pub use handle::{Handle, InvalidHandle};
 pub use idempotency::PutKey;
 pub use rows::{DelayedPut, Totals};
-pub(crate) use rows::{STATE_KEY, State};
+pub(crate) use rows::{KEY_ROWS, STATE_KEY, State};
 pub use schedule::{Cancellation, GROUP_BYTES, GROUP_PUTS, MAX_PUT_BYTES, NewPut, Rejection, Schedule, Scheduled};
 pub use stamp::HEADER;
 pub use table::{Change, DelayTable, Row, Value};

@@ -21,6 +21,8 @@ use super::table::{Change, DelayTable, Row};
 use crate::store::StoreError;
 
 pub(crate) const STATE_KEY: &[u8] = &[0];
+/// The `k` and `x` rows.
+pub(crate) const KEY_ROWS: Range<&[u8]> = b"k"..b"y";
 const BODY: u8 = b'b';
 const DUE: u8 = b'd';
 const VERSION: u8 = 1;

@@ -91,12 +91,19 @@ pub struct Schedule {
     is_loaded: bool,
     /// Set while the append of the current intent is known to have failed: the ids that it was given.
     failed_append: Option<IdRuns>,
+    keep_keys_until_ms: i64,
 }
 
 impl Schedule {
     #[must_use]
     pub fn new(table: Arc<dyn DelayTable>, store: Arc<dyn QueueStore>, partition: i16) -> Self {
-        Self { rows: Rows::new(table, partition), store, state: State::empty(partition), is_loaded: false, failed_append: None }
+        let (rows, state) = (Rows::new(table, partition), State::empty(partition));
+        Self { rows, store, state, is_loaded: false, failed_append: None, keep_keys_until_ms: i64::MIN }
+    }
+
+    /// Deletes no expired idempotency key before this time.
+    pub const fn keep_keys_until(&mut self, ms: i64) {
+        self.keep_keys_until_ms = ms;
     }
 
     #[must_use]
@@ -119,7 +126,7 @@ impl Schedule {
     #[must_use]
     pub fn next_release_ms(&self) -> Option<i64> {
         // Clocks are rounded down, so a put is only certain to be due once its millisecond has passed.
-        self.state.head.due_ms.min(self.state.key_expiry_ms.saturating_add(KEY_SWEEP_MS)).checked_add(1)
+        self.state.head.due_ms.min(self.next_key_sweep_ms()).checked_add(1)
     }
 
     /// Reads the state unless it is known, and fences earlier owners. The caller then confirms that it still owns the partition.
@@ -233,8 +240,26 @@ impl Schedule {
         self.rows.puts(after.map_or(head, |after| after.next_in(head.partition).max(head)), NEVER, limit).await
     }
 
+    /// The messages of a pending put, in stored form and without ids.
+    pub async fn read(&self, handle: Handle) -> Result<Option<Bytes>, StoreError> {
+        let mut puts = self.rows.puts(handle, handle.due_ms.saturating_add(1), 1).await?;
+        puts.retain(|put| put.handle == handle);
+        Ok(self.rows.bodies(&puts).await?.pop())
+    }
+
     /// Appends the first due put, and further ones up to `max_bytes`, as one batch. Returns the number of messages.
     pub async fn release(&mut self, now_ms: i64, max_bytes: usize) -> Result<usize, StoreError> {
+        self.release_with(now_ms, max_bytes, |_| std::future::ready(())).await
+    }
+
+    /// Like [`release`](Self::release). Awaits `reserve` with the size of the messages before it reads them, and keeps the result
+    /// until they are appended.
+    pub async fn release_with<F: Future>(
+        &mut self,
+        now_ms: i64,
+        max_bytes: usize,
+        reserve: impl FnOnce(usize) -> F,
+    ) -> Result<usize, StoreError> {
         let mut puts = self.rows.puts(self.state.head, now_ms, RELEASE_MESSAGES).await?;
         let (mut count, mut bytes) = (0, 0);
         let fits = |put: &&DelayedPut| {
@@ -244,17 +269,26 @@ impl Schedule {
         };
         let fitting = puts.iter().take_while(fits).count();
         puts.truncate(fitting.max(1));
-        let messages = if puts.is_empty() { 0 } else { self.append(&puts, now_ms).await? };
+        let messages = if puts.is_empty() {
+            0
+        } else {
+            let _memory = reserve(puts.iter().map(|put| put.bytes as usize).sum()).await;
+            self.append(&puts, now_ms).await?
+        };
         let mut update = Update::of(State { intent: None, ..self.state });
         puts.iter().for_each(|put| update.remove(put));
         if update.state.totals.messages > 0 {
             let last = puts.last().map(|put| put.handle);
             update.state.head = self.list(last, 1).await?.pop().ok_or_else(|| self.rows.damaged())?.handle;
         }
-        if self.state.key_expiry_ms.saturating_add(KEY_SWEEP_MS) < now_ms {
+        if self.next_key_sweep_ms() < now_ms {
             idempotency::expire(&self.rows, now_ms, &mut update).await?;
         }
         self.commit(update).await.map(|()| messages)
+    }
+
+    fn next_key_sweep_ms(&self) -> i64 {
+        self.state.key_expiry_ms.saturating_add(KEY_SWEEP_MS).max(self.keep_keys_until_ms)
     }
 
     /// Records the intent, and appends the messages durably.

@@ -91,17 +91,35 @@ impl Change {
     /// Decodes consecutive changes, which share the memory of `bytes`.
     #[must_use]
     pub fn decode_all(mut bytes: Bytes) -> Option<Vec<Self>> {
-        let take = |bytes: &mut Bytes, len: usize| (len <= bytes.len()).then(|| bytes.split_to(len));
         let mut changes = Vec::new();
-        while let Ok(key_len) = bytes.try_get_u8() {
-            let key = take(&mut bytes, key_len.into())?;
-            let value = match (bytes.try_get_u8().ok()?, bytes.try_get_u32().ok()?) {
-                (0, freed) => Value::Deleted { freed },
-                (1, len) => Value::Present(take(&mut bytes, len as usize)?),
-                _ => return None,
-            };
-            changes.push(Self { key, value });
+        while !bytes.is_empty() {
+            changes.push(Self::decode(&mut bytes)?);
         }
         Some(changes)
+    }
+
+    /// Takes the first change off `bytes`.
+    pub(crate) fn decode(bytes: &mut Bytes) -> Option<Self> {
+        let take = |bytes: &mut Bytes, len: usize| (len <= bytes.len()).then(|| bytes.split_to(len));
+        let key_len = bytes.try_get_u8().ok()?;
+        let key = take(bytes, key_len.into())?;
+        let value = match (bytes.try_get_u8().ok()?, bytes.try_get_u32().ok()?) {
+            (0, freed) => Value::Deleted { freed },
+            (1, len) => Value::Present(take(bytes, len as usize)?),
+            _ => return None,
+        };
+        Some(Self { key, value })
+    }
+
+    /// Skips the leading changes whose keys are below `start`, which is much cheaper than decoding them.
+    pub(crate) fn skip_below(bytes: &Bytes, start: &[u8]) -> Bytes {
+        let next = |at: usize| {
+            let (key_len, rest) = bytes.get(at..)?.split_first()?;
+            let (key, rest) = rest.split_at_checked((*key_len).into())?;
+            let [is_present @ (0 | 1), len @ ..] = *rest.first_chunk::<5>()? else { return None };
+            let end = at + Self::OVERHEAD + key.len() + usize::from(is_present) * u32::from_be_bytes(len) as usize;
+            (key < start && end <= bytes.len()).then_some(end)
+        };
+        bytes.slice(std::iter::successors(Some(0), |at| next(*at)).last().unwrap_or(0)..)
     }
 }

@@ -9,6 +9,7 @@
 //!   again tells nothing.
 
 mod real;
+mod reserve;
 #[cfg(any(test, feature = "testing"))]
 mod simulated;
 mod whole;
@@ -21,6 +22,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub use real::RealDisk;
+pub use reserve::Reserve;
 #[cfg(any(test, feature = "testing"))]
 pub use simulated::{PowerCut, SimulatedDisk};
 pub use whole::{create_dir_durably, read_exact_at, read_file, write_all_at, write_file_atomically, zeros};

@@ -37,6 +37,9 @@ pub const REWRITE_ABOVE_BYTES: u64 = 16 * 1024 * 1024;
 /// After a rewrite that failed the next is due when so many bytes have come. Bytes.
 const REWRITE_AGAIN_AFTER: u64 = 4 * 1024 * 1024;
 
+/// A larger write buffer is freed after use, because there may be a journal per queue.
+const KEPT_BUFFER_BYTES: usize = 4096;
+
 /// An open journal. Its calls block on the disk.
 #[derive(Debug)]
 pub struct Journal {
@@ -158,7 +161,9 @@ impl Journal {
         batch.encode(self.epoch, self.next_number, &mut bytes);
         let len = bytes.len() as u64;
         let done = self.write_and_sync(&bytes, self.end);
-        self.bytes = bytes;
+        if bytes.capacity() <= KEPT_BUFFER_BYTES {
+            self.bytes = bytes;
+        }
         done?;
         self.end = self.end.saturating_add(len);
         self.next_number += 1;

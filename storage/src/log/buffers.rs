@@ -37,6 +37,11 @@ impl Buffers {
         Buffer { memory, len, home: Some(Arc::clone(buffers)) }
     }
 
+    /// The memory that a buffer of this length occupies.
+    pub(super) fn capacity_for(len: usize) -> usize {
+        if (SMALLEST..=LARGEST).contains(&len) { len.next_power_of_two() } else { len }
+    }
+
     fn find(&self, size: usize) -> Option<Box<[u8]>> {
         let mut free = self.lock();
         let place = free.iter().rposition(|memory| memory.len() == size)?;

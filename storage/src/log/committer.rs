@@ -15,11 +15,12 @@ use tokio::sync::oneshot;
 use super::intake::{Intake, Waiting, WaitingPart};
 use super::receipts::Receipts;
 use super::recovery::Recovered;
-use super::retention::{Admission, Command, Eviction, Retention, due_command, split_for_limit};
+use super::retention::{Admission, Command, Eviction, Retention, is_expiry_due, split_for_limit};
 use super::screen;
+use super::shared::Shared;
 use super::state::LogState;
 use super::writer::{LogWriter, contributions};
-use crate::dedup::{Receipt, Skipped, Tag};
+use crate::dedup::{Identity, Receipt, Skipped, Tag};
 use crate::store::{Append, CommitListener, Durability, IdRuns, SizeLimit, StoreError};
 
 /// The largest group that is committed inline, and an upper bound for its size with block headers.
@@ -95,6 +96,7 @@ impl Committer {
         // Read under the lock, so that times and ids rise together.
         let now_ms = shared.clock.now_ms();
         let behind_ms = intake.clock_behind(partition, now_ms, shared.clock.monotonic_ms());
+        let tag = tag.map(|(tag, skipped)| (tag, shared.now().latest_ms, skipped));
         let Some(ids) = intake.take(partition, batch, now_ms, answer, tag) else {
             let reason = format!("partition {partition} has no ids left: its last id has the maximum timestamp");
             return Err(StoreError::Io { what: "append to", path: self.log.dir.clone(), reason });
@@ -143,10 +145,12 @@ impl Committer {
     /// Starts the retention work that is due. If it fails, the next sweep retries.
     pub(super) fn sweep(self: &Arc<Self>) {
         if let Some(mut pipeline) = self.pipeline.try_lock() {
-            pipeline.writer.receipts().table().sweep(self.log.shared.clock.now_ms());
+            pipeline.writer.receipts().sweep();
         }
-        if let Some(command) = due_command(&self.log).or_else(|| self.has_retired.load(Relaxed).then_some(Command::Reclaim)) {
-            drop(self.submit(command));
+        if is_expiry_due(&self.log) {
+            drop(self.submit(Command::Expire));
+        } else if self.has_retired.load(Relaxed) {
+            drop(self.submit(Command::Reclaim));
         }
     }
 
@@ -292,8 +296,7 @@ impl Committer {
     fn commit_screened(&self, pipeline: &mut Pipeline, parts: Vec<WaitingPart>, limit: Option<&SizeLimit>) {
         let mut waiting = VecDeque::from(parts);
         while !waiting.is_empty() {
-            let (parts, skipped) =
-                screen::next_group(&mut waiting, pipeline.writer.receipts().table(), self.log.shared.clock.now_ms());
+            let (parts, skipped) = screen::next_group(&mut waiting, pipeline.writer.receipts());
             self.skip(skipped);
             match limit {
                 Some(limit) if !parts.is_empty() => self.commit_limited(pipeline, parts, limit),
@@ -335,6 +338,12 @@ impl Committer {
         let receipts = screen::receipts_of(&parts);
         let (blocks, answers) = contributions(parts);
         let outcome = self.log.health.check().and_then(|()| {
+            if receipts.iter().any(|receipt| matches!(receipt.identity, Identity::Key { .. })) {
+                let Shared { downgrade, options, .. } = &*self.log.shared;
+                downgrade
+                    .close()
+                    .map_err(|error| self.log.health.record(self.log.rejected("write to", &options.data, &error)))?;
+            }
             let control = eviction.as_ref().map(|eviction| eviction.control(writer.floor_epoch()));
             let written = writer.write(control.as_ref(), blocks).map_err(|failure| self.log.health.record(failure))?;
             if let Some(eviction) = eviction {

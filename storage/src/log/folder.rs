@@ -7,6 +7,7 @@
 //! <data>/queues/<name>/delayed/                  delayed messages
 //! <data>/queues/<name>/<epoch, 16 hex digits>.receipts  the idempotency keys of a sealed segment
 //! <data>/queues/.removed-<number>/               what is being removed
+//! <data>/queues/.reserve                         space for freeing a full disk
 //! ```
 
 use std::ffi::OsStr;
@@ -65,6 +66,11 @@ impl Contents {
 /// The folder of all queues.
 pub(super) fn queues_dir(data: &Path) -> PathBuf {
     data.join("queues")
+}
+
+/// It is among the queues because they can be on a volume of their own.
+pub(super) fn reserve_path(data: &Path) -> PathBuf {
+    queues_dir(data).join(".reserve")
 }
 
 pub(super) fn delayed_dir(dir: &Path) -> PathBuf {

@@ -99,7 +99,7 @@ impl Intake {
         batch: PutBatch,
         now_ms: i64,
         answer: Answer,
-        tag: Option<(Tag, oneshot::Sender<Skipped>)>,
+        tag: Option<(Tag, i64, oneshot::Sender<Skipped>)>,
     ) -> Option<IdRuns> {
         let last = self.last_ids.get_mut(partition.unsigned_abs() as usize)?;
         let runs = id_runs(*last, now_ms, batch.count())?;
@@ -112,8 +112,8 @@ impl Intake {
         })?;
         *last = next;
         self.waiting_bytes += slice.bytes.len();
-        let tagged = tag.map(|(tag, skipped)| {
-            Box::new(Tagged { tag, receipt: tag.receipt(partition, slice.first, slice.count, now_ms), skipped })
+        let tagged = tag.map(|(tag, window_start_ms, skipped)| {
+            Box::new(Tagged { tag, receipt: tag.receipt(partition, slice.first, slice.count, window_start_ms), skipped })
         });
         self.waiting.parts.push(WaitingPart { partition, slice, topics, answer, tagged });
         Some(runs)

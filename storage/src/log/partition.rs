@@ -10,6 +10,28 @@ use super::format::header::LogPosition;
 use super::format::table::{PartitionMark, Trim};
 use crate::store::{Block, MissingReason, TailRead};
 
+/// Which blocks have expired at some moment, and what may be done with them.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Expiry {
+    pub(super) before_ms: i64,
+    /// Otherwise they are only hidden.
+    pub(super) may_delete: bool,
+}
+
+impl Expiry {
+    pub(super) const fn covers(self, arrival_ms: i64) -> bool {
+        arrival_ms < self.before_ms
+    }
+}
+
+/// An expired front that may not be deleted yet. It spares readers the walk over it, and is never stored.
+#[derive(Clone, Copy, Debug)]
+struct Hidden {
+    trim: Trim,
+    /// No hidden block arrived later. They all reappear if the clock is corrected so that this time has not expired.
+    latest_arrival_ms: i64,
+}
+
 /// Held under a lock of its own, so that readers of one partition meet nobody else.
 #[derive(Debug, Default)]
 pub(super) struct Partition {
@@ -18,6 +40,7 @@ pub(super) struct Partition {
     pub(super) durable_trim: u64,
     /// The running number of the last truncation that is known.
     pub(super) truncated_below: u64,
+    hidden: Option<Hidden>,
     /// The highest id of a message that is not in `tail`.
     below: Option<MessageId>,
     tail: VecDeque<TailBlock>,
@@ -42,7 +65,7 @@ impl Partition {
         live_bytes.fetch_add(mark.live_bytes(), Relaxed);
         let (durable_trim, below) = (mark.trim.number, mark.committed.last);
         let truncated_below = if mark.trim.why == MissingReason::Truncated { mark.trim.number } else { 0 };
-        Self { mark, durable_trim, truncated_below, below, tail: VecDeque::new(), live_bytes, keep_from: None }
+        Self { mark, durable_trim, truncated_below, hidden: None, below, tail: VecDeque::new(), live_bytes, keep_from: None }
     }
 
     /// Takes over what the partition had only in memory before its log was reopened.
@@ -91,10 +114,30 @@ impl Partition {
         more
     }
 
-    /// A block that begins with `number` has expired: if nothing that is before it is still there, the front of the partition now is
-    /// `end`, behind it.
-    pub(super) fn expired(&mut self, number: u64, end: Trim) -> u64 {
-        if number > self.mark.trim.number { 0 } else { self.trim(end) }
+    /// The mark as readers see it, with the hidden front trimmed.
+    pub(super) fn visible_mark(&self, expiry: Expiry) -> PartitionMark {
+        PartitionMark { trim: self.hidden(expiry).map_or(self.mark.trim, |hidden| hidden.trim), ..self.mark }
+    }
+
+    /// Trims or hides the expired messages up to `end`, if no visible message precedes them. They start at the running number `first`
+    /// and arrived by `arrival_ms`. Returns how many messages were trimmed.
+    pub(super) fn expire(&mut self, first: u64, end: Trim, arrival_ms: i64, expiry: Expiry) -> u64 {
+        let front = self.visible_mark(expiry).trim.number;
+        if (first..end.number).contains(&front) {
+            let latest_arrival_ms = self.hidden(expiry).map_or(arrival_ms, |hidden| hidden.latest_arrival_ms.max(arrival_ms));
+            self.hidden = Some(Hidden { trim: end, latest_arrival_ms });
+        }
+        self.trim_hidden(expiry)
+    }
+
+    /// Trims the hidden front if that is allowed by now. Returns the number of messages.
+    pub(super) fn trim_hidden(&mut self, expiry: Expiry) -> u64 {
+        let Some(hidden) = self.hidden(expiry).filter(|_| expiry.may_delete) else { return 0 };
+        self.trim(hidden.trim)
+    }
+
+    fn hidden(&self, expiry: Expiry) -> Option<Hidden> {
+        self.hidden.filter(|hidden| hidden.trim.number > self.mark.trim.number && expiry.covers(hidden.latest_arrival_ms))
     }
 
     /// The blocks in memory from the one that holds the first message at or above `from`; `None` if they begin too late.

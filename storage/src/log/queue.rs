@@ -15,7 +15,7 @@ use super::delayed::LocalTable;
 use super::manifest::Expected;
 use super::queue_dirs::QueueDirs;
 use super::reader::{Counter, LogReader};
-use super::receipts::Receipts;
+use super::receipts::{self, Receipts};
 use super::recovery::{Ending, Scan};
 use super::retention::Command;
 use super::shared::Shared;
@@ -23,6 +23,7 @@ use super::state::LogState;
 use super::{health, indexing};
 use crate::dedup::{Tag, TaggedAppend};
 use crate::delayed::DelayTable;
+use crate::expiry::GuardedTime;
 use crate::live_spec::{FormerTtl, LiveSpec};
 use crate::store::{
     Append, Backlog, CommitListener, Committed, Count, Cursor, PartitionStatistics, QueueSpec, QueueStore, ReadBatch, StoreError,
@@ -44,8 +45,18 @@ impl QueueLog {
         let (dir, expected) = (dirs.path(&spec.name), shared.manifest.get(&spec.name, spec.uid));
         dirs.claim(&spec.name, spec.uid, expected)?;
         let scan = Scan::read(&*shared.disk, &dir, spec.uid, spec.partitions(), ending)?;
-        scan.check_complete(expected.unwrap_or_default(), spec.expired_before(shared.expiry_now_ms()))?;
+        scan.check_complete(expected.unwrap_or_default(), spec.expired_before(shared.now().earliest_ms))?;
         let recovered = scan.recover(&spec.snapshot())?;
+        // Before the manifest is updated, which removes the evidence.
+        if shared.downgrade.suspects_truncation(expected, recovered.floor_epoch) {
+            receipts::delete_below(&*shared.disk, &dir, recovered.floor_epoch)?;
+            let delayed = LocalTable::new(Arc::clone(shared), dir.clone(), spec.uid);
+            // A damaged table or a full disk must not take the whole queue offline.
+            if let Err(error) = delayed.forget_keys() {
+                tracing::warn!(queue = spec.name, %error, "cannot remove the idempotency keys of delayed puts after a downgrade");
+            }
+            delayed.close();
+        }
         shared.manifest.record(&spec.name, spec.uid, Expected { newest: recovered.newest_epoch, ..Expected::default() });
         shared.index.opened(spec.uid);
         let state = Arc::new(LogState::new(spec, shared.logs_opened.fetch_add(1, Relaxed), dir, Arc::clone(shared), &recovered));
@@ -271,6 +282,14 @@ impl QueueStore for QueueHandle {
 
     fn sync(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(self.committer().sync())
+    }
+
+    fn now(&self) -> GuardedTime {
+        self.log().state.shared.now()
+    }
+
+    fn may_delete_expired(&self) -> bool {
+        self.log().state.expiry().may_delete
     }
 
     fn write_failure(&self) -> Option<String> {

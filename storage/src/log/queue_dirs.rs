@@ -104,6 +104,13 @@ impl<'a> QueueDirs<'a> {
         Ok(names.into_iter().map(|name| self.dir(name)).chain(self.quarantined()?).collect())
     }
 
+    /// Like [`list`](Self::list) for one name, at a cost that does not depend on the number of queues.
+    pub(super) fn list_named(&self, name: &str) -> io::Result<Vec<QueueDir>> {
+        let exists = folder::is_queue_name(name) && self.disk.exists(&self.path(name))?;
+        let quarantined = self.quarantined()?.into_iter().filter(|dir| dir.name == name);
+        Ok(exists.then(|| self.dir(name.to_owned())).into_iter().chain(quarantined).collect())
+    }
+
     /// `None` if the directory has neither segments nor delayed messages.
     pub(super) fn describe(&self, dir: &QueueDir) -> io::Result<Option<StoredQueue>> {
         let contents = match folder::contents(self.disk, &dir.path) {

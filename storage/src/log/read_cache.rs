@@ -1,5 +1,5 @@
 //! What the readers of all queues share, within one memory bound: block directories, windows (aligned pieces of segment files, for
-//! blocks too small to read one by one) and free buffers.
+//! blocks too small to read one by one), blocks that are read repeatedly, and free buffers.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
@@ -14,10 +14,15 @@ use super::counters::Counters;
 use super::directory::Directory;
 use super::files::FileKey;
 use super::read_behind::ReadBehind;
+use super::read_history::ReadHistory;
 use crate::disk::DiskFile;
 
 const MAX_FREE_BUFFER_BYTES: usize = 8 << 20;
 const BUILD_LOCKS: usize = 16;
+/// Blocks are cached among the windows, under their offset with this bit set.
+const BLOCK_KEY: u64 = 1 << 63;
+/// The memory of a cache entry apart from its data.
+const ENTRY_BYTES: usize = 192;
 
 #[derive(Debug)]
 pub(super) struct ReadCache {
@@ -26,6 +31,7 @@ pub(super) struct ReadCache {
     counters: Arc<Counters>,
     buffers: Arc<Buffers>,
     behind: ReadBehind,
+    history: Mutex<ReadHistory>,
     windows: Mutex<Lru<Bytes>>,
     directories: Mutex<Lru<Arc<Directory>>>,
     building: [Mutex<()>; BUILD_LOCKS],
@@ -39,6 +45,7 @@ impl ReadCache {
             counters,
             buffers: Arc::new(Buffers::new(buffer_bytes)),
             behind: ReadBehind::default(),
+            history: Mutex::new(ReadHistory::new()),
             windows: Mutex::new(Lru::new()),
             directories: Mutex::new(Lru::new()),
             building: Default::default(),
@@ -62,6 +69,20 @@ impl ReadCache {
         self.windows.lock().insert((file, number), window.clone(), window.len().next_power_of_two());
         self.evict();
         Ok(window)
+    }
+
+    /// The verified contents of a block, if they are cached.
+    pub(super) fn block(&self, file: FileKey, offset: u64) -> Option<Bytes> {
+        self.peek(file, BLOCK_KEY | offset)
+    }
+
+    /// Caches a block that was just read and verified, unless this was its first read. `bytes` must not be part of a window.
+    pub(super) fn offer_block(&self, file: FileKey, offset: u64, bytes: &Bytes) {
+        let memory = Buffers::capacity_for(bytes.len()) + ENTRY_BYTES;
+        if memory <= self.limit_bytes / 4 * 3 && self.history.lock().is_repeat((file, offset)) {
+            self.windows.lock().insert((file, BLOCK_KEY | offset), bytes.clone(), memory);
+            self.evict();
+        }
     }
 
     /// Memory to read into.

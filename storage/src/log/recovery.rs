@@ -53,6 +53,8 @@ pub(super) struct Recovered {
     pub(super) last_arrival_ms: i64,
     pub(super) last_step: LogPosition,
     pub(super) spares: Vec<PathBuf>,
+    /// Only a new segment makes the end that was found permanent.
+    pub(super) needs_seal: bool,
     pub(super) damages: Vec<LogPosition>,
     /// The encoded receipts of the replayed segments, by epoch.
     pub(super) receipts: BTreeMap<u64, Vec<u8>>,
@@ -185,6 +187,7 @@ impl<'a> Scan<'a> {
             }
         }
         self.log.receipts = self.log.receipts.split_off(&self.log.floor_epoch);
+        self.log.needs_seal = self.replays.get(&self.log.newest_epoch).is_some_and(|replay| replay.has_cut_blocks);
         self.report(&spec.name);
         Ok(self.log)
     }
@@ -287,6 +290,7 @@ impl<'a> Scan<'a> {
                 self.log.last_step = at;
             }
             last_arrival_ms = header.arrival_ms;
+            segment.note_arrival(header.arrival_ms);
             if (!changes_marks || self.advance(header))
                 && let Some(index) = &mut *segment.index_mut()
             {

@@ -20,6 +20,8 @@ pub(super) struct Replay {
     pub(super) end: u64,
     /// Bytes behind that were to become blocks.
     pub(super) torn_bytes: u64,
+    /// There are whole blocks behind the end, which a start that knows of no power cut would keep.
+    pub(super) has_cut_blocks: bool,
     /// Damage between blocks: where, and how many bytes.
     pub(super) holes: Vec<(u64, u64)>,
     /// The whole blocks of the last group: where, and how many bytes.
@@ -56,7 +58,7 @@ pub(super) fn replay(
         }
     }
     let torn_bytes = torn_bytes(source, place, end, used_len)?;
-    Ok(Replay { end, torn_bytes, holes: state.holes, last_group })
+    Ok(Replay { end, torn_bytes, has_cut_blocks: ending == Ending::PowerCut && end < state.at, holes: state.holes, last_group })
 }
 
 /// How far the blocks have been gone through.

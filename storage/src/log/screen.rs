@@ -3,17 +3,20 @@
 use std::collections::VecDeque;
 
 use super::intake::WaitingPart;
+use super::receipts::Receipts;
 use crate::dedup::{Receipt, ReceiptTable, Skipped};
 
 /// The parts to write, and the others with their reasons.
 pub(super) type Screened = (Vec<WaitingPart>, Vec<(WaitingPart, Skipped)>);
 
-/// Takes the next group from `waiting` and adds its receipts to `table`, to be confirmed or removed after the write. The group ends
+/// Takes the next group from `waiting` and adds its receipts to the table, to be confirmed or removed after the write. The group ends
 /// before a repeat of one of its own puts, because the answer to that repeat depends on the write.
-pub(super) fn next_group(waiting: &mut VecDeque<WaitingPart>, table: &mut ReceiptTable, now_ms: i64) -> Screened {
+pub(super) fn next_group(waiting: &mut VecDeque<WaitingPart>, receipts: &mut Receipts) -> Screened {
     if waiting.iter().all(|part| part.tagged.is_none()) {
         return (std::mem::take(waiting).into(), Vec::new());
     }
+    let now_ms = receipts.sweep();
+    let table = receipts.table();
     let (mut group, mut skipped) = (Vec::with_capacity(waiting.len()), Vec::new());
     while let Some(part) = waiting.pop_front() {
         let admitted = part.tagged.as_ref().map_or(Ok(()), |tagged| {

@@ -30,6 +30,8 @@ pub(super) struct Segment {
     file_len: AtomicU64,
     /// The arrival of the last block up to the end of this segment. Milliseconds.
     last_arrival_ms: AtomicI64,
+    /// The highest arrival among its blocks, which is not the last one if the clock has stepped back.
+    latest_arrival_ms: AtomicI64,
     /// What the index does not have yet.
     index: RwLock<Option<SegmentIndex>>,
 }
@@ -68,6 +70,7 @@ impl Segment {
             end: AtomicU64::new(data_start),
             file_len: AtomicU64::new(data_start),
             last_arrival_ms: AtomicI64::new(i64::MIN),
+            latest_arrival_ms: AtomicI64::new(i64::MIN),
             index: RwLock::new(index),
         }
     }
@@ -94,6 +97,14 @@ impl Segment {
 
     pub(super) fn set_last_arrival_ms(&self, ms: i64) {
         self.last_arrival_ms.store(ms, Relaxed);
+    }
+
+    pub(super) fn latest_arrival_ms(&self) -> i64 {
+        self.latest_arrival_ms.load(Relaxed).max(self.last_arrival_ms())
+    }
+
+    pub(super) fn note_arrival(&self, ms: i64) {
+        self.latest_arrival_ms.fetch_max(ms, Relaxed);
     }
 
     pub(super) fn has_blocks(&self) -> bool {

@@ -6,7 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use super::counters::Counters;
+use super::delayed::TableMemory;
+use super::downgrade::DowngradeGuard;
 use super::files::OpenFiles;
+use super::folder;
+use super::format::header::{MAX_LEN, PAGE};
 use super::index::Index;
 use super::manifest::Manifest;
 use super::options::StoreOptions;
@@ -14,8 +18,8 @@ use super::pool::Pool;
 use super::read_cache::ReadCache;
 use super::state::LogState;
 use crate::clock::Clock;
-use crate::disk::{Disk, is_no_space};
-use crate::expiry::SharedExpiryClock;
+use crate::disk::{Disk, Reserve, is_no_space};
+use crate::expiry::{GuardedTime, SharedExpiryClock};
 use crate::store::{Durability, StoreError};
 use crate::tails::Tails;
 
@@ -35,9 +39,13 @@ pub(super) struct Shared {
     pub(super) upkeep: Pool,
     pub(super) tails: Tails<LogState>,
     pub(super) cache: ReadCache,
+    pub(super) delayed: TableMemory,
     pub(super) files: OpenFiles,
     pub(super) index: Index,
     pub(super) manifest: Manifest,
+    pub(super) downgrade: DowngradeGuard,
+    /// Room for the header of the segment that replaces all others.
+    pub(super) reserve: Reserve,
     pub(super) logs_opened: AtomicU64,
     pub(super) counters: Arc<Counters>,
     /// A small group may be committed by who appends it, without harm to what else that thread does.
@@ -54,6 +62,7 @@ impl Shared {
         let index = Index::open(Arc::clone(&disk), &options.data, options.index_cache_bytes)?;
         let manifest = Manifest::load(Arc::clone(&disk), &options.data)?;
         manifest.seed(index.queues())?;
+        let reserve_bytes = (options.segment_bytes / 64).clamp(4 * PAGE, MAX_LEN);
         Ok(Self {
             expiry: SharedExpiryClock::starting(&*clock),
             io: Pool::start("hqueue-io", options.io_threads)?,
@@ -62,9 +71,12 @@ impl Shared {
             upkeep: Pool::start("hqueue-upkeep", 1)?,
             tails: Tails::new(options.tail_cache_bytes),
             cache: ReadCache::new(options.window_cache_bytes, Arc::clone(&counters)),
+            delayed: TableMemory::new(options.window_cache_bytes / 2),
             files: OpenFiles::new(options.open_files),
             index,
             manifest,
+            downgrade: DowngradeGuard::new(Arc::clone(&disk), &options.data)?,
+            reserve: Reserve::new(Arc::clone(&disk), folder::reserve_path(&options.data), reserve_bytes),
             logs_opened: AtomicU64::new(0),
             counters,
             commits_at_once: std::thread::available_parallelism().is_ok_and(|cores| cores.get() > 1),
@@ -76,9 +88,9 @@ impl Shared {
         })
     }
 
-    /// The time by which messages expire. Milliseconds since 1970 UTC.
-    pub(super) fn expiry_now_ms(&self) -> i64 {
-        self.expiry.now_ms(&*self.clock)
+    /// Reads the guarded clock.
+    pub(super) fn now(&self) -> GuardedTime {
+        self.expiry.read(&*self.clock)
     }
 
     /// Ends all threads when what they were given is done.

@@ -111,7 +111,7 @@ impl<'a> Source<'a> {
     }
 
     /// Reads a stretch past the windows. What the disk cannot read is missing at its end.
-    fn read_alone(&mut self, offset: u64, len: usize) -> io::Result<Bytes> {
+    pub(super) fn read_alone(&mut self, offset: u64, len: usize) -> io::Result<Bytes> {
         match read_into(&*self.file, offset, self.buffer(len)) {
             Err(error) if is_unreadable(&error) => {
                 self.unreadable_until = self.unreadable_until.max(offset + len as u64);

@@ -13,7 +13,7 @@ use super::format::block::BlockHeader;
 use super::format::header::LogPosition;
 use super::format::table::{PartitionMark, Trim};
 use super::health::{Failure, Health};
-use super::partition::Partition;
+use super::partition::{Expiry, Partition};
 use super::recovery::Recovered;
 use super::segment::Segment;
 use super::segments::Segments;
@@ -106,15 +106,45 @@ impl LogState {
         }
     }
 
-    pub(super) fn is_expired(&self, arrival_ms: i64, now_ms: i64) -> bool {
-        arrival_ms < self.spec.expired_before(now_ms)
+    pub(super) fn expiry(&self) -> Expiry {
+        let now = self.shared.now();
+        Expiry { before_ms: self.spec.expired_before(now.earliest_ms), may_delete: self.spec.may_delete(now) }
     }
 
-    /// Trims an expired block in memory, if it is the first of its partition.
-    pub(super) fn note_expired(&self, header: &BlockHeader) {
-        let trim = header.trim_behind(MissingReason::Expired);
-        let messages = self.partition(header.partition).map_or(0, |mut partition| partition.expired(header.number, trim));
-        self.shared.counters.add(|c| &c.expired_messages, messages);
+    /// The mark of a partition as readers see it.
+    pub(super) fn visible_mark(&self, partition: i16, expiry: Expiry) -> PartitionMark {
+        let Some(mut partition) = self.partition(partition) else { return PartitionMark::default() };
+        self.count_expired(partition.trim_hidden(expiry));
+        partition.visible_mark(expiry)
+    }
+
+    /// The size of the messages that are hidden but not trimmed.
+    pub(super) fn hidden_bytes(&self, expiry: Expiry) -> u64 {
+        let partitions = (0..self.spec.partitions()).filter_map(|p| self.partition(p));
+        partitions.map(|p| p.visible_mark(expiry).trim.bytes.saturating_sub(p.mark.trim.bytes)).sum()
+    }
+
+    /// Trims or hides an expired block in memory, if it is the first of its partition.
+    pub(super) fn note_expired(&self, header: &BlockHeader, expiry: Expiry) {
+        if let Some(mut partition) = self.partition(header.partition) {
+            let end = header.trim_behind(MissingReason::Expired);
+            self.count_expired(partition.expire(header.number, end, header.arrival_ms, expiry));
+        }
+    }
+
+    /// Trims or hides the expired fronts of partitions in memory.
+    pub(super) fn note_expired_fronts(&self, trims: impl IntoIterator<Item = (i16, Trim)>, expiry: Expiry) {
+        for (number, trim) in trims {
+            if let Some(mut partition) = self.partition(number) {
+                self.count_expired(partition.expire(0, trim, expiry.before_ms.saturating_sub(1), expiry));
+            }
+        }
+    }
+
+    pub(super) fn count_expired(&self, messages: u64) {
+        if messages > 0 {
+            self.shared.counters.add(|c| &c.expired_messages, messages);
+        }
     }
 
     /// Where the clock last stepped back. Arrival times rise from there on.

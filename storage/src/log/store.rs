@@ -102,6 +102,11 @@ impl StoreAdmin for SegmentStore {
             Ok(())
         })
     }
+
+    fn stored_queues_named<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Vec<StoredQueue>, StoreError>> {
+        let name = name.to_owned();
+        self.run_blocking(move |core| core.describe_all(core.dirs().list_named(&name)))
+    }
 }
 
 impl Drop for SegmentStore {
@@ -133,10 +138,12 @@ impl Core {
 
     fn sweep(&self) {
         let index_is_new = self.shared.index.renew();
+        let mut has_queues = false;
         for slot in self.slots() {
             // A queue that is being opened has just been checked.
             let Some(slot) = slot.try_lock() else { continue };
             for (name, queue) in slot.iter() {
+                has_queues = true;
                 if let Err(error) = queue.heal() {
                     tracing::warn!(queue = name, %error, "the log still cannot be written");
                 }
@@ -145,6 +152,9 @@ impl Core {
                     indexing::index_sealed(&queue.state());
                 }
             }
+        }
+        if has_queues {
+            self.shared.reserve.refill();
         }
     }
 
@@ -186,12 +196,18 @@ impl Core {
         let dir = queues.join(&name);
         let opened = self.restores.open(&self.shared, &dir, || QueueHandle::open(&self.shared, spec, listener, ending));
         let queue = Arc::new(opened.map_err(|error| self.shared.error("open", &dir, &error))?);
+        // Not earlier, because nothing is written to what may be the mount point of a missing volume.
+        self.shared.reserve.refill();
         slot.insert(name, Arc::clone(&queue));
         Ok(queue)
     }
 
     fn stored_queues(&self) -> Result<Vec<StoredQueue>, StoreError> {
-        let dirs = self.dirs().list().map_err(|error| self.shared.error("list", &self.shared.options.data, &error))?;
+        self.describe_all(self.dirs().list())
+    }
+
+    fn describe_all(&self, dirs: std::io::Result<Vec<QueueDir>>) -> Result<Vec<StoredQueue>, StoreError> {
+        let dirs = dirs.map_err(|error| self.shared.error("list", &self.shared.options.data, &error))?;
         Ok(dirs.into_iter().filter_map(|dir| self.describe(dir)).collect())
     }
 

@@ -1,24 +1,33 @@
 //! When messages of the memory store go.
 
-use super::partition::{Entry, Partition, State};
+use std::sync::Arc;
+
+use super::partition::{Partition, State};
+use crate::expiry::GuardedTime;
 use crate::store::MissingReason;
 
 impl Partition {
-    /// Lets go of every block that is older than `ttl_ms` at `now_ms`. Returns how many messages that were.
-    pub(super) fn expire(&mut self, now_ms: i64, ttl_ms: i64) -> u64 {
-        let is_expired = |arrival_ms: i64| now_ms.saturating_sub(arrival_ms) > ttl_ms;
-        // Mostly nothing is due: the whole list is looked at only when something is.
+    /// Removes or hides every block that is older than `ttl_ms`. Returns the number of removed messages.
+    pub(super) fn expire(&mut self, now: GuardedTime, ttl_ms: i64) -> u64 {
+        let is_expired = |arrival_ms: i64| now.earliest_ms.saturating_sub(arrival_ms) > ttl_ms;
         if !self.oldest_arrival_ms.is_some_and(is_expired) {
             return 0;
         }
-        let mut expired = 0;
+        let (mut expired, mut oldest_ms) = (0, i64::MAX);
         for entry in &mut self.entries {
-            if entry.block().is_some_and(|block| is_expired(block.arrival_ms)) {
-                entry.state = State::Gone(MissingReason::Expired);
+            let (State::Here(block) | State::Hidden(block)) = &entry.state else { continue };
+            entry.state = if !is_expired(block.arrival_ms) {
+                oldest_ms = oldest_ms.min(block.arrival_ms);
+                State::Here(Arc::clone(block))
+            } else if now.may_delete(ttl_ms) {
                 expired += u64::from(entry.count);
-            }
+                State::Gone(MissingReason::Expired)
+            } else {
+                oldest_ms = i64::MIN;
+                State::Hidden(Arc::clone(block))
+            };
         }
-        self.oldest_arrival_ms = self.entries.iter().filter_map(Entry::block).map(|block| block.arrival_ms).min();
+        self.oldest_arrival_ms = Some(oldest_ms);
         expired
     }
 }

@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use self::queue::{MemoryQueue, QueueData};
 use crate::clock::{Clock, SystemClock};
-use crate::expiry::SharedExpiryClock;
+use crate::expiry::{GuardedTime, SharedExpiryClock};
 use crate::store::{CommitListener, MessageStore, QueueSpec, QueueStore, StoreCounters, StoreError};
 
 /// How much the tail of a partition serves unless said otherwise: everything.
@@ -53,9 +53,9 @@ struct Counters {
 }
 
 impl Shared {
-    /// The time by which messages expire. Milliseconds since 1970 UTC.
-    fn expiry_now_ms(&self) -> i64 {
-        self.expiry.now_ms(&*self.clock)
+    /// Reads the guarded clock.
+    fn now(&self) -> GuardedTime {
+        self.expiry.read(&*self.clock)
     }
 }
 

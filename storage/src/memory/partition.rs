@@ -25,6 +25,8 @@ pub(super) struct Entry {
 #[derive(Debug)]
 pub(super) enum State {
     Here(Arc<Block>),
+    /// Expired during the grace period after a start.
+    Hidden(Arc<Block>),
     Gone(MissingReason),
 }
 
@@ -32,7 +34,7 @@ impl Entry {
     pub(super) fn block(&self) -> Option<&Arc<Block>> {
         match &self.state {
             State::Here(block) => Some(block),
-            State::Gone(_) => None,
+            State::Hidden(_) | State::Gone(_) => None,
         }
     }
 
@@ -51,12 +53,12 @@ pub(super) struct Partition {
     floor: Option<MessageId>,
     last: Option<MessageId>,
     next_number: u64,
-    /// No block that is here arrived earlier. Milliseconds.
+    /// No block that is here arrived earlier. `i64::MIN` while some are hidden.
     pub(super) oldest_arrival_ms: Option<i64>,
 }
 
 impl Partition {
-    pub(super) fn append(&mut self, partition: i16, batch: PutBatch, now_ms: i64, order: u64) -> IdRuns {
+    pub(super) fn append(&mut self, partition: i16, batch: PutBatch, now_ms: i64, arrival_ms: i64, order: u64) -> IdRuns {
         let topics = batch.topics().clone();
         let mut ids = IdRuns::default();
         let floor = &mut self.floor;
@@ -69,10 +71,10 @@ impl Partition {
         let Some(slice) = sealed else { return ids };
         let (first, last, count) = (slice.first, slice.last, slice.count);
         let number = self.next_number;
-        let block = Block { partition, number, arrival_ms: now_ms, first, last, count, topics, parts: vec![slice] };
+        let block = Block { partition, number, arrival_ms, first, last, count, topics, parts: vec![slice] };
         self.next_number += u64::from(count);
         self.last = Some(last);
-        self.oldest_arrival_ms = Some(self.oldest_arrival_ms.map_or(now_ms, |oldest| oldest.min(now_ms)));
+        self.oldest_arrival_ms = Some(self.oldest_arrival_ms.map_or(arrival_ms, |oldest| oldest.min(arrival_ms)));
         self.entries.push(Entry { ids: ids.clone(), first, last, count, state: State::Here(Arc::new(block)), order });
         ids
     }
@@ -87,7 +89,7 @@ impl Partition {
 
     pub(super) fn truncate(&mut self) {
         for entry in &mut self.entries {
-            if entry.block().is_some() {
+            if !matches!(entry.state, State::Gone(_)) {
                 entry.state = State::Gone(MissingReason::Truncated);
             }
         }
@@ -126,6 +128,7 @@ impl Partition {
                     found.at_end = false;
                     break;
                 }
+                State::Hidden(_) => add_missing(&mut found.missing, MissingReason::Expired, entry.count_from(from)),
                 State::Gone(why) => add_missing(&mut found.missing, *why, entry.count_from(from)),
             }
             found.next = Cursor::at(entry.last.successor());

@@ -13,6 +13,7 @@ use uuid::Uuid;
 use super::Shared;
 use super::partition::Partition;
 use super::retention;
+use crate::expiry::GuardedTime;
 use crate::store::{
     Append, CommitListener, Committed, Count, Cursor, PartitionStatistics, QueueSpec, QueueStore, ReadBatch, StoreError,
     TailRead, WhenFull,
@@ -84,7 +85,7 @@ impl MemoryQueue {
         let state = all.entry(partition).or_default();
         // Under the lock, so that arrival times of neighbours stand in the order of their ids while the clock goes forward.
         let now_ms = self.shared.clock.now_ms();
-        let expired = state.expire(self.shared.expiry_now_ms(), self.spec.ttl_ms);
+        let expired = state.expire(self.shared.now(), self.spec.ttl_ms);
         self.shared.counters.expired_messages.fetch_add(expired, Relaxed);
         Ok(work(state, now_ms))
     }
@@ -102,8 +103,8 @@ impl MemoryQueue {
     /// Drops what the limit wants dropped for so many bytes, or refuses them.
     fn make_room(&self, all: &mut BTreeMap<i16, Partition>, put_bytes: u64) -> Result<(), StoreError> {
         let Some(limit) = self.spec.limit else { return Ok(()) };
-        let now_ms = self.shared.expiry_now_ms();
-        let expired = all.values_mut().map(|partition| partition.expire(now_ms, self.spec.ttl_ms)).sum();
+        let now = self.shared.now();
+        let expired = all.values_mut().map(|partition| partition.expire(now, self.spec.ttl_ms)).sum();
         self.shared.counters.expired_messages.fetch_add(expired, Relaxed);
         let limit_bytes = limit.share(self.share.load(Relaxed), self.spec.partitions);
         let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
@@ -126,6 +127,14 @@ impl MemoryQueue {
 }
 
 impl QueueStore for MemoryQueue {
+    fn now(&self) -> GuardedTime {
+        self.shared.now()
+    }
+
+    fn may_delete_expired(&self) -> bool {
+        self.now().may_delete(self.spec.ttl_ms)
+    }
+
     fn append(&self, partition: i16, batch: PutBatch) -> Result<Append, StoreError> {
         let (messages, bytes) = (batch.count() as u64, batch.byte_len() as u64);
         self.check(partition)?;
@@ -135,7 +144,9 @@ impl QueueStore for MemoryQueue {
             self.make_room(all, bytes)?;
         }
         let order = self.data.appends.fetch_add(1, Relaxed);
-        let ids = self.with_one(all, partition, |state, now_ms| state.append(partition, batch, now_ms, order))?;
+        let ids = self.with_one(all, partition, |state, now_ms| {
+            state.append(partition, batch, now_ms, self.shared.now().latest_ms, order)
+        })?;
         drop(partitions);
         if messages > 0 {
             let counters = &self.shared.counters;

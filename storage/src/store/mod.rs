@@ -1,15 +1,19 @@
-//! The seam between the broker and whatever keeps the messages.
+//! The interface between the broker and a message store. [`conformance`](crate::conformance) tests it.
 //!
 //! # The contract
-//! * **Ids**: the store assigns them when it accepts an append, `MessageId::next` of the partition's last id and the clock. They
-//!   rise strictly within a partition, over restarts too.
-//! * **Durability**: an append is answered when its messages will survive what the durability in use promises, never before and
-//!   never on a guess. An append that failed may still show up after a restart; one that was answered never goes.
-//! * **Visibility**: readers see messages up to the committed position and no further, in the order of their ids: once an id is
-//!   visible, no smaller one appears.
-//! * **Numbers**: messages of a partition carry running numbers without a gap, in the order of their ids, so that a reader can tell
-//!   damage from an end, and a distance can be told without reading.
-//! * **Gone is gone**: what was trimmed, truncated or has expired is never returned again, over restarts too.
+//! * **Ids**: the store assigns them when it accepts an append, with `MessageId::next` from the last id and the clock. They rise
+//!   strictly within a partition, also across restarts and owners.
+//! * **Durability**: an append succeeds only once its messages are as durable as configured, and is then never lost. The messages of a
+//!   failed append may still appear later.
+//! * **Visibility**: readers see messages in id order, up to the committed position. Once an id is visible, no acknowledged message
+//!   with a smaller id appears.
+//! * **Numbers**: a partition's messages have consecutive running numbers. Readers take a gap for lost messages, so a failed append
+//!   must not leave one. If its messages appear later, they may repeat numbers.
+//! * **Removal is final**: a message that was dropped, truncated or has expired is never returned again, also after a restart. The
+//!   exception is the [grace period](QueueStore::may_delete_expired) after a start, in case the clock was wrong.
+//! * **Ownership**: in a shared store, a broker serves a partition only between [`acquire`](QueueStore::acquire) and
+//!   [`release`](QueueStore::release). A former owner may not know that it was replaced, and must be unable to overwrite or delete a
+//!   message that a later owner has acknowledged.
 
 mod error;
 
@@ -23,8 +27,10 @@ use hqueue_protocol::stored::{PutBatch, StoredSlice, TopicTable};
 use uuid::Uuid;
 
 pub use self::error::StoreError;
+use crate::clock::{Clock, SystemClock};
 use crate::dedup::{Tag, TaggedAppend};
 use crate::delayed::DelayTable;
+use crate::expiry::GuardedTime;
 use crate::live_spec::FormerTtl;
 
 /// What a store has to know of a queue.
@@ -85,14 +91,20 @@ pub trait MessageStore: Debug + Send + Sync + 'static {
         listener: Arc<dyn CommitListener>,
     ) -> BoxFuture<'_, Result<Arc<dyn QueueStore>, StoreError>>;
 
-    /// Removes a queue with its data. Handles to it answer `Closed` from then on. Removing what is not there is no error.
+    /// Removes a queue and its data, if it exists with this uid. Its handles then fail with `Closed`.
     fn remove_queue(&self, name: &str, uid: Uuid) -> BoxFuture<'_, Result<(), StoreError>>;
 
-    /// Commits what is waiting, flushes the index and ends the store's threads. Later calls answer `Closed`.
+    /// Finishes pending appends and stops background work. Later calls fail with `Closed`.
     fn close(&self) -> BoxFuture<'_, ()>;
 
     /// Counters of the whole store, for the metrics.
     fn counters(&self) -> StoreCounters;
+
+    /// Why this broker cannot reach a remote store at all, if it has not for several seconds. Must not block, and has to notice both
+    /// the outage and its end without any traffic. The broker is unready meanwhile, and others take over its partitions if they can.
+    fn outage(&self) -> Option<String> {
+        None
+    }
 
     /// Lists the queue data on the local disk: open, not open and quarantined. An entry whose uid belongs to no queue is leftover data.
     fn stored_queues(&self) -> BoxFuture<'_, Result<Vec<StoredQueue>, StoreError>> {
@@ -106,10 +118,10 @@ pub trait MessageStore: Debug + Send + Sync + 'static {
     }
 }
 
-/// One open queue. Cheap to share; methods without a future never wait for a sync or a read of a disk.
+/// An open queue. Methods that return no future never wait for I/O.
 pub trait QueueStore: Debug + Send + Sync + 'static {
-    /// Assigns ids and queues the batch for the next commit. All of the batch becomes visible at once, or none of it. What is only
-    /// written may be committed when this returns.
+    /// Assigns ids and queues the batch for writing. It becomes visible as a whole, possibly before this returns, and is written even
+    /// if the result is dropped.
     fn append(&self, partition: i16, batch: PutBatch) -> Result<Append, StoreError>;
 
     /// Like [`append`](Self::append), unless the partition already has a put with this tag. The tag is remembered exactly if the
@@ -125,12 +137,12 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
     /// What is committed in a partition.
     fn committed(&self, partition: i16) -> Result<Committed, StoreError>;
 
-    /// Blocks from the one on that holds the first message at or above `from`, out of memory. At least one block unless at the
-    /// end, then while the sum is at most `max_bytes`. The first block may begin below `from`.
+    /// Returns cached blocks, starting with the one that has the first message at or after `from`. The first block may start before
+    /// `from` and exceed `max_bytes`. Further blocks are added while the total is within `max_bytes`.
     fn read_tail(&self, partition: i16, from: MessageId, max_bytes: usize) -> Result<TailRead, StoreError>;
 
-    /// The same from wherever the messages lie. Reads a bounded stretch of the store, so it may return few blocks, or none with
-    /// `at_end` false: go on at `next`.
+    /// Like [`read_tail`](Self::read_tail), but also reads what is not cached. The work per call is bounded, so the result may have no
+    /// blocks although it is not `at_end`. Continue at `next`.
     fn read(&self, partition: i16, from: Cursor, max_bytes: usize) -> BoxFuture<'_, Result<ReadBatch, StoreError>>;
 
     /// Like [`read`](Self::read), for a reader that only wants `topics` (empty: all). The store may replace consecutive blocks that
@@ -161,6 +173,16 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
         0
     }
 
+    /// Reads the store's guarded clock.
+    fn now(&self) -> GuardedTime {
+        GuardedTime::exact(SystemClock::default().now_ms())
+    }
+
+    /// False during the grace period after a start, in which expired messages are hidden but kept.
+    fn may_delete_expired(&self) -> bool {
+        true
+    }
+
     /// Why appends currently fail, if they do. The store recovers by itself, and this handle stays valid.
     fn write_failure(&self) -> Option<String> {
         None
@@ -184,12 +206,11 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
     /// New ids of the partition will be above `floor`.
     fn raise_ids(&self, partition: i16, floor: MessageId) -> Result<(), StoreError>;
 
-    /// Messages of the partition at or above `from` are still needed by somebody; `MessageId::MAX`: none are. What counts is what was said
-    /// last. Before the first word, all are. It is not kept over restarts. See [`SizeLimit::keep_unread`].
+    /// Declares that messages at or after `from` are still needed, for [`SizeLimit::keep_unread`]. `MessageId::MAX` means none. Each
+    /// call replaces the previous one. After a start, all messages are needed until the first call.
     fn keep_from(&self, partition: i16, from: MessageId) -> Result<(), StoreError>;
 
-    /// So many of the queue's partitions are in this store; before the first word, all. The limit of the queue's size counts here in that
-    /// proportion.
+    /// Sets how many of the queue's partitions this store holds, initially all. It gets that fraction of the queue's size limit.
     fn set_share(&self, partitions: i16);
 
     /// Applies a new TTL, size limit and partition count without interrupting appends or reads. Partitions are never removed, and the
@@ -199,7 +220,7 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
         Box::pin(std::future::ready(Err(StoreError::Remote { what: "altering a queue", reason, retryable: false })))
     }
 
-    /// Removes all messages of all partitions, durably. Ids go on rising.
+    /// Durably removes the messages of all owned partitions. Ids and running numbers continue.
     fn truncate(&self) -> BoxFuture<'_, Result<(), StoreError>>;
 
     /// Counts the committed messages at or above `from` that have one of `topics` (empty: any). Looks at no more than `look_at_most`
@@ -215,19 +236,19 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
     /// First and last id, messages, bytes of a partition, without what has expired.
     fn statistics(&self, partition: i16) -> BoxFuture<'_, Result<PartitionStatistics, StoreError>>;
 
-    /// What has to be waited for before `messages` messages can be appended to the partition now; `None`: nothing. A store that others
-    /// share may have to reserve ids first ([`Marks`](crate::marks::Marks)).
+    /// What to await before appending `messages` messages, such as an [id reservation](crate::marks). `None` if the store is ready.
     fn ready(&self, _partition: i16, _messages: usize) -> Option<BoxFuture<'_, Result<(), StoreError>>> {
         None
     }
 
-    /// Finds out what is in a partition that this broker has just become the owner of. In a store that others share, a partition answers
-    /// [`StoreError::NotHeld`] before; it may be acquired again after it was lost.
+    /// Takes over a partition of a shared store, after the broker has claimed it in the coordinator. Afterwards, every message and
+    /// receipt that a former owner acknowledged is visible. Before, calls fail with [`StoreError::NotHeld`]. It may be called again.
     fn acquire(&self, _partition: i16) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    /// Ends what is under way in a partition and writes down what the next owner needs. It answers [`StoreError::NotHeld`] from then on.
+    /// Waits briefly for pending appends, and saves what the next owner needs. The partition is released even if this fails, and the
+    /// next owner then recovers as from a crash. Releasing a partition that is not owned does nothing.
     fn release(&self, _partition: i16) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(std::future::ready(Ok(())))
     }
@@ -291,7 +312,7 @@ impl Backlog {
     }
 }
 
-/// Told when the committed position of a partition has moved.
+/// Notified when a partition's committed position advances.
 pub trait CommitListener: Debug + Send + Sync + 'static {
     fn committed(&self, partition: i16);
 }
@@ -340,7 +361,7 @@ pub struct Block {
     pub partition: i16,
     /// The running number of the first message.
     pub number: u64,
-    /// When the broker took it, by the wall clock; expiry goes by it. Milliseconds.
+    /// When the broker took it, by the guarded clock; expiry goes by it. Milliseconds.
     pub arrival_ms: i64,
     pub first: MessageId,
     pub last: MessageId,
@@ -370,7 +391,7 @@ pub enum TailRead {
     Cold,
 }
 
-/// Where a reader goes on. `hint` spares the search when a reader goes straight on; it is never trusted.
+/// Where a reader continues. `hint` saves a search, and the store must verify it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cursor {
     /// The next message is the first at or above this id.

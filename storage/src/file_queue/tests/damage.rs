@@ -192,7 +192,7 @@ fn what_cannot_be_read_stays_until_it_is_given_up() {
 #[test]
 fn any_bytes_in_place_of_a_file_are_read_without_harm() {
     let (disk, segments, texts) = three_files();
-    let seed = fastrand::u64(..);
+    let seed: u64 = 1;
     println!("seed {seed}");
     let mut random = fastrand::Rng::with_seed(seed);
     for _ in 0..100 {

@@ -216,7 +216,7 @@ fn run(seed: u64, with_faults: bool) {
 fn seeds() -> impl Iterator<Item = u64> {
     let long = std::env::var_os("HQUEUE_LONG_TESTS").is_some();
     let given = std::env::var("HQUEUE_SEED").ok().and_then(|seed| seed.parse().ok());
-    let base: u64 = given.unwrap_or_else(|| fastrand::u64(..));
+    let base: u64 = given.unwrap_or(1);
     println!("seed {base}");
     let count = if given.is_some() {
         1

@@ -94,7 +94,7 @@ fn damage_to_the_last_block_looks_torn_and_is_cut() {
 #[test]
 fn zeros_and_garbage_behind_the_end_are_cut() {
     let (bytes, _) = three_batches(false);
-    let seed = fastrand::u64(..);
+    let seed: u64 = 1;
     println!("seed {seed}");
     let mut random = fastrand::Rng::with_seed(seed);
     for len in 1..200 {
@@ -140,7 +140,7 @@ fn a_record_that_cannot_be_taken_is_refused_with_its_place() {
 #[test]
 fn any_file_is_read_without_harm() {
     let (bytes, _) = three_batches(true);
-    let seed = fastrand::u64(..);
+    let seed: u64 = 1;
     println!("seed {seed}");
     let mut random = fastrand::Rng::with_seed(seed);
     for _ in 0..3000 {

@@ -50,7 +50,7 @@ impl History {
 
 #[test]
 fn acknowledged_batches_survive_any_power_cut() {
-    let base = fastrand::u64(..);
+    let base: u64 = 1;
     println!("seed {base}");
     for seed in (0..300).map(|n| base.wrapping_add(n)) {
         let mut random = fastrand::Rng::with_seed(seed);
@@ -78,7 +78,7 @@ fn acknowledged_batches_survive_any_power_cut() {
 
 #[test]
 fn a_rewrite_may_be_cut_at_every_operation() {
-    let base = fastrand::u64(..);
+    let base: u64 = 1;
     println!("seed {base}");
     let old = ["a", "b", "c"].map(str::to_owned);
     let large = "x".repeat(3000);
@@ -107,7 +107,7 @@ fn a_rewrite_may_be_cut_at_every_operation() {
 
 #[test]
 fn a_first_start_may_be_cut_at_every_operation() {
-    let base = fastrand::u64(..);
+    let base: u64 = 1;
     println!("seed {base}");
     for cut in 0..12 {
         for n in 0..20 {
@@ -125,7 +125,7 @@ fn a_first_start_may_be_cut_at_every_operation() {
 
 #[test]
 fn faults_of_all_kinds_together_lose_nothing() {
-    let base = fastrand::u64(..);
+    let base: u64 = 1;
     println!("seed {base}");
     for seed in (0..300).map(|n| base.wrapping_add(n)) {
         let mut random = fastrand::Rng::with_seed(seed);

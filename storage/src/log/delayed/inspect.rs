@@ -25,7 +25,7 @@ pub(in crate::log) fn verify(disk: &dyn Disk, queue_dir: &Path, uid: Uuid, is_ex
 pub(in crate::log) fn pending_messages(disk: &dyn Disk, queue_dir: &Path, uid: Uuid) -> io::Result<BTreeMap<i16, u64>> {
     let (view, mut pending) = (read(disk, queue_dir, uid, false)?, BTreeMap::new());
     for partition in view.partitions(disk)? {
-        let row = view.scan(disk, &(key_in(partition, STATE_KEY)..ALL_KEYS.end.clone()), 1)?.pop();
+        let row = view.scan(disk, None, &(key_in(partition, STATE_KEY)..ALL_KEYS.end.clone()), 1)?.pop();
         let state = row.and_then(|(_, value)| State::decode(partition, &value));
         pending.insert(partition, state.ok_or_else(|| unsupported("format of delayed messages"))?.totals.messages);
     }

@@ -6,11 +6,13 @@
 //! <data>/manifest/<uid>.delayed            says that the journal should exist
 //! ```
 //!
-//! Writes are grouped into one journal sync. A full journal becomes a run, and a background thread merges runs when there are many or
-//! half of their bytes are deleted. sled holds the block index of each run, so that opening a table reads only the journal.
+//! Writes are grouped into one journal sync. A journal becomes a run when it is full or its memory is needed, and a background thread
+//! merges runs when there are many or half of their bytes are deleted. sled holds the block index of each run, so that opening a
+//! table reads only the journal.
 
 mod compaction;
 mod inspect;
+mod memory;
 mod merge;
 mod run;
 mod table;
@@ -18,6 +20,7 @@ mod tree;
 mod view;
 
 pub(super) use inspect::{pending_messages, verify};
+pub(super) use memory::TableMemory;
 pub(super) use table::LocalTable;
 
 const JOURNAL: &str = "journal";

@@ -15,10 +15,18 @@ use uuid::Uuid;
 use crate::data_format::invalid;
 use crate::delayed::{Change, Value};
 use crate::disk::{Disk, DiskFile, read_exact_at, write_all_at};
+use crate::log::files::FileKey;
+use crate::log::read_cache::ReadCache;
 
 pub(super) const EXTENSION: &str = ".run";
 const HEADER_BYTES: usize = 8;
 const BLOCK_BYTES: usize = 32 << 10;
+/// From this size on, a block ends where the partition or the kind of row changes, so that a list does not read message bodies.
+const MIN_BLOCK_BYTES: usize = 512;
+/// The partition and the kind of a row.
+const SECTION_BYTES: usize = 3;
+/// Stands for the log in the cache key of a run.
+const NO_LOG: u64 = u64::MAX;
 /// A large run is synced in steps, so that other syncs never wait for all of it.
 const SYNC_BYTES: u64 = 4 << 20;
 
@@ -78,7 +86,8 @@ impl Run {
         }
         let (mut entries, mut offset) = (Vec::new(), 0);
         while offset < info.bytes {
-            offset += add_entry(&mut entries, &read_block(&*file, &path, info, offset)?);
+            let changes = Change::decode_all(read_block(&*file, &path, info, offset)?);
+            offset += add_entry(&mut entries, &changes.ok_or_else(|| damaged(&path, offset))?);
         }
         Self::from_entries(info, &path, entries)
     }
@@ -91,18 +100,43 @@ impl Run {
         &self.index
     }
 
+    pub(super) fn has_large_rows(&self) -> bool {
+        let ends = self.blocks.iter().skip(1).map(|block| block.offset).chain([self.info.bytes]);
+        self.blocks.iter().zip(ends).any(|(block, end)| end - block.offset > 2 * BLOCK_BYTES as u64)
+    }
+
     /// Reads one block at a time, and keeps no file open.
     pub(super) fn scan<'a>(
         &'a self,
         disk: &'a dyn Disk,
+        cache: Option<&'a ReadCache>,
         keys: &'a Range<Bytes>,
     ) -> impl Iterator<Item = io::Result<Change>> + 'a {
         let blocks = self.blocks.iter().skip(self.blocks.partition_point(|block| block.last < keys.start));
         blocks.take_while(|block| block.first < keys.end).flat_map(move |block| {
-            let read = disk.open_read_only(&self.path).and_then(|file| read_block(&*file, &self.path, self.info, block.offset));
-            let (changes, error) = read.map_or_else(|error| (Vec::new(), Some(Err(error))), |changes| (changes, None));
-            changes.into_iter().filter(move |change| keys.contains(&change.key)).map(Ok).chain(error)
+            let mut body = Some(self.load(disk, cache, block.offset).map(|body| Change::skip_below(&body, &keys.start)));
+            std::iter::from_fn(move || match body.take()? {
+                Ok(rest) if rest.is_empty() => None,
+                Ok(mut rest) => {
+                    let Some(change) = Change::decode(&mut rest) else { return Some(Err(damaged(&self.path, block.offset))) };
+                    body = Some(Ok(rest));
+                    (change.key < keys.end).then_some(Ok(change))
+                }
+                Err(error) => Some(Err(error)),
+            })
         })
+    }
+
+    fn load(&self, disk: &dyn Disk, cache: Option<&ReadCache>, offset: u64) -> io::Result<Bytes> {
+        let key = FileKey { log: NO_LOG, epoch: self.info.id };
+        if let Some(body) = cache.and_then(|cache| cache.block(key, offset)) {
+            return Ok(body);
+        }
+        let body = read_block(&*disk.open_read_only(&self.path)?, &self.path, self.info, offset)?;
+        if let Some(cache) = cache {
+            cache.offer_block(key, offset, &body);
+        }
+        Ok(body)
     }
 
     fn from_entries(info: RunInfo, path: &Path, mut entries: Vec<u8>) -> io::Result<Self> {
@@ -141,8 +175,13 @@ fn write_blocks(
             info.garbage += u64::from(freed) + change.encoded_len() as u64;
         }
         change.encode(&mut body);
+        let joins = |next: &Change| {
+            body.len() + next.encoded_len() <= BLOCK_BYTES
+                && (body.len() < MIN_BLOCK_BYTES || next.key.get(..SECTION_BYTES) == change.key.get(..SECTION_BYTES))
+        };
+        let is_open = matches!(changes.peek(), Some(Ok(next)) if joins(next));
         block.push(change);
-        if matches!(changes.peek(), Some(Ok(next)) if body.len() + next.encoded_len() <= BLOCK_BYTES) {
+        if is_open {
             continue;
         }
         let header =
@@ -159,20 +198,23 @@ fn write_blocks(
     file.sync_data().map(|()| entries)
 }
 
-fn read_block(file: &dyn DiskFile, path: &Path, info: RunInfo, offset: u64) -> io::Result<Vec<Change>> {
-    let damaged = || invalid(format!("{} is damaged at byte {offset}", path.display()));
+fn read_block(file: &dyn DiskFile, path: &Path, info: RunInfo, offset: u64) -> io::Result<Bytes> {
     let mut header = [[0; 4]; 2];
     read_exact_at(file, header.as_flattened_mut(), offset)?;
     let ([len, crc], start) = (header.map(u32::from_be_bytes), offset + HEADER_BYTES as u64);
     if start + u64::from(len) > info.bytes || len as usize > crate::journal::MAX_BATCH_BYTES {
-        return Err(damaged());
+        return Err(damaged(path, offset));
     }
     let mut body = vec![0; len as usize];
     read_exact_at(file, &mut body, start)?;
     if crc != checksum(info, offset, &body) {
-        return Err(damaged());
+        return Err(damaged(path, offset));
     }
-    Change::decode_all(body.into()).ok_or_else(damaged)
+    Ok(body.into())
+}
+
+fn damaged(path: &Path, offset: u64) -> io::Error {
+    invalid(format!("{} is damaged at byte {offset}", path.display()))
 }
 
 /// Adds a block to an index, and returns the block's length.

@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 use super::tree::Tree;
 use super::view::key_in;
-use crate::delayed::{Change, DelayTable, Row};
+use crate::delayed::{Change, DelayTable, GROUP_PUTS, KEY_ROWS, Row};
 use crate::log::folder;
 use crate::log::shared::Shared;
 use crate::store::{IdRuns, StoreError};
@@ -61,6 +61,23 @@ impl LocalTable {
         }
     }
 
+    /// Deletes all idempotency keys and keeps the pending puts. Blocks.
+    pub(in crate::log) fn forget_keys(&self) -> Result<(), StoreError> {
+        self.with_tree(false, |tree| {
+            for partition in tree.partitions()? {
+                let keys = key_in(partition, KEY_ROWS.start)..key_in(partition, KEY_ROWS.end);
+                loop {
+                    let rows = tree.scan(&keys, GROUP_PUTS)?;
+                    if rows.is_empty() {
+                        break;
+                    }
+                    tree.write(rows.into_iter().map(|(key, value)| Change::delete(key, value.len())).collect())?;
+                }
+            }
+            Ok(())
+        })
+    }
+
     fn dir(&self) -> PathBuf {
         folder::delayed_dir(&self.queue_dir)
     }
@@ -79,6 +96,8 @@ impl LocalTable {
                     .and_then(|()| Tree::open(&self.shared, self.dir(), self.uid, create));
                 let Some(tree) = opened.map_err(|error| self.error(&error))? else { return Ok(T::default()) };
                 *state = State::Open(tree);
+                drop(state);
+                self.shared.delayed.enforce();
             }
         }
     }
@@ -122,8 +141,9 @@ impl LocalTable {
                 replies.push(write.done);
             }
         }
-        let result = self.with_tree(true, |tree| tree.write(changes));
+        let result = self.with_tree(true, |tree| self.shared.downgrade.close().and_then(|()| tree.write(changes)));
         replies.into_iter().for_each(|done| drop(done.send(result.clone())));
+        self.shared.delayed.enforce();
         if self.waiting.lock().take_if(|waiting| waiting.is_empty()).is_none() {
             self.schedule_commit();
         }
@@ -149,7 +169,7 @@ impl LocalTable {
 
 impl DelayTable for LocalTable {
     fn partitions(&self) -> BoxFuture<'_, Result<Vec<i16>, StoreError>> {
-        self.run(|table| table.with_tree(false, |tree| tree.view().partitions(&*table.shared.disk)))
+        self.run(|table| table.with_tree(false, |tree| tree.partitions()))
     }
 
     fn acquire(&self, _: i16) -> BoxFuture<'_, Result<(), StoreError>> {
@@ -159,7 +179,7 @@ impl DelayTable for LocalTable {
     fn scan(&self, partition: i16, keys: Range<Bytes>, limit: usize) -> BoxFuture<'_, Result<Vec<Row>, StoreError>> {
         self.run(move |table| {
             let keys = key_in(partition, &keys.start)..key_in(partition, &keys.end);
-            let rows = table.with_tree(false, |tree| tree.view().scan(&*table.shared.disk, &keys, limit))?;
+            let rows = table.with_tree(false, |tree| tree.scan(&keys, limit))?;
             Ok(rows.into_iter().map(|(key, value)| (key.slice(size_of::<i16>()..), value)).collect())
         })
     }

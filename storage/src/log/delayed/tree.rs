@@ -1,12 +1,16 @@
 //! An open table: writes the journal, turns it into runs and merges them. All methods block.
 
+use std::collections::BTreeSet;
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
 use uuid::Uuid;
 
 use super::JOURNAL;
@@ -15,7 +19,7 @@ use super::merge::{Source, merge};
 use super::run::{EXTENSION, Run, RunInfo};
 use super::view::{ALL_KEYS, Replay, View, missing_journal};
 use crate::data_format::invalid;
-use crate::delayed::{Change, Value};
+use crate::delayed::{Change, Row, Value};
 use crate::disk::list_if_exists;
 use crate::journal::{Journal, JournalError, RecordBatch};
 use crate::log::shared::Shared;
@@ -24,6 +28,10 @@ use crate::log::shared::Shared;
 const JOURNAL_BYTES: u64 = 2 << 20;
 /// The pause after a failed flush or merge.
 const RETRY_MS: i64 = 10_000;
+/// The memory of a row in the journal, apart from its key and value.
+const ROW_BYTES: usize = 160;
+/// How often a merge that waits for another checks whether it should stop.
+const STOP_CHECK: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
 pub(super) struct Tree {
@@ -33,6 +41,10 @@ pub(super) struct Tree {
     /// Locked before `view`, which changes only under this lock.
     writer: Mutex<Writer>,
     view: RwLock<View>,
+    /// The partitions that have rows. `None` until the runs have been searched. Locked after `writer` and before `view`.
+    partitions: Mutex<Option<BTreeSet<i16>>>,
+    /// This tree's share of `Shared::delayed`.
+    memory: AtomicUsize,
     is_closed: AtomicBool,
 }
 
@@ -71,12 +83,24 @@ impl Tree {
             })?
         };
         shared.manifest.record_delayed(uid)?;
+        shared.downgrade.close_if_possible();
         // Left by an interrupted flush or merge.
         run_files.retain(|path| view.runs().iter().all(|run| run.info().path(&dir) != *path));
         run_files.iter().try_for_each(|path| disk.remove_file(path))?;
+        let partitions = if view.runs().is_empty() { Some(view.partitions(disk)?.into_iter().collect()) } else { None };
         let writer = Mutex::new(Writer { journal, merger: None, merge_after_ms: i64::MIN });
-        let tree =
-            Arc::new(Self { shared: Arc::clone(shared), dir, uid, writer, view: RwLock::new(view), is_closed: false.into() });
+        let tree = Arc::new(Self {
+            shared: Arc::clone(shared),
+            dir,
+            uid,
+            writer,
+            view: RwLock::new(view),
+            partitions: Mutex::new(partitions),
+            memory: 0.into(),
+            is_closed: false.into(),
+        });
+        shared.delayed.register(&tree);
+        tree.count_memory(&tree.writer.lock().journal);
         tree.start_merging(&mut tree.writer.lock());
         Ok(Some(tree))
     }
@@ -84,6 +108,34 @@ impl Tree {
     /// Its runs exist for as long as the guard does.
     pub(super) fn view(&self) -> RwLockReadGuard<'_, View> {
         self.view.read()
+    }
+
+    pub(super) fn scan(&self, keys: &Range<Bytes>, limit: usize) -> io::Result<Vec<Row>> {
+        self.view().scan(&*self.shared.disk, Some(&self.shared.cache), keys, limit)
+    }
+
+    pub(super) fn partitions(&self) -> io::Result<Vec<i16>> {
+        let mut known = self.partitions.lock();
+        if known.is_none() {
+            *known = Some(self.view().partitions(&*self.shared.disk)?.into_iter().collect());
+        }
+        Ok(known.iter().flatten().copied().collect())
+    }
+
+    pub(super) fn memory(&self) -> usize {
+        self.memory.load(SeqCst)
+    }
+
+    /// Moves the changes in the journal to a run, if that is possible at the moment.
+    pub(super) fn free_memory(self: &Arc<Self>) {
+        let mut writer = self.writer.lock();
+        if self.memory() == 0 || self.is_stopping() || self.shared.clock.monotonic_ms() < writer.merge_after_ms {
+            return;
+        }
+        match self.flush(&mut writer.journal) {
+            Ok(()) => self.start_merging(&mut writer),
+            Err(error) => self.back_off(&mut writer, &error),
+        }
     }
 
     /// Undoes a failed write, which could otherwise take effect at the next start.
@@ -95,15 +147,21 @@ impl Tree {
         let (mut record, mut batch) = (Vec::new(), RecordBatch::default());
         changes.iter().for_each(|change| change.encode(&mut record));
         batch.push(&[&record]);
+        drop(record);
         self.repair()?;
         let mut writer = self.writer.lock();
         if writer.journal.byte_len() >= self.journal_bytes() {
             self.flush(&mut writer.journal)?;
         }
         writer.journal.append(&batch).map_err(to_io)?;
+        let mut partitions = self.partitions.lock();
+        if let Some(known) = &mut *partitions {
+            known.extend(changes.iter().filter_map(|change| change.key.first_chunk().copied().map(i16::from_be_bytes)));
+        }
         let mut view = self.view.write();
         changes.into_iter().for_each(|change| view.apply(change));
-        drop(view);
+        drop((view, partitions));
+        self.count_memory(&writer.journal);
         self.start_merging(&mut writer);
         Ok(())
     }
@@ -120,6 +178,17 @@ impl Tree {
 
     fn journal_bytes(&self) -> u64 {
         JOURNAL_BYTES.min(self.shared.options.segment_bytes)
+    }
+
+    fn count_memory(&self, journal: &Journal) {
+        let rows = self.view().recent_rows();
+        let bytes = if rows == 0 { 0 } else { journal.byte_len() as usize + rows * ROW_BYTES };
+        self.shared.delayed.resize(&self.memory, bytes);
+    }
+
+    fn back_off(&self, writer: &mut Writer, error: &io::Error) {
+        tracing::warn!(path = %self.dir.display(), %error, "cannot compact delayed messages");
+        writer.merge_after_ms = self.shared.clock.monotonic_ms() + RETRY_MS;
     }
 
     /// Moves the changes in the journal to a new run.
@@ -147,6 +216,7 @@ impl Tree {
             return Err(to_io(error));
         }
         *self.view.write() = view;
+        self.count_memory(journal);
         save_index(&self.shared, self.uid, run);
         Ok(())
     }
@@ -185,8 +255,7 @@ impl Tree {
             let merged = flushed.and_then(|()| self.merge_from(first));
             writer = self.writer.lock();
             if let Some(error) = merged.err().filter(|_| !self.is_stopping()) {
-                tracing::warn!(path = %self.dir.display(), %error, "cannot compact delayed messages");
-                writer.merge_after_ms = self.shared.clock.monotonic_ms() + RETRY_MS;
+                self.back_off(&mut writer, &error);
                 break;
             }
         }
@@ -195,13 +264,14 @@ impl Tree {
 
     fn merge_from(&self, first: usize) -> io::Result<()> {
         let inputs: Vec<_> = self.view().runs().iter().skip(first).cloned().collect();
+        let _turn = inputs.iter().any(|run| run.has_large_rows()).then(|| self.wait_for_large_merges()).transpose()?;
         let garbage: u64 = inputs.iter().filter(|_| first == 0).map(|run| run.info().garbage).sum();
         let needed = inputs.iter().map(|run| run.info().bytes).sum::<u64>().saturating_sub(garbage);
         // An attempt that fills the disk would make puts fail.
         if self.shared.disk.free_bytes(&self.dir).is_ok_and(|free| free < needed) {
             return Err(io::Error::new(io::ErrorKind::StorageFull, format!("it needs {needed} bytes of free space")));
         }
-        let sources = inputs.iter().map(|run| Box::new(run.scan(&*self.shared.disk, &ALL_KEYS)) as Source<'_>);
+        let sources = inputs.iter().map(|run| Box::new(run.scan(&*self.shared.disk, None, &ALL_KEYS)) as Source<'_>);
         let changes =
             merge(sources).map(|change| if self.is_stopping() { Err(io::ErrorKind::Interrupted.into()) } else { change });
         let run = self.write_run(changes, first == 0)?;
@@ -215,8 +285,23 @@ impl Tree {
         Ok(())
     }
 
+    fn wait_for_large_merges(&self) -> io::Result<MutexGuard<'_, ()>> {
+        while !self.is_stopping() {
+            if let Some(turn) = self.shared.delayed.large_merge.try_lock_for(STOP_CHECK) {
+                return Ok(turn);
+            }
+        }
+        Err(io::ErrorKind::Interrupted.into())
+    }
+
     fn is_stopping(&self) -> bool {
         self.is_closed.load(SeqCst) || self.shared.stopping.load(SeqCst)
+    }
+}
+
+impl Drop for Tree {
+    fn drop(&mut self) {
+        self.shared.delayed.resize(&self.memory, 0);
     }
 }
 

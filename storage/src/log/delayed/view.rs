@@ -19,6 +19,7 @@ use crate::data_format::invalid;
 use crate::delayed::{Change, Row, Value};
 use crate::disk::Disk;
 use crate::journal::Snapshot;
+use crate::log::read_cache::ReadCache;
 
 const VERSION: u8 = 1;
 
@@ -52,6 +53,10 @@ impl View {
         self.freed
     }
 
+    pub(super) fn recent_rows(&self) -> usize {
+        self.recent.len()
+    }
+
     pub(super) fn apply(&mut self, Change { key, value }: Change) {
         let value = if self.recent.contains_key(&key) { superseding(value) } else { value };
         if let Value::Deleted { freed } = value {
@@ -64,11 +69,17 @@ impl View {
         self.recent.range(keys).map(|(key, value)| Change { key: key.clone(), value: value.clone() })
     }
 
-    pub(super) fn scan(&self, disk: &dyn Disk, keys: &Range<Bytes>, limit: usize) -> io::Result<Vec<Row>> {
+    pub(super) fn scan(
+        &self,
+        disk: &dyn Disk,
+        cache: Option<&ReadCache>,
+        keys: &Range<Bytes>,
+        limit: usize,
+    ) -> io::Result<Vec<Row>> {
         if keys.is_empty() {
             return Ok(Vec::new());
         }
-        let runs = self.runs.iter().map(|run| Box::new(run.scan(disk, keys)) as Source<'_>);
+        let runs = self.runs.iter().map(|run| Box::new(run.scan(disk, cache, keys)) as Source<'_>);
         let recent: Source<'_> = Box::new(self.recent(keys.clone()).map(Ok));
         let row = |change: io::Result<Change>| match change {
             Ok(Change { key, value: Value::Present(value) }) => Some(Ok((key, value))),
@@ -81,7 +92,7 @@ impl View {
     pub(super) fn partitions(&self, disk: &dyn Disk) -> io::Result<Vec<i16>> {
         let mut partitions: Vec<i16> = Vec::new();
         while let Some(from) = partitions.last().map_or(Some(0), |last| last.checked_add(1))
-            && let Some((mut key, _)) = self.scan(disk, &(key_in(from, &[])..ALL_KEYS.end.clone()), 1)?.pop()
+            && let Some((mut key, _)) = self.scan(disk, None, &(key_in(from, &[])..ALL_KEYS.end.clone()), 1)?.pop()
         {
             partitions.push(key.try_get_i16()?);
         }

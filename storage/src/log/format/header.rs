@@ -11,7 +11,7 @@
 //!     48     8  offset of the first block
 //!     56     8  epoch of the segment before; 0: there is none
 //!     64     8  offset at which the blocks of the segment before end
-//!     72     8  arrival of the last block before this segment, ms since 1970 UTC
+//!     72     8  at least the arrival of the last block before this segment, ms since 1970 UTC: the highest of the segment before
 //!     80     8  segments of a lower epoch are gone
 //!     88     8  epoch and
 //!     96     8  offset of the last block that arrived, by the clock, before its predecessor; 0: there is none

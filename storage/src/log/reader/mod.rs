@@ -20,6 +20,7 @@ use self::walk::{Met, Walk};
 use super::format::block::BlockHeader;
 use super::format::header::LogPosition;
 use super::format::table::{PartitionMark, Trim};
+use super::partition::Expiry;
 use super::state::LogState;
 use crate::store::{Block, Cursor, Missing, MissingReason, PlaceHint, ReadBatch, TailRead};
 
@@ -98,14 +99,14 @@ impl LogReader {
 
     /// The unexpired blocks from `from` on, if they are in memory.
     pub(super) fn tail(&self, partition: i16, from: MessageId, max_bytes: usize) -> TailRead {
-        let now_ms = self.log.shared.expiry_now_ms();
-        let is_expired = |block: &Block| self.log.is_expired(block.arrival_ms, now_ms);
+        let expiry = self.log.expiry();
+        let is_expired = |block: &Block| expiry.covers(block.arrival_ms);
         self.log.partition(partition).map_or(TailRead::End, |partition| partition.read_tail(from, max_bytes, is_expired))
     }
 
     /// Reads from memory, if the position is there.
     pub(super) fn read_from_tail(&self, number: i16, from: MessageId, max_bytes: usize) -> Option<ReadBatch> {
-        let now_ms = self.log.shared.expiry_now_ms();
+        let expiry = self.log.expiry();
         let mut reading = Reading::new(Cursor::at(from), max_bytes);
         let mut partition = self.log.partition(number)?;
         let mark = partition.mark;
@@ -116,21 +117,22 @@ impl LogReader {
         let mut expired = Vec::new();
         for entry in partition.tail_from(from)? {
             let block = &entry.block;
-            if self.log.is_expired(block.arrival_ms, now_ms) {
+            if expiry.covers(block.arrival_ms) {
                 reading.miss(MissingReason::Expired, count_matching(&block.parts, from, &[]));
                 reading.pass(block.last, entry.at);
                 let number = block.number + u64::from(block.count);
                 let end = Trim { number, last: Some(block.last), bytes: entry.end_bytes, why: MissingReason::Expired };
-                expired.push((block.number, end));
+                expired.push((block.number, end, block.arrival_ms));
             } else if reading.fits(block.byte_len()) {
                 reading.push(Arc::clone(block), entry.at);
             } else {
                 return Some(reading.batch);
             }
         }
-        let gone: u64 = expired.into_iter().map(|(number, end)| partition.expired(number, end)).sum();
+        let gone: u64 =
+            expired.into_iter().map(|(first, end, arrival_ms)| partition.expire(first, end, arrival_ms, expiry)).sum();
         drop(partition);
-        self.log.shared.counters.add(|c| &c.expired_messages, gone);
+        self.log.count_expired(gone);
         Some(reading.at_end(&mark))
     }
 
@@ -141,14 +143,14 @@ impl LogReader {
         }
         self.log.swap_read_cold(true);
         let access = if topics.is_empty() { Access::Bodies } else { Access::Headers };
-        let now_ms = self.log.shared.expiry_now_ms();
+        let expiry = self.log.expiry();
         let (mark, mut reading, walk) = loop {
-            let mark = self.log.mark(number);
+            let mark = self.log.visible_mark(number, expiry);
             let mut reading = Reading::new(from, max_bytes);
             self.pass_trimmed(&mut reading, number, &mark)?;
             let walk = Walk::begin(&self.log, number, reading.batch.next, mark, access)?;
             // What has gone since the mark was taken would be passed without a word.
-            if self.log.partition(number).is_none_or(|p| p.mark.trim == mark.trim) {
+            if self.log.visible_mark(number, expiry).trim == mark.trim {
                 break (mark, reading, walk);
             }
         };
@@ -177,7 +179,7 @@ impl LogReader {
                     if header.first > reading.from {
                         self.miss_gap(&mut reading, number, &mark, header.number, gap);
                     }
-                    if !self.take_block(&mut walk, &mut reading, &header, at, now_ms, topics)? {
+                    if !self.take_block(&mut walk, &mut reading, &header, at, expiry, topics)? {
                         return Ok(reading.batch);
                     }
                 }
@@ -218,16 +220,16 @@ impl LogReader {
         reading: &mut Reading,
         header: &BlockHeader,
         at: LogPosition,
-        now_ms: i64,
+        expiry: Expiry,
         topics: &[Vec<u8>],
     ) -> io::Result<bool> {
         if header.last < reading.batch.next.from {
             return Ok(true);
         }
-        if self.log.is_expired(header.arrival_ms, now_ms) {
+        if expiry.covers(header.arrival_ms) {
             reading.miss(MissingReason::Expired, walk.count_from(header, at, reading.from)?);
             reading.pass(header.last, at);
-            self.log.note_expired(header);
+            self.log.note_expired(header, expiry);
             return Ok(true);
         }
         if matching(&header.topics, header.count, topics) == Some(0) {

@@ -332,15 +332,23 @@ impl<'a> Walk<'a> {
     /// The messages of the block that was met last, or `None` if they are damaged.
     pub(super) fn body(&mut self, header: &BlockHeader, at: LogPosition) -> io::Result<Option<StoredSlice>> {
         let (offset, len) = (at.offset + header.header_len as u64, header.body_len as usize);
-        // A slice would keep its whole window in memory.
-        let copy = len < COPIED && self.source.is_cached(offset, len);
-        let body = self.source.glance(offset, len)?;
+        let slice = |bytes| Some(StoredSlice { bytes, count: header.count, first: header.first, last: header.last });
+        let (cache, file) = (&self.log.shared.cache, self.log.file_key(at.epoch));
+        let spans_windows = offset % WINDOW + len as u64 > WINDOW;
+        let is_in_window = (len < COPIED || !spans_windows) && self.source.is_cached(offset, len);
+        if !is_in_window && let Some(body) = cache.block(file, offset) {
+            return Ok(slice(body));
+        }
+        let body = if is_in_window { self.source.glance(offset, len)? } else { self.source.read_alone(offset, len)? };
         if body.len() != len || crc32c::crc32c(&body) != header.body_crc {
             self.log.report_damage(&self.segment, at.offset, "the messages of a block are damaged");
             return Ok(None);
         }
-        let bytes = if copy { Bytes::copy_from_slice(&body) } else { body };
-        Ok(Some(StoredSlice { bytes, count: header.count, first: header.first, last: header.last }))
+        if !is_in_window {
+            cache.offer_block(file, offset, &body);
+        }
+        // A slice would keep its whole window in memory.
+        Ok(slice(if is_in_window && len < COPIED { Bytes::copy_from_slice(&body) } else { body }))
     }
 
     /// The number of messages at or above `from` in the block that was met last. All of them count if it is damaged.

@@ -1,7 +1,7 @@
 //! Removes messages: by truncation, by expiry, and to stay within a size limit.
 //!
-//! A removal is durable before a file is touched. It is recorded in a control record or in the header of a new segment, or in the
-//! manifest if the disk is too full for either.
+//! A removal is durable before a file is touched. It is recorded in a control record or in the header of a new segment, which
+//! may use the reserve, or in the manifest if the disk is too full for either.
 
 mod size_limit;
 mod sweep;
@@ -11,9 +11,11 @@ use std::sync::Arc;
 
 use self::size_limit::SizeLimiter;
 pub(super) use self::size_limit::{Admission, Eviction, split_for_limit};
-pub(super) use self::sweep::due_command;
+pub(super) use self::sweep::is_expiry_due;
+use self::sweep::{Expired, expired_segments};
 use super::format::control::Control;
-use super::format::table::{PartitionMark, Trim};
+use super::format::header::FIXED_LEN;
+use super::format::table::{ENTRY_LEN, PartitionMark, Trim};
 use super::health::Failure;
 use super::manifest::Expected;
 use super::segment::Segment;
@@ -28,10 +30,8 @@ pub(super) enum Command {
     Truncate,
     /// Persist the trims that readers made in memory.
     SaveTrims,
-    /// Remove the segments below this epoch, if they have expired.
-    ExpireBelow(u64),
-    /// Remove all segments, if they have expired.
-    ExpireAll,
+    /// Remove the segments that have expired, or hide them during the grace period after a start.
+    Expire,
     /// Recycle the removed segments that readers have released.
     Reclaim,
 }
@@ -51,11 +51,11 @@ impl Retention {
         match command {
             Command::Truncate => {
                 self.truncate(writer)?;
+                writer.recycler().release_if_disk_is_low();
                 writer.receipts().clear().map_err(|error| self.log.rejected("remove idempotency keys in", &self.log.dir, &error))
             }
             Command::SaveTrims => self.save_trims(writer, writer.floor_epoch()),
-            Command::ExpireBelow(epoch) => self.expire_below(writer, *epoch),
-            Command::ExpireAll => self.expire_all(writer),
+            Command::Expire => self.expire(writer),
             Command::Reclaim => {
                 writer.recycler().reclaim();
                 Ok(())
@@ -97,13 +97,22 @@ impl Retention {
         Ok(true)
     }
 
+    fn expire(&self, writer: &mut LogWriter) -> Result<(), Failure> {
+        let expiry = self.log.expiry();
+        let hidden = match expired_segments(&self.log, expiry) {
+            Expired::All if expiry.may_delete => return self.expire_all(writer),
+            Expired::Below(epoch) if expiry.may_delete => return self.expire_below(writer, epoch),
+            Expired::All => self.log.marks().iter().map(|(p, mark)| (*p, trim_all(mark, MissingReason::Expired))).collect(),
+            Expired::Below(epoch) => self.trims_below(epoch, MissingReason::Expired)?.unwrap_or_default(),
+            Expired::Nothing => Vec::new(),
+        };
+        self.log.note_expired_fronts(hidden, expiry);
+        self.save_trims(writer, writer.floor_epoch())
+    }
+
     fn expire_all(&self, writer: &mut LogWriter) -> Result<(), Failure> {
-        let newest = self.log.segments.newest().filter(|newest| newest.has_blocks()).map(|newest| newest.epoch);
-        let is_expired = self.log.is_expired(writer.last_arrival_ms(), self.log.shared.expiry_now_ms());
-        // Messages may have arrived since the sweep.
-        let Some(newest) = newest.filter(|_| is_expired) else { return self.save_trims(writer, writer.floor_epoch()) };
         match self.remove_all(writer, MissingReason::Expired) {
-            Err(failure) if is_disk_full(&failure) => self.expire_below(writer, newest),
+            Err(failure) if is_disk_full(&failure) => self.expire_below(writer, writer.epoch()),
             removed => removed.map(|()| writer.recycler().keep_spares(false)),
         }
     }
@@ -115,14 +124,15 @@ impl Retention {
         }
         let mut marks = self.log.marks();
         marks.iter_mut().for_each(|(_, mark)| mark.trim = trim_all(mark, why));
-        let start = writer.roll(u64::MAX, &marks)?;
-        writer.retire_below(start.epoch);
-        Ok(())
+        let (reserve, header_bytes) = (&self.log.shared.reserve, (FIXED_LEN + marks.len() * ENTRY_LEN) as u64);
+        let rolled = reserve.lend(header_bytes, is_disk_full, || writer.roll(u64::MAX, &marks));
+        let removed = rolled.map(|start| writer.retire_below(start.epoch));
+        reserve.refill();
+        removed
     }
 
     fn expire_below(&self, writer: &mut LogWriter, epoch: u64) -> Result<(), Failure> {
-        let now_ms = self.log.shared.expiry_now_ms();
-        if self.log.segments.below(epoch).is_none_or(|last| !self.log.is_expired(last.last_arrival_ms(), now_ms)) {
+        if self.log.segments.below(epoch).is_none() {
             return Ok(());
         }
         let Some(trims) = self.trims_below(epoch, MissingReason::Expired)? else { return Ok(()) };

@@ -1,5 +1,7 @@
 //! Keeps a queue within its size limit by evicting its oldest blocks or rejecting appends. Expired blocks are evicted under any
 //! policy. An eviction is recorded in the group that needs the space, so both share one sync.
+//!
+//! During the grace period after a start, expired blocks are hidden instead, and do not count towards the limit.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -9,6 +11,7 @@ use crate::log::format::block::BlockHeader;
 use crate::log::format::control::Control;
 use crate::log::format::header::{LogPosition, PAGE};
 use crate::log::format::table::Trim;
+use crate::log::partition::{Expiry, Partition};
 use crate::log::scan::{block_at, lone_block_at, next_block};
 use crate::log::state::LogState;
 use crate::store::{MissingReason, SizeLimit, WhenFull};
@@ -24,6 +27,8 @@ pub(super) struct SizeLimiter {
     log: Arc<LogState>,
     /// No live block lies before this position.
     front: LogPosition,
+    /// The blocks before this position are hidden, for as long as arrivals before this time have expired.
+    hidden: (LogPosition, i64),
 }
 
 #[derive(Debug)]
@@ -74,18 +79,26 @@ pub(in crate::log) fn split_for_limit<T>(batches: Vec<T>, size: impl Fn(&T) -> u
 
 impl SizeLimiter {
     pub(super) fn new(log: Arc<LogState>) -> Self {
-        Self { log, front: LogPosition::default() }
+        Self { log, front: LogPosition::default(), hidden: (LogPosition::default(), i64::MIN) }
     }
 
     pub(super) fn admit(&mut self, sizes: &[u64], limit: &SizeLimit) -> io::Result<Admission> {
         let wanted = sizes.iter().filter(|size| **size <= limit.max_bytes).sum();
-        let mut eviction = self.plan(wanted, limit)?;
+        let (mut expiry, mut capacity) = (self.log.expiry(), limit.max_bytes);
+        let needed = self.log.live_bytes().saturating_add(wanted);
+        let only_expired = SizeLimit { when_full: WhenFull::Reject, ..*limit };
+        if !expiry.may_delete && needed > capacity {
+            capacity = capacity.saturating_add(self.hide(needed - capacity, &only_expired, expiry)?);
+            expiry = Expiry { before_ms: i64::MIN, may_delete: true };
+        }
+        let excess = needed.saturating_sub(capacity);
+        let mut eviction = self.plan(self.front, excess, limit, expiry)?;
         let keeps_unread = eviction.stopped_at_unread;
-        let mut free = limit.max_bytes.saturating_add(eviction.bytes).saturating_sub(self.log.live_bytes()).min(limit.max_bytes);
+        let mut free = capacity.saturating_add(eviction.bytes).saturating_sub(self.log.live_bytes()).min(limit.max_bytes);
         let fits: Vec<_> = sizes.iter().map(|size| free.checked_sub(*size).map(|rest| free = rest).is_some()).collect();
         if !fits.contains(&true) && limit.when_full == WhenFull::DropOldest {
             // Dropping live messages would not help anyone.
-            eviction = self.plan(wanted, &SizeLimit { when_full: WhenFull::Reject, ..*limit })?;
+            eviction = self.plan(self.front, excess, &only_expired, expiry)?;
         }
         if eviction.trims.is_empty() {
             self.front = eviction.front;
@@ -100,16 +113,25 @@ impl SizeLimiter {
         eviction.front.epoch
     }
 
-    /// Walks block headers from the front until `wanted` more bytes fit or a block has to stay.
-    fn plan(&self, wanted: u64, limit: &SizeLimit) -> io::Result<Eviction> {
-        let excess = self.log.live_bytes().saturating_add(wanted).saturating_sub(limit.max_bytes);
-        let mut eviction = Eviction { front: self.front, ..Eviction::default() };
+    /// Hides expired blocks until they make up for `excess` bytes, and returns the size of all hidden ones.
+    fn hide(&mut self, excess: u64, limit: &SizeLimit, expiry: Expiry) -> io::Result<u64> {
+        let (position, before_ms) = self.hidden;
+        let from = if before_ms <= expiry.before_ms { position.max(self.front) } else { self.front };
+        let hidden_bytes = self.log.hidden_bytes(expiry);
+        let more = self.plan(from, excess.saturating_sub(hidden_bytes), limit, expiry)?;
+        self.hidden = (more.front, expiry.before_ms);
+        self.log.note_expired_fronts(more.trims, expiry);
+        Ok(hidden_bytes + more.bytes)
+    }
+
+    /// Walks block headers from `front` until `excess` bytes are freed or a block has to stay.
+    fn plan(&self, front: LogPosition, excess: u64, limit: &SizeLimit, expiry: Expiry) -> io::Result<Eviction> {
+        let mut eviction = Eviction { front, ..Eviction::default() };
         if excess == 0 {
             return Ok(eviction);
         }
         let goal = if limit.when_full == WhenFull::DropOldest { excess.max(limit.max_bytes / EVICTION_FRACTION) } else { excess };
-        let now_ms = self.log.shared.expiry_now_ms();
-        let mut segments = self.log.segments.above(self.front.epoch.saturating_sub(1)).into_iter().peekable();
+        let mut segments = self.log.segments.above(front.epoch.saturating_sub(1)).into_iter().peekable();
         while let Some(segment) = segments.next() {
             eviction.front = eviction.front.max(LogPosition { epoch: segment.epoch, offset: segment.data_start });
             let mut source = self.log.source(&segment)?;
@@ -124,7 +146,7 @@ impl SizeLimiter {
                         next_block(&mut source, &segment.place, offset + 1, end)?.map_or(end, |(next, _)| next);
                     continue;
                 };
-                if !self.try_evict(&mut eviction, &header, now_ms, limit) {
+                if !self.try_evict(&mut eviction, &header, expiry, limit) {
                     return Ok(eviction);
                 }
                 last_len = header.total_len();
@@ -138,16 +160,17 @@ impl SizeLimiter {
     }
 
     /// Adds a block to the eviction. Returns false if it has to stay.
-    fn try_evict(&self, eviction: &mut Eviction, header: &BlockHeader, now_ms: i64, limit: &SizeLimit) -> bool {
+    fn try_evict(&self, eviction: &mut Eviction, header: &BlockHeader, expiry: Expiry, limit: &SizeLimit) -> bool {
+        let trim_of = |p: &Partition| if expiry.may_delete { p.mark.trim } else { p.visible_mark(expiry).trim };
         // A control record has no partition.
-        let Some((trimmed, keep_from)) = self.log.partition(header.partition).map(|p| (p.mark.trim, p.keep_from)) else {
+        let Some((trimmed, keep_from)) = self.log.partition(header.partition).map(|p| (trim_of(&p), p.keep_from)) else {
             return true;
         };
         let trimmed = eviction.trims.get(&header.partition).copied().unwrap_or(trimmed);
         if header.end_number() <= trimmed.number {
             return true;
         }
-        let is_expired = self.log.is_expired(header.arrival_ms, now_ms);
+        let is_expired = expiry.covers(header.arrival_ms);
         let trim = header.trim_behind(if is_expired { MissingReason::Expired } else { MissingReason::Dropped });
         if is_expired {
             eviction.expired.insert(header.partition, trim);

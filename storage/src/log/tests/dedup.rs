@@ -7,7 +7,7 @@ use crate::conformance::batch;
 use crate::dedup::{Skipped, Tag, TaggedAppend};
 use crate::store::{SizeLimit, WhenFull};
 
-fn put(queue: &Queue, tag: Tag, bytes: usize) -> TaggedAppend {
+pub(super) fn put(queue: &Queue, tag: Tag, bytes: usize) -> TaggedAppend {
     let append = queue.store.append_tagged(0, batch("t", &["x".repeat(bytes).as_str()]), tag);
     append.unwrap_or_else(|error| Box::pin(std::future::ready(Err(error))))
 }
@@ -16,7 +16,7 @@ fn key(n: u128) -> Tag {
     Tag::key(n, 0, 60_000)
 }
 
-async fn is_duplicate(queue: &Queue, tag: Tag) -> bool {
+pub(super) async fn is_duplicate(queue: &Queue, tag: Tag) -> bool {
     matches!(put(queue, tag, 1).await.unwrap(), Err(Skipped::Duplicate(_)))
 }
 

@@ -1,8 +1,10 @@
 //! The log under faults, from inside.
 
 mod behind;
+mod clock;
 mod dedup;
 mod delayed;
+mod downgrade;
 mod faults;
 mod inconsistent_headers;
 mod index;
@@ -13,6 +15,7 @@ mod reading;
 mod recovery;
 mod recycling;
 mod reopening;
+mod reserve;
 mod verify;
 
 use std::path::{Path, PathBuf};

@@ -6,6 +6,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::PutBatch;
 
 use super::Rig;
+use crate::admin::StoreAdmin;
 use crate::conformance::Queue;
 use crate::store::{Backlog, Cursor, MessageStore};
 
@@ -83,6 +84,31 @@ async fn the_block_at_a_checkpoint_is_read_at_most_once() {
         assert_eq!(backlog(&queue, 0, ids[1]).await.count.messages, 1);
     }
     assert!(store.counters().disk_read_bytes < 40_000);
+}
+
+#[tokio::test]
+async fn a_block_is_cached_by_its_second_read() {
+    let mut rig = Rig::simulated().without_tail();
+    rig.options.segment_bytes = 4 << 20;
+    let store = rig.open();
+    let queue = rig.queue(&store).await;
+    queue.put_as(0, "t", &[&"x".repeat(500_000)]).await;
+    for reads in [1, 2, 2, 2] {
+        assert_eq!(queue.all(0).await.texts()[0].len(), 500_000);
+        assert_eq!(store.counters().disk_read_bytes / 500_000, reads);
+    }
+}
+
+#[tokio::test]
+async fn a_queue_is_described_by_name() {
+    let rig = Rig::simulated();
+    let store = rig.open();
+    rig.queue(&store).await.put_as(0, "t", &["v"]).await;
+    let all = store.stored_queues().await.unwrap();
+    assert_eq!((all.len(), store.stored_queues_named("q").await.unwrap()), (1, all));
+    for other in ["other", "../queues/q", ""] {
+        assert_eq!(store.stored_queues_named(other).await.unwrap(), []);
+    }
 }
 
 /// The log grows between reads, so directories are extended and entered at any point.

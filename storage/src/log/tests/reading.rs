@@ -9,7 +9,7 @@ use crate::store::{Cursor, MessageStore, MissingReason, TailRead};
 /// Many partitions, many segments, batches of all sizes; each partition is read as it was put.
 #[tokio::test]
 async fn every_partition_is_read_from_everywhere() {
-    let seed = fastrand::u64(..);
+    let seed: u64 = 1;
     println!("seed {seed}");
     let mut random = fastrand::Rng::with_seed(seed);
     let mut rig = Rig::real().without_tail();

@@ -12,6 +12,7 @@ use super::super::scan::block_at;
 use super::super::source::Source;
 use super::{Rig, UID, numbers, refused};
 use crate::disk::{Disk, PowerCut, SimulatedDisk};
+use crate::log::SegmentStore;
 use crate::store::MessageStore;
 
 const ENDINGS: [Ending; 3] = [Ending::Clean, Ending::Killed, Ending::PowerCut];
@@ -145,11 +146,9 @@ async fn a_changed_byte_costs_the_block_it_is_in_and_no_other() {
 }
 
 /// One group of two blocks, the first of which is damaged: after a power cut neither was ever acknowledged.
-#[tokio::test]
-async fn a_torn_group_is_cut_after_a_power_cut_and_kept_otherwise() {
-    let rig = Rig::simulated();
-    let store = rig.open();
-    let queue = rig.queue(&store).await;
+/// Puts until a group has two blocks.
+async fn put_a_group_of_two(rig: &Rig, store: &SegmentStore) {
+    let queue = rig.queue(store).await;
     queue.put(0, &["first"]).await;
     let mut groups = 0;
     // Puts of both partitions while a sync runs make one group, if the threads play along.
@@ -159,14 +158,45 @@ async fn a_torn_group_is_cut_after_a_power_cut_and_kept_otherwise() {
         for done in appends {
             done.await.unwrap().unwrap();
         }
-        groups = two_block_groups(&rig).len();
+        groups = two_block_groups(rig).len();
     }
-    store.close().await;
-    let path = segment_path(&rig.dir(), 1);
-    let (first, second) = *two_block_groups(&rig).last().unwrap();
-    let mut bytes = rig.bytes(&path);
+}
+
+/// The first segment up to its last group of two blocks, the first of which is torn.
+fn with_a_torn_group(rig: &Rig) -> (Vec<u8>, Span, Span) {
+    let (first, second) = *two_block_groups(rig).last().unwrap();
+    let mut bytes = rig.bytes(&segment_path(&rig.dir(), 1));
     bytes.truncate(second.1 as usize);
     bytes[first.0 as usize + 100] ^= 1;
+    (bytes, first, second)
+}
+
+#[tokio::test]
+async fn a_group_that_was_cut_stays_cut_at_the_next_start() {
+    let mut rig = Rig::simulated();
+    let store = rig.open();
+    put_a_group_of_two(&rig, &store).await;
+    let (bytes, ..) = with_a_torn_group(&rig);
+    rig.cut_power(PowerCut::LoseUnsynced);
+    drop(store);
+    rig.replace(&segment_path(&rig.dir(), 1), &bytes);
+    let mut found = Vec::new();
+    for _ in 0..2 {
+        let store = rig.open();
+        let queue = rig.queue(&store).await;
+        found.push([numbers(&queue, 0).await, numbers(&queue, 1).await]);
+        store.close().await;
+    }
+    assert_eq!(found[0], found[1]);
+}
+
+#[tokio::test]
+async fn a_torn_group_is_cut_after_a_power_cut_and_kept_otherwise() {
+    let rig = Rig::simulated();
+    let store = rig.open();
+    put_a_group_of_two(&rig, &store).await;
+    store.close().await;
+    let (bytes, first, second) = with_a_torn_group(&rig);
     for ending in ENDINGS {
         let disk = folder_with(&rig, &bytes);
         let found = recover(&disk, &rig, ending);

@@ -52,7 +52,7 @@ pub(super) struct Written(Group);
 
 impl LogWriter {
     pub(super) fn new(log: Arc<LogState>, listener: Arc<dyn CommitListener>, recovered: &Recovered, receipts: Receipts) -> Self {
-        Self {
+        let mut writer = Self {
             syncer: Arc::new(Syncer::new(Arc::clone(&log))),
             recycler: Recycler::new(Arc::clone(&log), &recovered.spares),
             receipts,
@@ -63,7 +63,13 @@ impl LogWriter {
             last_arrival_ms: recovered.last_arrival_ms,
             log,
             listener,
+        };
+        if recovered.needs_seal {
+            // If this fails, the first put starts the segment.
+            let marks = writer.log.marks();
+            let _ = writer.roll(recovered.floor_epoch, &marks);
         }
+        writer
     }
 
     pub(super) fn listener(&self) -> Arc<dyn CommitListener> {
@@ -90,10 +96,6 @@ impl LogWriter {
     /// Segments below this epoch are removed.
     pub(super) fn floor_epoch(&self) -> u64 {
         self.floor_epoch
-    }
-
-    pub(super) fn last_arrival_ms(&self) -> i64 {
-        self.last_arrival_ms
     }
 
     /// Whether `len` bytes can be committed without growing, creating or recycling a file.
@@ -142,6 +144,7 @@ impl LogWriter {
         segment.set_end(active.end().offset);
         let (mut messages, mut bytes) = (0, 0);
         for (block, at) in group.blocks() {
+            segment.note_arrival(block.arrival_ms);
             messages += u64::from(block.count);
             bytes += block.byte_len() as u64;
             if let Some(mut partition) = self.log.partition(block.partition) {
@@ -168,7 +171,11 @@ impl LogWriter {
             self.syncer.evict(active.segment(), active.end().offset);
         }
         let (log, epoch, last_arrival_ms) = (&self.log, self.next_epoch, self.last_arrival_ms);
-        let previous = log.segments.newest().map(|last| Previous { epoch: last.epoch, end: last.end(), last_arrival_ms });
+        let previous = log.segments.newest().map(|last| Previous {
+            epoch: last.epoch,
+            end: last.end(),
+            last_arrival_ms: last.latest_arrival_ms().max(last_arrival_ms),
+        });
         if let Some(sealed) = previous {
             self.receipts.seal(sealed.epoch).map_err(|error| log.rejected("save idempotency keys in", &log.dir, &error))?;
         }
@@ -221,7 +228,7 @@ impl LogWriter {
     }
 
     fn arrival_ms(&self) -> i64 {
-        let now_ms = self.log.shared.clock.now_ms();
+        let now_ms = self.log.shared.now().latest_ms;
         match self.last_arrival_ms.saturating_sub(now_ms) {
             1..=SMALL_STEP_MS => self.last_arrival_ms,
             _ => now_ms,

@@ -82,6 +82,9 @@ impl Recycler {
 
     /// Keeps or deletes the files of the retired segments that no reader holds.
     pub(in crate::log) fn reclaim(&mut self) {
+        if self.has_retired() {
+            self.release_if_disk_is_low();
+        }
         for mut segment in std::mem::take(&mut self.retired) {
             if Arc::get_mut(&mut segment).is_none() {
                 self.retired.push(segment);
@@ -97,6 +100,14 @@ impl Recycler {
             } else {
                 self.delete(&segment.path);
             }
+        }
+    }
+
+    /// Other queues and the metadata cannot use a spare, so a disk that is nearly full gets the space back.
+    pub(in crate::log) fn release_if_disk_is_low(&mut self) {
+        let shared = &self.log.shared;
+        if shared.disk.free_bytes(&self.log.dir).is_ok_and(|free| free < shared.options.segment_bytes) {
+            self.keep_spares(false);
         }
     }
 

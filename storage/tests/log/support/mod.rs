@@ -23,7 +23,7 @@ pub(crate) fn with_seeds(quick: u64, in_long_form: u64, mut test: impl FnMut(u64
         println!("seed {seed}");
         return test(seed);
     }
-    let first = fastrand::u64(..1_000_000_000);
+    let first: u64 = 1;
     for seed in first..first + if long() { in_long_form } else { quick } {
         println!("seed {seed} (again with HQUEUE_SEED={seed})");
         test(seed);

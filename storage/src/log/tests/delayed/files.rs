@@ -56,6 +56,29 @@ async fn writes_of_many_partitions_share_a_sync() {
 }
 
 #[tokio::test]
+async fn the_journals_of_all_queues_share_a_memory_limit() {
+    let mut rig = Rig::simulated();
+    (rig.options.segment_bytes, rig.options.window_cache_bytes) = (4 << 20, 4 << 20);
+    let (store, mut tables) = (rig.open(), Vec::new());
+    let row = (Bytes::from("z"), Bytes::from(vec![7; 500_000]));
+    for n in 0..10 {
+        (rig.spec.name, rig.spec.uid) = (format!("q{n}"), Uuid::from_u128(n + 1));
+        let table = rig.queue(&store).await.store.delay_table().unwrap();
+        table.write(0, vec![Change::put(row.0.clone(), row.1.clone())]).await.unwrap();
+        tables.push(table);
+    }
+    let journal = |n| rig.bytes(&rig.options.data.join(format!("queues/q{n}/delayed/journal"))).len();
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while (0..10).map(journal).sum::<usize>() > 2 << 20 {
+        assert!(Instant::now() < deadline, "the journals stay in memory");
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+    for table in tables {
+        assert!(table.scan(0, Bytes::from("a")..Bytes::from("zz"), 2).await.unwrap() == std::slice::from_ref(&row));
+    }
+}
+
+#[tokio::test]
 async fn far_off_messages_do_not_pin_space() {
     let rig = Rig::simulated();
     let mut owner = Owner::start(&rig).await;

@@ -1,0 +1,141 @@
+//! What the engine needs from a database.
+
+use std::fmt::Debug;
+use std::ops::Range;
+use std::sync::Arc;
+
+use hqueue_protocol::id::MessageId;
+use tokio::time::Instant;
+
+use super::{Chunk, Partitions, Pending, Position, Summary, View};
+use crate::dedup::Receipt;
+use crate::delayed::DelayTable;
+use crate::expiry::GuardedTime;
+use crate::store::{Count, PartitionStatistics, QueueSpec, ReadBatch, StoreError};
+
+/// One queue's data in a database.
+///
+/// Any call may be cancelled. A write that timed out may be applied at any later time, and must then not harm what a later owner has
+/// stored. A backend ensures that in one of two ways:
+///
+/// * It **fences**: `acquire` stores a token, and each write checks the token atomically.
+/// * It relies on [id reservations](crate::marks): owners never use the same id, so a late write only adds unacknowledged messages.
+pub trait Backend: Debug + Send + Sync + 'static {
+    /// What the backend keeps in memory for each owned partition, such as its token.
+    type State: PartitionState;
+
+    /// Takes over partitions, and returns one entry for each, in order. An entry covers every append that was ever acknowledged, and
+    /// has the receipt of a tagged append exactly if all its messages are stored.
+    fn acquire(
+        &self,
+        partitions: &Partitions<Self::State>,
+        range: Range<i16>,
+        claim: Claim,
+    ) -> impl Future<Output = Result<Vec<Acquired<Self::State>>, StoreError>> + Send;
+
+    /// Stores chunks durably, or fails by `deadline`. The chunks of a partition are in id order.
+    ///
+    /// Skip those whose append [has failed](Pending::has_failed). To reject only some, such as those of a fenced partition,
+    /// [fail](Pending::fail) their appends and return `Ok`. After an error the engine may pass the same chunks again, together or
+    /// one by one, so writing must be idempotent. The messages of a failed append may appear later, or be deleted. Later
+    /// appends take its [running numbers](super::Partition::position).
+    fn write(
+        &self,
+        partitions: &Partitions<Self::State>,
+        chunks: &[Chunk],
+        deadline: Instant,
+    ) -> impl Future<Output = Result<(), StoreError>> + Send;
+
+    /// Stores the parts of these partitions' [`Summary`] that `acquire` cannot derive from their messages. It is called after a
+    /// truncation, and with `is_final` when this owner will accept no more appends.
+    fn save(
+        &self,
+        partitions: &Partitions<Self::State>,
+        which: &[i16],
+        is_final: bool,
+    ) -> impl Future<Output = Result<(), StoreError>> + Send;
+
+    /// Frees the space of a queue whose truncation is saved. Nobody writes to the queue while `has_lock` returns true.
+    fn purge(&self, has_lock: &(dyn Fn() -> bool + Send + Sync)) -> impl Future<Output = Result<(), StoreError>> + Send;
+
+    /// Like [`QueueStore::read`](crate::store::QueueStore::read), for messages that are not cached. This and the following reads
+    /// consider only what `view` shows.
+    fn read(&self, view: &View, from: MessageId, max_bytes: usize) -> impl Future<Output = Result<ReadBatch, StoreError>> + Send;
+
+    /// Like [`QueueStore::count_from`](crate::store::QueueStore::count_from).
+    fn count(
+        &self,
+        view: &View,
+        from: MessageId,
+        topics: &[Vec<u8>],
+        look_at_most: u64,
+    ) -> impl Future<Output = Result<Count, StoreError>> + Send;
+
+    /// The first id at or after `from` that has one of `topics` (empty: any), or a lower bound within the same block.
+    fn first(
+        &self,
+        view: &View,
+        from: MessageId,
+        topics: &[Vec<u8>],
+    ) -> impl Future<Output = Result<Option<MessageId>, StoreError>> + Send;
+
+    /// Like [`QueueStore::statistics`](crate::store::QueueStore::statistics).
+    fn statistics(&self, view: &View) -> impl Future<Output = Result<PartitionStatistics, StoreError>> + Send;
+
+    /// The queue's delayed messages. The table must refuse calls once [`Partitions::is_closed`].
+    fn delay_table(&self, _partitions: &Arc<Partitions<Self::State>>) -> Option<Arc<dyn DelayTable>> {
+        None
+    }
+
+    /// Reports a change of the queue's settings.
+    fn reconfigured(&self, _spec: &QueueSpec) {}
+}
+
+/// Lets a backend follow a partition's appends. The methods run under the partition's lock, and must not block.
+pub trait PartitionState: Debug + Send + 'static {
+    /// An append has its ids, and none of it is written yet.
+    fn accepted(&mut self, _append: &Pending, _now: GuardedTime) {}
+
+    /// The oldest pending append was published at a position, or has failed.
+    fn settled(&mut self, _append: &Pending, _stored_at: Option<Position>) {}
+
+    /// Everything but the pending appends was truncated.
+    fn truncated(&mut self) {}
+}
+
+/// Under which terms partitions are acquired.
+#[derive(Clone, Copy, Debug)]
+pub struct Claim {
+    /// For [`Partitions::is_current`].
+    pub session: u64,
+    /// The highest id that any broker has reserved.
+    pub reserved: Option<MessageId>,
+    /// The same among brokers that may write without [confirming](crate::marks) their session first.
+    pub unconfirmed: Option<MessageId>,
+}
+
+/// What a new owner found in a partition.
+#[derive(Debug)]
+pub struct Acquired<S> {
+    pub summary: Summary,
+    /// The unexpired receipts, in id order.
+    pub receipts: Vec<Receipt>,
+    /// New ids are above this one, so it must cover whatever former owners may still write. [`Claim::reserved`] always does.
+    pub floor: Option<MessageId>,
+    /// Why recovery could not finish, such as a full database. Reads work. Appends fail with this error, and retry the takeover.
+    pub read_only: Option<StoreError>,
+    pub state: S,
+}
+
+/// How appends are grouped into calls of [`Backend::write`].
+#[derive(Clone, Copy, Debug)]
+pub struct Batching {
+    /// Consecutive partitions that share calls.
+    pub partitions_per_lane: i16,
+    /// Concurrent calls for them. With 1, everything before a call has been settled.
+    pub calls_per_lane: usize,
+    pub messages_per_call: u32,
+    pub bytes_per_call: usize,
+    /// Whether an append above these limits is split. Otherwise each chunk is a whole append.
+    pub splits_appends: bool,
+}

@@ -1,0 +1,88 @@
+//! Remembers what a backend found out about a backlog, so that the lag of a reader that has not moved costs no further reads.
+
+use std::collections::VecDeque;
+
+use hqueue_protocol::id::MessageId;
+use parking_lot::Mutex;
+
+use super::View;
+
+/// For each partition. The least recently used is dropped.
+const MAX_SEARCHES: usize = 128;
+
+/// What is known about the visible messages of some topics, from some id up to and including `to`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Search {
+    pub to: MessageId,
+    /// The id and the arrival time of the first one.
+    pub first: Option<(MessageId, i64)>,
+    /// Its running number.
+    pub number: Option<u64>,
+    /// How many there are.
+    pub count: Option<u64>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Searches(Mutex<VecDeque<Entry>>);
+
+#[derive(Debug)]
+struct Entry {
+    from: MessageId,
+    topics: Vec<Vec<u8>>,
+    cut_ms: i64,
+    search: Search,
+}
+
+impl View {
+    /// An earlier search whose first message is still the first that this view shows.
+    #[must_use]
+    pub fn recall(&self, from: MessageId, topics: &[Vec<u8>]) -> Option<Search> {
+        let mut entries = self.known.searches.0.lock();
+        let entry = take(&mut entries, from, topics)?;
+        let Entry { cut_ms, search, .. } = entry;
+        entries.push_back(entry);
+        let is_hidden = search.first.is_some_and(|(id, arrival_ms)| self.hides(id, arrival_ms).is_some());
+        // With an earlier cutoff, messages that the search passed over may be visible.
+        (cut_ms <= self.cut_ms && Some(search.to) <= self.summary.last && !is_hidden).then_some(search)
+    }
+
+    pub fn remember(&self, from: MessageId, topics: &[Vec<u8>], search: Search) {
+        let mut entries = self.known.searches.0.lock();
+        if take(&mut entries, from, topics).is_none() && entries.len() == MAX_SEARCHES {
+            entries.pop_front();
+        }
+        entries.push_back(Entry { from, topics: topics.to_vec(), cut_ms: self.cut_ms, search });
+    }
+}
+
+fn take(entries: &mut VecDeque<Entry>, from: MessageId, topics: &[Vec<u8>]) -> Option<Entry> {
+    entries.remove(entries.iter().position(|entry| entry.from == from && entry.topics == topics)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::engine::{Summary, Truncated};
+
+    #[test]
+    fn a_search_holds_until_its_first_message_is_gone() {
+        let (id, known) = (|ms| MessageId::new(ms, 0), Arc::default());
+        let view = |cut_ms, last| {
+            let summary = Summary { last: Some(id(last)), ..Summary::default() };
+            View { partition: 0, summary, cut_ms, known: Arc::clone(&known) }
+        };
+        let search = Search { to: id(30), first: Some((id(20), 15)), number: None, count: Some(3) };
+        view(10, 30).remember(id(1), &[], search);
+        assert_eq!(view(15, 40).recall(id(1), &[]), Some(search));
+        assert_eq!(view(15, 40).recall(id(1), &[b"topic".to_vec()]), None);
+        let mut truncated = view(10, 30);
+        truncated.summary.gone.truncated = Some(Truncated { to: id(30), number: 3 });
+        for other in [view(16, 30), view(9, 30), view(10, 29), truncated] {
+            assert_eq!(other.recall(id(1), &[]), None, "{other:?}");
+        }
+        (100..1000).for_each(|from| view(10, 30).remember(id(from), &[], search));
+        assert_eq!(known.searches.0.lock().len(), MAX_SEARCHES);
+    }
+}
