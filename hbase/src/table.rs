@@ -26,6 +26,9 @@ const INCARNATION: &[u8] = b"hqueue.incarnation";
 /// Between two tries of a change: nobody tells when a table is ready for it. All are made until a deadline.
 const BEFORE_A_REPEAT: Duration = Duration::from_millis(200);
 
+/// How long a change without an answer is awaited before it is sent again.
+const SLOW_CHANGE: Duration = Duration::from_secs(60);
+
 /// The name of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableName {
@@ -158,19 +161,25 @@ pub(crate) async fn descriptor(
     decode(&struct_field(&body)?)
 }
 
-/// What HBase has under this name; `None` if there is no such table.
-pub async fn describe(gateways: &Gateways, table: &TableName, deadline: Instant) -> Result<Option<Description>, GatewayError> {
+/// `None` if there is no such table.
+pub(crate) async fn find_descriptor(
+    gateways: &Gateways,
+    table: &TableName,
+    deadline: Instant,
+) -> Result<Option<TTableDescriptor>, GatewayError> {
     if !exists(gateways, table, deadline).await? {
         return Ok(None);
     }
-    let found = match descriptor(gateways, table, deadline).await {
-        Ok(found) => found,
-        // It may have gone between the two.
-        Err(error @ GatewayError::Failed { .. }) => {
-            return if exists(gateways, table, deadline).await? { Err(error) } else { Ok(None) };
-        }
-        Err(error) => return Err(error),
-    };
+    match descriptor(gateways, table, deadline).await {
+        // It may have been deleted between the two calls.
+        Err(GatewayError::Failed { .. }) if !exists(gateways, table, deadline).await? => Ok(None),
+        found => found.map(Some),
+    }
+}
+
+/// What HBase has under this name; `None` if there is no such table.
+pub async fn describe(gateways: &Gateways, table: &TableName, deadline: Instant) -> Result<Option<Description>, GatewayError> {
+    let Some(found) = find_descriptor(gateways, table, deadline).await? else { return Ok(None) };
     let attributes = found.attributes.unwrap_or_default();
     let uuid = |name: &[u8]| attributes.get(name).and_then(|value| Uuid::try_parse_ascii(value).ok());
     let identity = uuid(UID).zip(uuid(INCARNATION)).map(|(uid, incarnation)| Identity { uid, incarnation });
@@ -313,22 +322,40 @@ pub async fn adopt(gateways: &Gateways, table: &TableName, uid: Uuid, deadline: 
     Ok(identity)
 }
 
-/// Sets the TTL of the families that have one, where it differs.
+/// Sets the TTL of all families in one change, so that they never differ.
 pub async fn set_ttl(
     gateways: &Gateways,
     table: &TableName,
     ttl_seconds: Option<i32>,
     deadline: Instant,
 ) -> Result<(), GatewayError> {
-    let found = descriptor(gateways, table, deadline).await?;
-    for mut family in found.columns.unwrap_or_default() {
-        if family.time_to_live.unwrap_or(i32::MAX) != ttl_seconds.unwrap_or(i32::MAX) {
-            family.time_to_live = Some(ttl_seconds.unwrap_or(i32::MAX));
-            let call = args().structure(1, &table.for_tables()).structure(2, &family).end();
-            gateways.repeat("modifyColumnFamily", call, deadline).await.map(nothing)?;
+    let wanted = ttl_seconds.unwrap_or(i32::MAX);
+    let (mut send_at, mut failure) = (Instant::now(), None);
+    loop {
+        let mut found = descriptor(gateways, table, deadline).await?;
+        let families = found.columns.get_or_insert_default();
+        if families.iter().all(|family| family.time_to_live.unwrap_or(i32::MAX) == wanted) {
+            return Ok(());
+        }
+        if Instant::now() >= send_at {
+            families.iter_mut().for_each(|family| family.time_to_live = Some(wanted));
+            match gateways.call("modifyTable", args().structure(1, &found).end()).await {
+                Ok(_) => return Ok(()),
+                Err(error) if !error.is_retryable() => return Err(error),
+                Err(error) => {
+                    // HBase is probably still working on it, and each change reopens all regions.
+                    if matches!(error, GatewayError::Unanswered { .. }) {
+                        send_at = Instant::now() + SLOW_CHANGE;
+                    }
+                    failure = Some(error);
+                }
+            }
+        }
+        tokio::time::sleep(BEFORE_A_REPEAT).await;
+        if let Some(error) = failure.take_if(|_| Instant::now() + BEFORE_A_REPEAT >= deadline) {
+            return Err(error);
         }
     }
-    Ok(())
 }
 
 /// Removes the table of this making, and no other one that may have come under its name meanwhile. No table is no error.
@@ -445,7 +472,8 @@ pub async fn ensure_namespace(gateways: &Gateways, name: &str, deadline: Instant
     let namespace = TNamespaceDescriptor { name: name.to_owned(), configuration: None };
     match gateways.repeat("createNamespace", args().structure(1, &namespace).end(), deadline).await {
         Ok(_) => Ok(()),
-        Err(_) if is_there().await => Ok(()),
+        // Without admin rights a namespace cannot be described either. If it is missing, creating a table reports that.
+        Err(error) if error.is_denied() || is_there().await => Ok(()),
         Err(error) => Err(error),
     }
 }

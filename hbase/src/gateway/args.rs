@@ -1,8 +1,8 @@
 //! Arguments of calls, from parts.
 
 use bytes::Bytes;
-use hqueue_protocol::wire::binary::Binary;
-use hqueue_protocol::wire::{Encode, Kind};
+use hqueue_protocol::wire::binary::{self, Binary};
+use hqueue_protocol::wire::{Encode, Encoding, Kind};
 use thrift::protocol::{TBinaryInputProtocol, TBinaryOutputProtocol, TSerializable};
 
 use super::GatewayError;
@@ -57,6 +57,13 @@ impl Args {
         Binary::write_end(&mut self.0);
         self.0.into()
     }
+}
+
+/// The table of a call that reads or writes rows. Calls to the master take a struct instead.
+pub(super) fn table_of(args: &[u8]) -> Option<&[u8]> {
+    let mut at = 0;
+    Binary::field(args, &mut at, 0).ok()?.filter(|field| field.id == 1 && field.kind == Kind::String)?;
+    binary::read_bytes(args, &mut at).ok()
 }
 
 /// Reads a struct that stands alone.

@@ -2,6 +2,10 @@
 
 use hqueue_protocol::wire::WireError;
 
+// The gateway reports only the message of a Java exception, often without its class.
+pub(super) const OVER_QUOTA: &str = "a space quota";
+pub(super) const DENIED: &str = "Insufficient permissions";
+
 /// Why a call has no result, and whether it may have had an effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum GatewayError {
@@ -28,6 +32,14 @@ impl GatewayError {
             Self::Failed { can_retry, .. } => *can_retry,
             Self::Foreign { .. } => false,
         }
+    }
+
+    pub(crate) fn is_over_quota(&self) -> bool {
+        matches!(self, Self::Failed { message, .. } if message.contains(OVER_QUOTA))
+    }
+
+    pub(crate) fn is_denied(&self) -> bool {
+        matches!(self, Self::Failed { message, .. } if message.contains(DENIED))
     }
 
     /// Nobody knows whether HBase did what it was asked to.

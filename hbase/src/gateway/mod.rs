@@ -1,8 +1,11 @@
 //! Calls of HBase's Thrift2 gateway.
 
+mod admission;
 mod args;
 mod connection;
+mod endpoint;
 mod error;
+mod monitor;
 mod options;
 mod pool;
 mod probe;

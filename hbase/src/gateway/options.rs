@@ -8,7 +8,7 @@ pub struct GatewayOptions {
     /// `host:port` of one or more Thrift2 gateways, as `hbase thrift2 start` starts them (not framed). Calls go to all of them in turn;
     /// one that fails is left alone for [`GatewayOptions::rest`] while another answers.
     pub addresses: Vec<String>,
-    /// Calls under way at a time, each on a connection of its own. Default 8, at least 1.
+    /// Concurrent calls, each on a connection of its own. A slow call counts only against its table. Default 8, at least 1.
     pub connections: usize,
     /// For a connection to be made. Default 3 s.
     pub connect_timeout: Duration,

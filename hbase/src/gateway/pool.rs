@@ -3,23 +3,26 @@
 //! A gateway closes connections that are idle for a minute. A call looks for that first; one that leaves just then ends as
 //! [`GatewayError::Unanswered`], and [`Gateways::repeat`] sends it again.
 
-use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use hqueue_protocol::dial::{DialOptions, Dialer};
-use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout_at};
 
-use super::connection::{CallError, Connection};
-use super::probe::{Found, identify};
-use super::reply::check;
-use super::{GatewayError, GatewayOptions};
+use super::admission::Admission;
+use super::args::table_of;
+use super::endpoint::Endpoint;
+use super::{GatewayError, GatewayOptions, monitor};
 
 /// The first wait before a call is repeated; it doubles up to [`LONGEST_WAIT`].
 const FIRST_WAIT: Duration = Duration::from_millis(50);
 const LONGEST_WAIT: Duration = Duration::from_secs(2);
+/// HBase counts as unreachable once every gateway is down and has been silent for this long.
+const OUTAGE_AFTER: Duration = Duration::from_secs(5);
 
 /// All gateways. Clones share the connections.
 #[derive(Clone, Debug)]
@@ -30,35 +33,38 @@ pub struct Gateways {
 #[derive(Debug)]
 struct Shared {
     options: GatewayOptions,
-    /// One for each address.
-    dialers: Vec<Dialer>,
-    permits: Semaphore,
-    state: Mutex<State>,
-}
-
-#[derive(Debug)]
-struct State {
-    gateways: Vec<Gateway>,
+    endpoints: Vec<Arc<Endpoint>>,
+    admission: Admission,
     /// Whose turn it is.
-    next: usize,
-}
-
-#[derive(Debug, Default)]
-struct Gateway {
-    /// Connections without a call.
-    idle: Vec<Connection>,
-    /// It failed, and is passed over until then while another works.
-    rests_until: Option<Instant>,
+    next: AtomicUsize,
+    /// Notified when a gateway goes down or comes back.
+    changes: Arc<Notify>,
+    monitors: Mutex<JoinSet<()>>,
 }
 
 impl Gateways {
     /// Connects to nothing yet.
     #[must_use]
     pub fn new(options: GatewayOptions) -> Self {
-        let gateways = options.addresses.iter().map(|_| Gateway::default()).collect();
-        let permits = Semaphore::new(options.connections.max(1));
-        let dialers = options.addresses.iter().map(|address| Dialer::new(address, DialOptions::default())).collect();
-        Self { shared: Arc::new(Shared { dialers, permits, state: Mutex::new(State { gateways, next: 0 }), options }) }
+        let changes = Arc::default();
+        let endpoints = options.addresses.iter().map(|address| Arc::new(Endpoint::new(address, &options, &changes))).collect();
+        let (admission, next, monitors) = (Admission::new(options.connections), AtomicUsize::new(0), Mutex::default());
+        Self { shared: Arc::new(Shared { options, endpoints, admission, next, changes, monitors }) }
+    }
+
+    /// Starts probing the gateways. The probes end with the last clone.
+    pub(crate) fn monitor(&self) {
+        *self.shared.monitors.lock() = self.shared.endpoints.iter().cloned().map(monitor::run).collect();
+    }
+
+    /// Why HBase cannot be reached through any gateway, if the probes show that.
+    pub(crate) fn outage(&self) -> Option<String> {
+        let reason = |endpoint: &Arc<Endpoint>| {
+            let why = endpoint.why_down().filter(|_| endpoint.silent_for() >= OUTAGE_AFTER)?;
+            Some(format!("{}: {why}", endpoint.address))
+        };
+        let reasons: Vec<String> = self.shared.endpoints.iter().map(reason).collect::<Option<_>>()?;
+        Some(format!("HBase does not answer through any gateway ({})", reasons.join("; ")))
     }
 
     #[must_use]
@@ -70,43 +76,39 @@ impl Gateways {
     ///
     /// Safe to drop: the connection of a call that was under way is closed.
     pub(crate) async fn call(&self, method: &'static str, args: Bytes) -> Result<Bytes, GatewayError> {
-        let Ok(_permit) = self.shared.permits.acquire().await else {
-            return Err(GatewayError::Unreachable { reason: "the store is closed".to_owned() });
-        };
+        // Boxed, because the future is large and many others contain it.
+        Box::pin(self.shared.admission.run(table_of(&args).unwrap_or_default(), self.call_any(method, &args))).await
+    }
+
+    async fn call_any(&self, method: &'static str, args: &[u8]) -> Result<Bytes, GatewayError> {
         let mut reasons = Vec::new();
-        for gateway in self.order() {
-            let mut connection = match self.connection(gateway).await {
-                Ok(connection) => connection,
-                Err(error) => {
-                    self.fails(gateway, &error.to_string());
-                    reasons.push(format!("{}: {error}", self.address(gateway)));
-                    continue;
-                }
+        for endpoint in self.order() {
+            let connected = tokio::select! {
+                biased;
+                connected = endpoint.connect() => connected.map_err(|error| format!("{}: {error}", endpoint.address)),
+                reason = self.superseded(endpoint) => Err(reason),
             };
-            let patience = self.shared.options.call_timeout;
-            return match timeout(patience, connection.call(method, &args)).await {
-                Ok(Ok(body)) => {
-                    self.works(gateway, connection);
-                    check(body)
-                }
-                Ok(Err(CallError::Exception(reason))) => {
-                    self.works(gateway, connection);
-                    Err(GatewayError::Foreign { reason: format!("{}: {reason}", self.address(gateway)) })
-                }
-                Ok(Err(CallError::Broken(reason))) => {
-                    // Its other connections may have ended as well.
-                    connection.lease.report_failure();
-                    self.fails(gateway, &reason);
-                    Err(GatewayError::Unanswered { reason: format!("{}: {reason}", self.address(gateway)) })
-                }
-                Err(_) => {
-                    connection.lease.report_failure();
-                    self.fails(gateway, "timeout");
-                    Err(GatewayError::Unanswered { reason: format!("{}: timed out after {patience:?}", self.address(gateway)) })
-                }
+            let Ok(connection) = connected.map_err(|reason| reasons.push(reason)) else { continue };
+            return tokio::select! {
+                biased;
+                result = endpoint.call(connection, method, args) => result,
+                reason = self.superseded(endpoint) => Err(GatewayError::Unanswered { reason }),
             };
         }
         Err(GatewayError::Unreachable { reason: reasons.join("; ") })
+    }
+
+    /// Completes, with the reason, once this gateway is down and another is not.
+    async fn superseded(&self, endpoint: &Endpoint) -> String {
+        loop {
+            let changed = self.shared.changes.notified();
+            if let Some(why) = endpoint.why_down()
+                && self.shared.endpoints.iter().any(|other| other.why_down().is_none())
+            {
+                return format!("{}: {why}", endpoint.address);
+            }
+            changed.await;
+        }
     }
 
     /// Calls until there is an answer, or the deadline has come: only for what may be done twice. The last error is returned; after it,
@@ -133,71 +135,12 @@ impl Gateways {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.shared.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// All gateways in turn, those that rest last.
-    fn order(&self) -> Vec<usize> {
-        let mut state = self.lock();
-        let count = state.gateways.len();
-        let now = Instant::now();
-        state.next = state.next.wrapping_add(1);
-        let mut order: Vec<usize> = (0..count).map(|n| (state.next.wrapping_add(n)) % count.max(1)).collect();
-        order.sort_by_key(|g| state.gateways.get(*g).is_some_and(|g| g.rests_until.is_some_and(|until| until > now)));
+    /// All gateways in turn, with those that have failed at the end.
+    fn order(&self) -> Vec<&Endpoint> {
+        let (mut order, now): (Vec<&Endpoint>, _) = (self.shared.endpoints.iter().map(Arc::as_ref).collect(), Instant::now());
+        let first = self.shared.next.fetch_add(1, Ordering::Relaxed) % order.len().max(1);
+        order.rotate_left(first);
+        order.sort_by_cached_key(|endpoint| endpoint.rank(now));
         order
-    }
-
-    fn address(&self, gateway: usize) -> &str {
-        self.shared.options.addresses.get(gateway).map_or("", String::as_str)
-    }
-
-    /// An idle connection that lives, or a new one.
-    async fn connection(&self, gateway: usize) -> io::Result<Connection> {
-        let idle = || self.lock().gateways.get_mut(gateway).and_then(|g| g.idle.pop());
-        while let Some(connection) = idle() {
-            if !connection.has_ended() && !connection.lease.is_expired() {
-                return Ok(connection);
-            }
-        }
-        let options = &self.shared.options;
-        let dialer = self.shared.dialers.get(gateway).ok_or(io::ErrorKind::NotFound)?;
-        let mut connection = Connection::open(dialer, options.connect_timeout, options.max_reply_bytes).await?;
-        // Checked for each connection: a gateway can start, or be replaced, after the broker has.
-        match identify(&mut connection, options.connect_timeout, options.call_timeout).await {
-            Ok(Found::Thrift2) => Ok(connection),
-            Ok(other) | Err(other) => {
-                connection.lease.report_failure();
-                Err(io::Error::other(format!("found {other}")))
-            }
-        }
-    }
-
-    fn works(&self, gateway: usize, connection: Connection) {
-        let mut rested = false;
-        if let Some(gateway) = self.lock().gateways.get_mut(gateway) {
-            gateway.idle.push(connection);
-            rested = gateway.rests_until.take().is_some();
-        }
-        if rested {
-            tracing::info!(gateway = self.address(gateway), "HBase gateway recovered");
-        }
-    }
-
-    fn fails(&self, gateway: usize, reason: &str) {
-        let rests_until = Some(Instant::now() + self.shared.options.rest);
-        let mut worked = false;
-        if let Some(gateway) = self.lock().gateways.get_mut(gateway) {
-            worked = gateway.rests_until.is_none();
-            gateway.rests_until = rests_until;
-            gateway.idle.clear();
-        }
-        if worked {
-            tracing::warn!(
-                gateway = self.address(gateway),
-                reason,
-                "a gateway of HBase does not answer: it is passed over while another does"
-            );
-        }
     }
 }

@@ -10,6 +10,7 @@ use hqueue_protocol::wire::binary::{self, Binary};
 use hqueue_protocol::wire::{Encoding, Field, Kind, WireError, skip};
 
 use super::GatewayError;
+use super::error::{DENIED, OVER_QUOTA};
 
 /// Characters of what HBase says that are passed on.
 const LONGEST: usize = 400;
@@ -39,7 +40,7 @@ fn failure(body: &[u8], at: &mut usize, mut can_retry: bool) -> Result<GatewayEr
         }
     }
     // The gateway says so of everything that it has tried several times itself.
-    can_retry &= !message.contains("org.apache.hadoop.hbase.DoNotRetryIOException");
+    can_retry &= !["org.apache.hadoop.hbase.DoNotRetryIOException", OVER_QUOTA, DENIED].iter().any(|text| message.contains(text));
     Ok(GatewayError::Failed { message: in_short(&message), can_retry })
 }
 

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use hqueue_storage::admin::{Properties, StoreAdmin};
+use hqueue_storage::admin::{Capabilities, Properties, StoreAdmin};
 use hqueue_storage::store::{CommitListener, QueueSpec, QueueStore, StoreError};
 use tokio::time::timeout;
 use uuid::Uuid;
 
+use super::policy::no_ttl_warnings;
 use super::shared::failed;
-use super::{HBaseStore, TableFacts, TableSettings};
+use super::{HBaseStore, TableFacts, TableSettings, settings};
 use crate::table::{self, MayGoOn};
 
 /// Informational requests give up early, so that `describe` still answers while HBase is down.
@@ -22,8 +23,23 @@ impl StoreAdmin for HBaseStore {
         true
     }
 
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::shared("HBase")
+    }
+
+    fn check_size_limit(&self, max_bytes: u64) -> Result<(), String> {
+        Err(settings::no_size_limit(max_bytes))
+    }
+
+    fn notices(&self, settings: &Properties) -> Vec<String> {
+        let unknown = settings.keys().filter(|key| !settings::known_keys().any(|known| known == *key));
+        unknown.map(|key| format!("{key} is stored as a table attribute; HBase may ignore it")).collect()
+    }
+
     fn warnings(&self, name: &str) -> Vec<String> {
-        self.lock().get(name).map(|queue| queue.policy.warnings()).unwrap_or_default()
+        let mut warnings = self.engine.backend(name).map(|queue| queue.table.policy.warnings()).unwrap_or_default();
+        warnings.extend(self.state_tables.iter().flat_map(no_ttl_warnings));
+        warnings
     }
 
     fn check_settings(&self, settings: &Properties) -> Result<(), String> {

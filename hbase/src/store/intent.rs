@@ -10,13 +10,12 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
-use hqueue_storage::dedup::{Identity, Receipt, Tag};
-use hqueue_storage::store::StoreError;
+use hqueue_storage::dedup::{Identity, Receipt};
+use hqueue_storage::engine::Pending;
+use hqueue_storage::expiry::GuardedTime;
 
-use super::pending::Pending;
 use crate::gateway::{Cell, PutCall, Row};
 use crate::schema::{INDEX, KEY_LEN, parse_row_key, row_key};
 
@@ -71,8 +70,8 @@ pub(super) struct Intents {
 #[derive(Debug)]
 struct Open {
     intent: Intent,
-    pending: Arc<Pending>,
     was_sent: bool,
+    is_stored: bool,
 }
 
 impl Intents {
@@ -80,23 +79,21 @@ impl Intents {
         Self { key_window_ms, recorded_window_ms: key_window_ms, ..Self::default() }
     }
 
-    pub(super) fn begin(&mut self, tag: &Tag, pending: Arc<Pending>, now_ms: i64) -> Receipt {
-        let receipt = tag.receipt(pending.partition, pending.slice.first, pending.slice.count, now_ms);
+    pub(super) fn begin(&mut self, pending: &Pending, now: GuardedTime) {
+        let Some((tag, receipt)) = pending.tagged else { return };
         let oldest = self.open.front().map(|open| &open.intent).into_iter().chain(self.aborted.first());
         let end = oldest.map(|intent| intent.receipt.first).min().unwrap_or(receipt.first);
         let intent = Intent { receipt, arrival_ms: pending.arrival_ms, resolved: *self.first.get_or_insert(receipt.first)..end };
         self.key_window_ms = Some(match tag.identity {
-            Identity::Key { .. } => self.covering_window(tag.window_ms, now_ms),
+            Identity::Key { .. } => self.covering_window(tag.window_ms, now),
             Identity::Producer { .. } => self.key_window_ms.unwrap_or(0),
         });
-        pending.set_blocked(true);
-        self.open.push_back(Open { intent, pending, was_sent: false });
-        receipt
+        self.open.push_back(Open { intent, was_sent: false, is_stored: false });
     }
 
-    fn covering_window(&mut self, window_ms: i64, now_ms: i64) -> i64 {
+    fn covering_window(&mut self, window_ms: i64, now: GuardedTime) -> i64 {
         if let Some(longer) = self.key_window_ms.filter(|known| *known > window_ms)
-            && now_ms < *self.shrink_at_ms.get_or_insert(now_ms.saturating_add(longer))
+            && now.earliest_ms < *self.shrink_at_ms.get_or_insert(now.latest_ms.saturating_add(longer))
         {
             return longer;
         }
@@ -104,15 +101,25 @@ impl Intents {
         window_ms
     }
 
-    /// The append in flight that starts at `first`.
-    pub(super) fn pending(&self, first: MessageId) -> Option<&Pending> {
-        let index = self.open.binary_search_by_key(&first, |open| open.intent.receipt.first).ok()?;
-        self.open.get(index).map(|open| &*open.pending)
+    fn index(&self, first: MessageId) -> Option<usize> {
+        self.open.binary_search_by_key(&first, |open| open.intent.receipt.first).ok()
+    }
+
+    /// Whether an append's rows may be sent: it needs no intent, or its intent is stored.
+    pub(super) fn covers(&self, append: &Pending) -> bool {
+        append.tagged.is_none()
+            || self.index(append.slice.first).and_then(|i| self.open.get(i)).is_some_and(|open| open.is_stored)
+    }
+
+    pub(super) fn stored(&mut self, first: MessageId) {
+        if let Some(open) = self.index(first).and_then(|index| self.open.get_mut(index)) {
+            open.is_stored = true;
+        }
     }
 
     /// The intents that are not known to be stored. The caller is about to send them.
     pub(super) fn send(&mut self) -> Vec<Intent> {
-        let unwritten = self.open.iter_mut().filter(|open| open.pending.is_blocked());
+        let unwritten = self.open.iter_mut().filter(|open| !open.is_stored);
         let mark = |open: &mut Open| {
             open.was_sent = true;
             open.intent.clone()
@@ -120,25 +127,20 @@ impl Intents {
         unwritten.map(mark).collect()
     }
 
-    /// Ends the partition's oldest append, and returns the receipts that its failure invalidates.
-    pub(super) fn settle(&mut self, first: MessageId, is_stored: bool) -> Vec<Receipt> {
+    /// Ends the partition's oldest append. A failed one takes its producer's later batches with it.
+    pub(super) fn settle(&mut self, first: MessageId, is_stored: bool) {
         let Some(receipt) = self.open.front().map(|open| open.intent.receipt).filter(|receipt| receipt.first == first) else {
-            return Vec::new();
+            return;
         };
         if is_stored {
             self.open.pop_front();
-            return Vec::new();
+            return;
         }
         let fails = |open: &Open| open.intent.receipt == receipt || open.intent.receipt.follows(&receipt);
         let (failed, open): (VecDeque<_>, VecDeque<_>) = self.open.drain(..).partition(fails);
         self.open = open;
-        for open in &failed {
-            let reason = "the producer's previous batch failed".to_owned();
-            open.pending.fail(StoreError::Remote { what: "writing to HBase", reason, retryable: true });
-            self.aborted.extend(open.was_sent.then(|| open.intent.clone()));
-        }
+        self.aborted.extend(failed.into_iter().filter(|open| open.was_sent).map(|open| open.intent));
         self.aborted.sort_by_key(|intent| intent.receipt.first);
-        failed.iter().map(|open| open.intent.receipt).collect()
     }
 
     pub(super) fn aborted(&self) -> &[Intent] {
@@ -150,10 +152,9 @@ impl Intents {
             .retain(|aborted| intents.binary_search_by_key(&aborted.receipt.first, |intent| intent.receipt.first).is_err());
     }
 
-    /// Returns the receipts that outlive a truncation. Their intents have to be written again.
-    pub(super) fn truncate(&self) -> Vec<Receipt> {
-        self.open.iter().for_each(|open| open.pending.set_blocked(true));
-        self.open.iter().map(|open| open.intent.receipt).collect()
+    /// The intents of pending appends have to be written again.
+    pub(super) fn truncate(&mut self) {
+        self.open.iter_mut().for_each(|open| open.is_stored = false);
     }
 
     pub(super) const fn key_window_ms(&self) -> Option<i64> {

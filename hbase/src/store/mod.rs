@@ -1,68 +1,62 @@
-//! The store behind the seam: all queues of a broker, each a table of HBase.
+//! The store: one HBase table for each queue, as a backend of `hqueue_storage`'s engine for shared stores.
 
 mod admin;
+mod backend;
 mod count;
 mod delayed;
-mod gone;
-mod hold;
-mod ids;
 mod intent;
 mod intent_log;
-mod known;
-mod lane;
 mod leftover;
 mod marker;
 mod options;
+mod owner;
 mod page;
-mod partition;
-mod pending;
 mod policy;
-mod queue;
+mod queue_table;
 mod read;
 mod record;
+mod records;
 mod rows;
 mod settings;
 mod shared;
 #[cfg(test)]
 mod simulation;
+mod state_tables;
 mod tables;
-mod truncate;
+mod takeover;
 mod verdict;
+mod watched;
 
-use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::BoxFuture;
 use hqueue_storage::clock::Clock;
+use hqueue_storage::engine::Engine;
 use hqueue_storage::marks::Marks;
 use hqueue_storage::store::{CommitListener, Leftover, MessageStore, QueueSpec, QueueStore, StoreCounters, StoreError};
-use tokio::time::{Instant, timeout_at};
 use uuid::Uuid;
 
+use self::backend::HBaseBackend;
 use self::delayed::DelayedRows;
 pub use self::options::{DEFAULT_REGIONS, HBaseOptions};
 use self::policy::{TablePolicy, put_durability};
-use self::queue::{HBaseQueue, OpenQueue};
+use self::queue_table::QueueTable;
 pub use self::settings::TableSettings;
 use self::shared::{Shared, failed};
+use self::state_tables::StateTables;
 pub use self::tables::TableFacts;
+use self::watched::WatchedTable;
 use crate::gateway::{Found, GatewayError, Gateways, probe};
 use crate::schema::{HEADERS, INDEX, MESSAGE, split_keys};
 use crate::table::{self, Identity, TableName, TableSpec};
-
-/// Our own namespace, and the table of the records in it.
-const NAMESPACE: &str = "hqueue";
-const RECORDS: &str = "partitions";
-
-/// How long the end of a store waits for answers of HBase. Whoever puts has been waited for before.
-const CLOSE_PATIENCE: std::time::Duration = std::time::Duration::from_secs(2);
 
 /// All queues of one broker, in HBase.
 #[derive(Debug)]
 pub struct HBaseStore {
     shared: Arc<Shared>,
-    queues: Mutex<HashMap<String, Arc<HBaseQueue>>>,
+    engine: Engine<HBaseBackend>,
+    state_tables: Vec<WatchedTable>,
     /// One queue is opened or removed at a time.
     changing: tokio::sync::Mutex<()>,
 }
@@ -73,34 +67,63 @@ impl HBaseStore {
     /// # Errors
     /// When HBase cannot be reached, or what answers is no Thrift2 gateway.
     pub async fn open(options: HBaseOptions, clock: Arc<dyn Clock>, marks: Arc<dyn Marks>) -> Result<Self, StoreError> {
-        let records = TableName::new(NAMESPACE, RECORDS);
-        let namespace = options.namespace.clone();
-        let mut shared = Shared::new(options, clock, marks, records.for_rows());
-        let (gateways, deadline) = (&shared.gateways, shared.table_deadline());
-        check_gateways(gateways).await?;
-        let prepared = async {
-            table::ensure_namespace(gateways, &namespace, deadline).await?;
-            if !table::exists(gateways, &records, deadline).await? {
-                table::ensure_namespace(gateways, NAMESPACE, deadline).await?;
-                let spec = TableSpec { families: vec![record::FAMILY.to_vec()], ..TableSpec::default() };
-                table::create(gateways, &records, &spec, Uuid::nil(), deadline).await?;
-            }
-            table::descriptor(gateways, &records, deadline).await
-        };
-        shared.records_durability = put_durability(&prepared.await.map_err(failed("preparing HBase"))?);
-        Ok(Self { shared: Arc::new(shared), queues: Mutex::default(), changing: tokio::sync::Mutex::default() })
+        Self::connect(options, StateTables::common(), clock, marks).await
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<HBaseQueue>>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Like [`open`](Self::open), but keeps partition state and delayed messages in the queues' namespace instead of in `hqueue`.
+    /// All stores that ever serve a namespace must be opened the same way.
+    ///
+    /// # Errors
+    /// As for [`open`](Self::open).
+    pub async fn open_with_own_tables(
+        options: HBaseOptions,
+        clock: Arc<dyn Clock>,
+        marks: Arc<dyn Marks>,
+    ) -> Result<Self, StoreError> {
+        let tables = StateTables::own(&options.namespace);
+        Self::connect(options, tables, clock, marks).await
+    }
+
+    async fn connect(
+        options: HBaseOptions,
+        tables: StateTables,
+        clock: Arc<dyn Clock>,
+        marks: Arc<dyn Marks>,
+    ) -> Result<Self, StoreError> {
+        let engine = Engine::new(options.engine(), Arc::clone(&clock), marks);
+        let mut shared = Shared::new(options, clock, tables);
+        let (gateways, deadline, records) = (&shared.gateways, shared.table_deadline(), &shared.tables.records);
+        check_gateways(gateways).await?;
+        let prepared = async {
+            table::ensure_namespace(gateways, &shared.options.namespace, deadline).await?;
+            state_tables::ensure(&shared, records).await?;
+            table::descriptor(gateways, records, deadline).await
+        };
+        let descriptor = prepared.await.map_err(|error| match error {
+            GatewayError::Failed { can_retry: false, .. } if records.namespace != shared.options.namespace => {
+                let reason = format!("{error}. If the gateway's user has no rights in the namespace hqueue, start a new cluster with --hbase-own-tables");
+                StoreError::Remote { what: "preparing HBase", reason, retryable: false }
+            }
+            _ => failed("preparing HBase")(error),
+        })?;
+        shared.records_durability = put_durability(&descriptor);
+        shared.gateways.monitor();
+        let shared = Arc::new(shared);
+        Ok(Self { state_tables: state_tables::watch(&shared).await, shared, engine, changing: tokio::sync::Mutex::default() })
+    }
+
+    /// The table for a new queue.
+    fn queue_table(&self, name: &str) -> Result<TableName, StoreError> {
+        let table = self.table(name);
+        if self.shared.tables.contains(&table) {
+            let reason = format!("the name {name} is reserved for the table {table}");
+            return Err(StoreError::Remote { what: "opening a queue in HBase", reason, retryable: false });
+        }
+        Ok(table)
     }
 
     fn table(&self, name: &str) -> TableName {
         TableName::new(&self.shared.options.namespace, name)
-    }
-
-    fn check(&self) -> Result<(), StoreError> {
-        if self.shared.is_closed() { Err(StoreError::Closed) } else { Ok(()) }
     }
 
     /// As [`open_queue`](MessageStore::open_queue); a table that is made is made like this.
@@ -114,24 +137,15 @@ impl HBaseStore {
         listener: Arc<dyn CommitListener>,
     ) -> Result<Arc<dyn QueueStore>, StoreError> {
         let _one_at_a_time = self.changing.lock().await;
-        self.check()?;
-        let known = self.lock().get(&spec.name).cloned();
-        match known {
-            Some(known) if known.spec.uid == spec.uid && !known.is_closed() => {
-                known.set_listener(listener);
-                return Ok(Arc::new(OpenQueue(known)));
-            }
-            Some(other) => other.close(),
-            None => {}
+        self.engine.check_open()?;
+        if let Some(open) = self.engine.reopen(&spec, &listener) {
+            return Ok(open);
         }
         if let Some(limit) = &spec.limit {
-            let reason = format!(
-                "a queue in HBase cannot have a size limit ({} bytes requested): set one with HBase's table quotas",
-                limit.max_bytes
-            );
+            let reason = settings::no_size_limit(limit.max_bytes);
             return Err(StoreError::Remote { what: "opening a queue in HBase", reason, retryable: false });
         }
-        let table = self.table(&spec.name);
+        let table = self.queue_table(&spec.name)?;
         let opened = async {
             // Read before the table is looked for: another broker may be creating both right now.
             let marked = marker::read(&self.shared, &table, spec.uid).await?;
@@ -143,13 +157,10 @@ impl HBaseStore {
         };
         let (identity, policy) = opened.await.map_err(failed("opening a queue in HBase"))?;
         policy.warnings().iter().for_each(|warning| tracing::warn!(queue = spec.name, "{warning}"));
-        let partitions_per_region = self.shared.options.region_of(spec.partitions, settings.partitions_per_region);
-        let queue = HBaseQueue::new(spec, identity, table, policy, Arc::clone(&self.shared), partitions_per_region, listener);
-        if self.shared.options.owns_everything {
-            queue.acquire_all().await?;
-        }
-        self.lock().insert(queue.spec.name.clone(), Arc::clone(&queue));
-        Ok(Arc::new(OpenQueue(queue)))
+        let options = &self.shared.options;
+        let batching = options.batching(options.region_of(spec.partitions, settings.partitions_per_region));
+        let backend = HBaseBackend::new(QueueTable::new(&self.shared, table, identity, policy));
+        self.engine.open(spec, backend, batching, listener).await
     }
 
     /// The queue's table: the one that is there, or a new one unless the queue `had_table` before.
@@ -204,23 +215,15 @@ impl HBaseStore {
     }
 
     async fn remove_now(&self, name: &str, uid: Uuid, partitions: Option<i16>) -> Result<(), StoreError> {
-        self.check()?;
+        self.engine.check_open()?;
         // This can take minutes, so other queues do not wait for it.
         let what = "removing delayed messages from HBase";
         if let Some(incarnation) = marker::read(&self.shared, &self.table(name), uid).await.map_err(failed(what))? {
             DelayedRows::new(&self.shared, incarnation).destroy().await.map_err(failed(what))?;
         }
         let _one_at_a_time = self.changing.lock().await;
-        self.check()?;
-        let known = {
-            let mut queues = self.lock();
-            let is_it = queues.get(name).is_some_and(|known| known.spec.uid == uid);
-            if is_it { queues.remove(name) } else { None }
-        };
-        if let Some(known) = &known {
-            known.close();
-            known.wait_until_idle().await;
-        }
+        self.engine.check_open()?;
+        let known = self.engine.detach(name, uid).await;
         let (table, deadline) = (self.table(name), self.shared.table_deadline());
         let gateways = &self.shared.gateways;
         let removed = async {
@@ -234,41 +237,11 @@ impl HBaseStore {
             Ok(found.map(|found| found.incarnation).or(marked))
         };
         let incarnation = removed.await.map_err(failed("removing a queue from HBase"))?;
-        // Of a table that somebody else has removed a moment ago the records may be left still.
-        match (
-            incarnation.or(known.as_ref().map(|known| known.identity.incarnation)),
-            partitions.or(known.map(|k| k.spec.partitions())),
-        ) {
-            (Some(incarnation), Some(partitions)) => HBaseQueue::forget(&self.shared, incarnation, partitions).await,
-            _ => Ok(()),
-        }
-    }
-
-    async fn close_now(&self) {
-        if self.shared.closed.swap(true, Relaxed) {
-            return;
-        }
-        let queues: Vec<_> = self.lock().drain().map(|(_, queue)| queue).collect();
-        queues.iter().for_each(|queue| queue.close());
-        let session = self.shared.marks.current().map(|mark| mark.session);
-        let deadline = Instant::now() + CLOSE_PATIENCE;
-        for queue in queues {
-            if timeout_at(deadline, queue.wait_until_idle()).await.is_err() {
-                tracing::warn!(queue = queue.spec.name, "HBase has not answered all puts: they may appear later");
-            }
-            // Of another session, somebody else may have it by now.
-            let is_new = |held: &mut partition::Partition| held.has_news() && session == Some(held.session);
-            let news = (0..queue.spec.partitions()).filter(|p| queue.with(*p, is_new).unwrap_or(false));
-            let news: Vec<i16> = news.collect();
-            let late = || StoreError::Remote {
-                what: "writing partition state to HBase",
-                reason: format!("timed out after {CLOSE_PATIENCE:?}"),
-                retryable: true,
-            };
-            let kept = timeout_at(deadline, queue.keep(news.into_iter(), true)).await;
-            if let Err(error) = kept.unwrap_or_else(|_| Err(late())) {
-                tracing::warn!(queue = queue.spec.name, %error, "the next owner will have to look for the last messages");
-            }
+        // Another broker may just have removed the table, but not its records.
+        let incarnation = incarnation.or(known.as_ref().map(|(backend, _)| backend.table.identity.incarnation));
+        match incarnation.zip(partitions.or(known.map(|(_, partitions)| partitions))) {
+            Some((incarnation, partitions)) => records::delete(&self.shared, incarnation, partitions).await,
+            None => Ok(()),
         }
     }
 }
@@ -328,27 +301,20 @@ impl MessageStore for HBaseStore {
     }
 
     fn leftover(&self, name: &str) -> BoxFuture<'_, Result<Option<Leftover>, StoreError>> {
-        Box::pin(leftover::find(&self.shared, self.table(name)))
+        let table = self.queue_table(name);
+        Box::pin(async { leftover::find(&self.shared, table?).await })
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.close_now())
+        Box::pin(self.engine.close())
+    }
+
+    fn outage(&self) -> Option<String> {
+        self.shared.gateways.outage()
     }
 
     fn counters(&self) -> StoreCounters {
-        let counters = &self.shared.counters;
-        let sync_histogram = counters.write_histogram();
-        StoreCounters {
-            appended_messages: counters.appended_messages.load(Relaxed),
-            appended_bytes: counters.appended_bytes.load(Relaxed),
-            commits: counters.commits.load(Relaxed),
-            syncs: sync_histogram.iter().map(|(_, count)| count).sum(),
-            sync_histogram,
-            sync_micros: counters.write_micros.load(Relaxed),
-            disk_reads: counters.reads.load(Relaxed),
-            disk_read_bytes: counters.read_bytes.load(Relaxed),
-            tail_cache_bytes: self.shared.tails.bytes(),
-            ..StoreCounters::default()
-        }
+        let (disk_reads, disk_read_bytes) = (self.shared.reads.load(Relaxed), self.shared.read_bytes.load(Relaxed));
+        StoreCounters { disk_reads, disk_read_bytes, ..self.engine.counters() }
     }
 }

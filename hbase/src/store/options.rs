@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use hqueue_storage::engine::{Batching, EngineOptions};
+
 use crate::gateway::GatewayOptions;
 
 /// What a store can be told.
@@ -18,7 +20,8 @@ pub struct HBaseOptions {
     pub bytes_per_call: usize,
     /// Calls under way for the partitions of a region; what comes meanwhile gathers. Default 2.
     pub calls_per_region: usize,
-    /// Appends are refused as busy while so many bytes wait for HBase, in all queues together. Default 64 MiB.
+    /// Appends are refused as busy while so many bytes wait for HBase, in all queues together, or half of what the other queues leave in
+    /// their own. Default 64 MiB.
     pub waiting_bytes: usize,
     /// Recent messages of all queues stay in memory up to so many bytes. Default 256 MiB.
     pub tail_bytes: usize,
@@ -57,6 +60,22 @@ impl HBaseOptions {
             table_patience: Duration::from_secs(120),
             delete_after: Some(Duration::from_secs(60)),
             owns_everything: false,
+        }
+    }
+
+    pub(super) const fn engine(&self) -> EngineOptions {
+        let Self { waiting_bytes, tail_bytes, write_patience, owns_everything, .. } = *self;
+        EngineOptions { waiting_bytes, tail_bytes, write_timeout: write_patience, owns_everything }
+    }
+
+    /// The partitions of a region share their calls.
+    pub(super) const fn batching(&self, partitions_per_region: i16) -> Batching {
+        Batching {
+            partitions_per_lane: partitions_per_region,
+            calls_per_lane: self.calls_per_region,
+            messages_per_call: self.rows_per_call,
+            bytes_per_call: self.bytes_per_call,
+            splits_appends: true,
         }
     }
 

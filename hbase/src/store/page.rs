@@ -1,13 +1,13 @@
-//! Some rows of a partition, as one call to HBase gives them.
+//! Scans the rows of a partition, a page at a time.
 
 use hqueue_protocol::id::MessageId;
+use hqueue_storage::engine::Summary;
 use hqueue_storage::store::StoreError;
 
-use super::partition::View;
-use super::queue::HBaseQueue;
+use super::queue_table::QueueTable;
 use super::rows::MessageRow;
 use super::shared::failed;
-use crate::gateway::{Column, Row, Scan, Values, rows};
+use crate::gateway::{Column, Scan, Values, rows};
 use crate::schema::{ANCHOR, Anchor, HEADERS, INDEX, MESSAGE, parse_row_key, row_key, row_key_behind};
 
 /// Rows of a page.
@@ -55,20 +55,26 @@ const EVERYTHING: [Column<'static>; 3] = [
     Column { family: INDEX, qualifier: None },
 ];
 
-impl HBaseQueue {
+#[derive(Clone, Copy)]
+pub(super) struct PartitionRows<'a> {
+    pub(super) table: &'a QueueTable,
+    pub(super) partition: i16,
+}
+
+impl PartitionRows<'_> {
     /// Rows with all that belongs to them, of about `bytes` bytes in all.
-    pub(super) async fn page(&self, partition: i16, range: Range, view: &View, bytes: usize) -> Result<Page, StoreError> {
+    pub(super) async fn page(self, range: Range, summary: &Summary, bytes: usize) -> Result<Page, StoreError> {
         let bytes = (bytes as u64).min(PAGE_BYTES);
-        let mean_rows = (bytes / view.mean_bytes.max(1)).saturating_add(1).min(MOST_ROWS);
-        let is_safe = mean_rows.saturating_mul(view.largest.into()) <= SAFE_BYTES || mean_rows == 1;
-        let rows = if is_safe { mean_rows } else { self.measured(partition, range, mean_rows, bytes).await? };
+        let mean_rows = (bytes / summary.mean_bytes().max(1)).saturating_add(1).min(MOST_ROWS);
+        let is_safe = mean_rows.saturating_mul(summary.largest.into()) <= SAFE_BYTES || mean_rows == 1;
+        let rows = if is_safe { mean_rows } else { self.measured(range, mean_rows, bytes).await? };
         let rows = u32::try_from(rows).unwrap_or(1);
-        self.scan(partition, Range { rows, ..range }, &EVERYTHING, Values::Whole).await
+        self.scan(Range { rows, ..range }, &EVERYTHING, Values::Whole).await
     }
 
     /// How many rows have `bytes` bytes: at least one, `most` at most.
-    async fn measured(&self, partition: i16, range: Range, most: u64, bytes: u64) -> Result<u64, StoreError> {
-        let sizes = self.sizes(partition, Range { rows: u32::try_from(most).unwrap_or(1), ..range }).await?;
+    async fn measured(self, range: Range, most: u64, bytes: u64) -> Result<u64, StoreError> {
+        let sizes = self.sizes(Range { rows: u32::try_from(most).unwrap_or(1), ..range }).await?;
         let (mut rows, mut sum) = (0, 0u64);
         for row in &sizes.rows {
             sum = sum.saturating_add(row.byte_len() as u64);
@@ -81,19 +87,20 @@ impl HBaseQueue {
     }
 
     /// Rows with the sizes of their values in place of these.
-    pub(super) async fn sizes(&self, partition: i16, range: Range) -> Result<Page, StoreError> {
-        self.scan(partition, range, &EVERYTHING, Values::Lengths).await
+    pub(super) async fn sizes(self, range: Range) -> Result<Page, StoreError> {
+        self.scan(range, &EVERYTHING, Values::Lengths).await
     }
 
     /// Rows that have one of the columns, without their values.
-    pub(super) async fn keys(&self, partition: i16, range: Range, columns: &[Column<'_>]) -> Result<Page, StoreError> {
-        self.scan(partition, range, columns, Values::None).await
+    pub(super) async fn keys(self, range: Range, columns: &[Column<'_>]) -> Result<Page, StoreError> {
+        self.scan(range, columns, Values::None).await
     }
 
-    async fn scan(&self, partition: i16, range: Range, columns: &[Column<'_>], values: Values) -> Result<Page, StoreError> {
+    async fn scan(self, range: Range, columns: &[Column<'_>], values: Values) -> Result<Page, StoreError> {
         if range.from > range.to {
             return Ok(Page { rows: Vec::new(), is_last: true });
         }
+        let partition = self.partition;
         let (mut start, stop) = (row_key(partition, range.from).to_vec(), row_key_behind(partition, range.to));
         let Range { not_before_ms, rows: limit, .. } = range;
         // Set after a page without any message, such as headers that outlived their values. Keys are enough to find the next one.
@@ -103,7 +110,7 @@ impl HBaseQueue {
             if is_seeking {
                 scan = Scan { columns: &[MESSAGE_COLUMN], values: Values::None, limit: KEYS_PER_CALL, ..scan };
             }
-            let raw = self.run(&scan).await?;
+            let raw = self.table.scan(&scan).await?;
             let rows: Vec<_> = raw.iter().filter_map(|row| MessageRow::read(partition, row, scan.values)).collect();
             let next = raw.last().map(|row| [&row.key[..], &[0]].concat());
             let next = next.filter(|next| raw.len() >= scan.limit as usize && next[..] < stop[..]);
@@ -117,12 +124,11 @@ impl HBaseQueue {
 
     /// The first anchor in a range, or the last one.
     pub(super) async fn anchor(
-        &self,
-        partition: i16,
+        self,
         (from, to): (MessageId, MessageId),
         which: Which,
     ) -> Result<Option<(MessageId, Anchor)>, StoreError> {
-        let what = "looking for an anchor in HBase";
+        let (what, partition) = ("looking for an anchor in HBase", self.partition);
         let (first, behind) = (row_key(partition, from), row_key_behind(partition, to));
         let (start, stop): (&[u8], &[u8]) = match which {
             Which::First => (&first, &behind),
@@ -131,24 +137,39 @@ impl HBaseQueue {
         let columns = [Column { family: INDEX, qualifier: Some(ANCHOR) }];
         let reversed = which == Which::Last;
         let scan = Scan { start, stop, columns: &columns, not_before_ms: None, values: Values::Whole, limit: 1, reversed };
-        let shared = &self.shared;
-        let body = shared.gateways.repeat(Scan::METHOD, scan.args(&self.rows_table), shared.read_deadline()).await;
+        let shared = &self.table.shared;
+        let body = shared.gateways.repeat(Scan::METHOD, scan.args(&self.table.rows_name), shared.read_deadline()).await;
         let found = rows(&body.map_err(failed(what))?).map_err(failed(what))?;
         let Some(row) = found.first() else { return Ok(None) };
         let id = parse_row_key(&row.key).filter(|(of, _)| *of == partition).map(|(_, id)| id);
         Ok(id.zip(row.cells.first().and_then(|cell| Anchor::decode(&cell.value))))
     }
 
-    pub(super) async fn run(&self, scan: &Scan<'_>) -> Result<Vec<Row>, StoreError> {
-        let what = "reading from HBase";
-        let shared = &self.shared;
-        let body = shared
-            .gateways
-            .repeat(Scan::METHOD, scan.args(&self.rows_table), shared.read_deadline())
-            .await
-            .map_err(failed(what))?;
-        shared.count(|c| &c.reads, 1);
-        shared.count(|c| &c.read_bytes, body.len() as u64);
-        rows(&body).map_err(failed(what))
+    /// The running number of an existing row, counted back from the next anchor or from the end.
+    pub(super) async fn number_of(self, id: MessageId, summary: &Summary) -> Result<u64, StoreError> {
+        let last = summary.last.unwrap_or(MessageId::MIN);
+        let anchor = self.anchor((id, last), Which::First).await?;
+        let (end, number) = anchor.map_or((last.successor(), summary.next_number), |(id, anchor)| (id, anchor.number));
+        Ok(number.saturating_sub(self.count((id, end), None, &[MESSAGE_COLUMN], |_| true).await?))
+    }
+
+    /// Counts the rows from `from` to before `end` that have one of the columns.
+    pub(super) async fn count(
+        self,
+        (from, end): (MessageId, MessageId),
+        not_before_ms: Option<i64>,
+        columns: &[Column<'_>],
+        counts: impl Fn(&MessageRow) -> bool,
+    ) -> Result<u64, StoreError> {
+        let mut range = Range { from, to: end, rows: KEYS_PER_CALL, not_before_ms };
+        let mut count = 0;
+        loop {
+            let page = self.keys(range, columns).await?;
+            count += page.rows.iter().filter(|row| row.id < end && counts(row)).count() as u64;
+            match page.rows.last() {
+                Some(row) if !page.is_last => range.from = row.id.successor(),
+                _ => return Ok(count),
+            }
+        }
     }
 }

@@ -1,20 +1,14 @@
 //! Table settings that others control and that affect a queue's guarantees: durability and TTL.
 
 use std::sync::Arc;
-use std::time::Duration;
-
-use parking_lot::Mutex;
-use tokio::task::JoinSet;
-use tokio::time::Instant;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 use super::shared::Shared;
+use super::watched::WatchedTable;
 use crate::gateway::GatewayError;
 use crate::generated::{TDurability, TTableDescriptor};
-use crate::schema::{HEADERS, MESSAGE};
+use crate::schema::{HEADERS, INDEX, MESSAGE};
 use crate::table::{self, TableName};
-
-/// The settings of a table in use are read again after this time, because an operator can alter them.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The durability that a put to this table requests. A put's own value overrides the table's in both directions.
 ///
@@ -30,47 +24,34 @@ pub(super) fn put_durability(table: &TTableDescriptor) -> Option<TDurability> {
 /// The last known settings of a queue's table.
 #[derive(Debug)]
 pub(super) struct TablePolicy {
-    shared: Arc<Shared>,
-    table: TableName,
-    state: Mutex<State>,
-}
-
-#[derive(Debug)]
-struct State {
-    ttl_ms: i64,
-    /// The queue's TTL has changed since `descriptor` was read.
-    is_stale: bool,
-    descriptor: TTableDescriptor,
-    read_at: Instant,
-    refresh: JoinSet<Result<TTableDescriptor, GatewayError>>,
+    table: WatchedTable,
+    /// The queue's.
+    ttl_ms: AtomicI64,
 }
 
 impl TablePolicy {
     pub(super) async fn read(shared: &Arc<Shared>, table: &TableName, ttl_ms: i64) -> Result<Self, GatewayError> {
         let descriptor = table::descriptor(&shared.gateways, table, shared.table_deadline()).await?;
-        let state = Mutex::new(State { ttl_ms, is_stale: false, descriptor, read_at: Instant::now(), refresh: JoinSet::new() });
-        Ok(Self { shared: Arc::clone(shared), table: table.clone(), state })
+        Ok(Self { table: WatchedTable::new(shared, table.clone(), Some(descriptor)), ttl_ms: ttl_ms.into() })
     }
 
     pub(super) fn set_ttl(&self, ttl_ms: i64) {
-        let mut state = self.state.lock();
-        if std::mem::replace(&mut state.ttl_ms, ttl_ms) != ttl_ms {
-            (state.is_stale, state.read_at, state.refresh) = (true, Instant::now(), JoinSet::new());
+        if self.ttl_ms.load(Relaxed) != ttl_ms {
+            self.table.invalidate();
+            self.ttl_ms.store(ttl_ms, Relaxed);
         }
     }
 
     pub(super) fn durability(&self) -> Option<TDurability> {
-        self.with_descriptor(put_durability)
+        self.table.read(put_durability).flatten()
     }
 
     /// One line for each family whose TTL does not match the queue's.
     pub(super) fn warnings(&self) -> Vec<String> {
-        let families = self.with_descriptor(|table| table.columns.clone()).unwrap_or_default();
-        let State { ttl_ms, is_stale: false, .. } = *self.state.lock() else { return Vec::new() };
-        let families = families.iter().filter(|family| family.name == MESSAGE || family.name == HEADERS);
-        let (table, wanted) = (&self.table, self.shared.options.family_ttl(ttl_ms).unwrap_or(i32::MAX));
-        let mismatches = families.filter_map(|family| {
-            let (name, ttl) = (String::from_utf8_lossy(&family.name), family.time_to_live.unwrap_or(i32::MAX));
+        let (table, ttl_ms) = (&self.table.name, self.ttl_ms.load(Relaxed));
+        let wanted = self.table.shared.options.family_ttl(ttl_ms).unwrap_or(i32::MAX);
+        let families = self.table.ttls().into_iter().filter(|(name, _)| [MESSAGE, HEADERS, INDEX].contains(&name.as_bytes()));
+        let mismatches = families.filter_map(|(name, ttl)| {
             let effect = match ttl {
                 _ if ttl < wanted && i64::from(ttl) * 1000 < ttl_ms => "deletes data before it expires",
                 _ if ttl > wanted => "keeps expired data",
@@ -85,21 +66,17 @@ impl TablePolicy {
         });
         mismatches.collect()
     }
+}
 
-    /// Refreshes in the background, because puts must not depend on the HBase master.
-    fn with_descriptor<R>(&self, read: impl FnOnce(&TTableDescriptor) -> R) -> R {
-        let mut state = self.state.lock();
-        if let Some(Ok(Ok(descriptor))) = state.refresh.try_join_next() {
-            (state.descriptor, state.is_stale) = (descriptor, false);
-        }
-        if state.refresh.is_empty() && state.read_at.elapsed() >= REFRESH_INTERVAL {
-            state.read_at = Instant::now();
-            let (shared, table) = (Arc::clone(&self.shared), self.table.clone());
-            let refresh = async move { table::descriptor(&shared.background, &table, shared.read_deadline()).await };
-            state.refresh.spawn_on(refresh, &self.shared.runtime);
-        }
-        read(&state.descriptor)
-    }
+/// One line for each family with a TTL, in a table whose rows must never expire.
+pub(super) fn no_ttl_warnings(table: &WatchedTable) -> impl Iterator<Item = String> {
+    let name = &table.name;
+    table.ttls().into_iter().filter(|(_, ttl)| *ttl < i32::MAX).map(move |(family, ttl)| {
+        format!(
+            "TTL mismatch: table {name} has a TTL of {ttl} s and must have none, so HBase deletes data that is still needed. \
+             Fix it in the HBase shell: alter '{name}', NAME => '{family}', TTL => 'FOREVER'"
+        )
+    })
 }
 
 #[cfg(test)]

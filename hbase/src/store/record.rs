@@ -1,50 +1,47 @@
-//! What has to last although all rows of a partition may go: one row of the table `hqueue:partitions`.
+//! The state of a partition that outlives its rows: one row of the table `hqueue:partitions`.
 //!
 //! ```text
 //! row         incarnation of the queue's table (16 bytes)  partition (2 bytes BE)
 //! s:s         1  version
-//!             1  flags: 1 clean, 2 there is a last id, 4 something was truncated, 8 arrivals are out of order
+//!             1  flags: 1 clean, 2 there is a last id, 4 something was truncated, 8 arrivals are out of order,
+//!                16 there is a floor, 32 the key window is only padding before the floor
 //!             8 + 2  last id              8  number of the next message     8  bytes of all messages so far
 //!             4  largest message          8  latest arrival
 //!             8 + 2  out of order up to   8 + 2 + 8  truncated up to, number behind it
 //!             1  steps of expiry, each 8 + 2 + 8: up to which id, what arrived before when
 //!             8  key window; only if the partition has intents. The first release ignores it
+//!             8 + 2  floor; only in an owner's last record. Releases up to 0.1.0 ignore it
 //! ```
-//! All numbers are big-endian. The cell's timestamp rises with every writing of a partition, over owners too (it is taken from ids). Each
-//! owner writes a record before its first row, with a far higher one, so that a record of a former owner that comes late changes nothing.
+//! All numbers are big-endian. The cell's timestamp is the record's version. It is derived from ids, and rises with every write, also
+//! across owners. Each owner writes a much higher version before its first row, so a former owner's late record changes nothing.
 //!
-//! **Clean** says that nothing was written behind the last id: it is taken back before the first row of an owner, and given when it ends
-//! with every write answered. Without it, or without a record, the rows behind the last id are looked for, and counted.
+//! A record is **clean** if no row follows its last id. An owner clears the flag before its first row, and sets it when it stops with
+//! every write answered. Without a clean record, the next owner looks for further rows and counts them.
 
 use hqueue_protocol::id::MessageId;
+use hqueue_storage::engine::{Expired, Gone, Summary, Truncated};
 use uuid::Uuid;
-
-use super::gone::{Expired, Gone, Truncated};
 
 const VERSION: u8 = 1;
 const CLEAN: u8 = 1;
 const HAS_LAST: u8 = 2;
 const HAS_TRUNCATED: u8 = 4;
 const HAS_DISORDER: u8 = 8;
+const HAS_FLOOR: u8 = 16;
+const PADDED: u8 = 32;
 
 /// Family and qualifier of the record.
 pub(super) const FAMILY: &[u8] = b"s";
 pub(super) const QUALIFIER: &[u8] = b"s";
 
-/// What is known of a partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Record {
     pub(super) clean: bool,
-    pub(super) last: Option<MessageId>,
-    pub(super) next_number: u64,
-    pub(super) bytes: u64,
-    pub(super) largest: u32,
-    pub(super) latest_arrival_ms: i64,
-    /// Below this id arrivals are not in order.
-    pub(super) disordered_to: Option<MessageId>,
-    pub(super) gone: Gone,
+    pub(super) summary: Summary,
     /// How far back a new owner looks for idempotency keys. `None` if there never was an intent.
     pub(super) key_window_ms: Option<i64>,
+    /// No former owner can write an id above this one, so the next owner need not start above all reservations.
+    pub(super) floor: Option<MessageId>,
 }
 
 /// The row of a partition.
@@ -92,30 +89,35 @@ impl Reader<'_> {
 
 impl Record {
     pub(super) fn encode(&self) -> Vec<u8> {
+        let summary = &self.summary;
+        let is_padded = self.floor.is_some() && self.key_window_ms.is_none();
         let mut flags = if self.clean { CLEAN } else { 0 };
         for (is_there, flag) in [
-            (self.last.is_some(), HAS_LAST),
-            (self.gone.truncated.is_some(), HAS_TRUNCATED),
-            (self.disordered_to.is_some(), HAS_DISORDER),
+            (summary.last.is_some(), HAS_LAST),
+            (summary.gone.truncated.is_some(), HAS_TRUNCATED),
+            (summary.disordered_to.is_some(), HAS_DISORDER),
+            (self.floor.is_some(), HAS_FLOOR),
+            (is_padded, PADDED),
         ] {
             flags |= if is_there { flag } else { 0 };
         }
         let mut out = vec![VERSION, flags];
-        put_id(&mut out, self.last.unwrap_or(MessageId::MIN));
-        out.extend_from_slice(&self.next_number.to_be_bytes());
-        out.extend_from_slice(&self.bytes.to_be_bytes());
-        out.extend_from_slice(&self.largest.to_be_bytes());
-        out.extend_from_slice(&self.latest_arrival_ms.to_be_bytes());
-        put_id(&mut out, self.disordered_to.unwrap_or(MessageId::MIN));
-        let truncated = self.gone.truncated.unwrap_or(Truncated { to: MessageId::MIN, number: 0 });
+        put_id(&mut out, summary.last.unwrap_or(MessageId::MIN));
+        out.extend_from_slice(&summary.next_number.to_be_bytes());
+        out.extend_from_slice(&summary.bytes.to_be_bytes());
+        out.extend_from_slice(&summary.largest.to_be_bytes());
+        out.extend_from_slice(&summary.latest_arrival_ms.to_be_bytes());
+        put_id(&mut out, summary.disordered_to.unwrap_or(MessageId::MIN));
+        let truncated = summary.gone.truncated.unwrap_or(Truncated { to: MessageId::MIN, number: 0 });
         put_id(&mut out, truncated.to);
         out.extend_from_slice(&truncated.number.to_be_bytes());
-        out.push(u8::try_from(self.gone.expired.len()).unwrap_or(u8::MAX));
-        for step in &self.gone.expired {
+        out.push(u8::try_from(summary.gone.expired.len()).unwrap_or(u8::MAX));
+        for step in &summary.gone.expired {
             put_id(&mut out, step.to);
             out.extend_from_slice(&step.before_ms.to_be_bytes());
         }
-        out.extend(self.key_window_ms.into_iter().flat_map(i64::to_be_bytes));
+        out.extend(self.key_window_ms.or(is_padded.then_some(0)).into_iter().flat_map(i64::to_be_bytes));
+        self.floor.into_iter().for_each(|floor| put_id(&mut out, floor));
         out
     }
 
@@ -138,14 +140,17 @@ impl Record {
         let expired = (0..steps).map(|_| step(&mut from)).collect::<Option<_>>()?;
         Some(Self {
             clean: has(CLEAN),
-            last: has(HAS_LAST).then_some(last),
-            next_number,
-            bytes,
-            largest,
-            latest_arrival_ms,
-            disordered_to: has(HAS_DISORDER).then_some(disordered_to),
-            gone: Gone { truncated: has(HAS_TRUNCATED).then_some(truncated), expired },
-            key_window_ms: from.i64(),
+            summary: Summary {
+                last: has(HAS_LAST).then_some(last),
+                next_number,
+                bytes,
+                largest,
+                latest_arrival_ms,
+                disordered_to: has(HAS_DISORDER).then_some(disordered_to),
+                gone: Gone { truncated: has(HAS_TRUNCATED).then_some(truncated), expired },
+            },
+            key_window_ms: from.i64().filter(|_| !has(PADDED)),
+            floor: if has(HAS_FLOOR) { Some(from.id()?) } else { None },
         })
     }
 }
@@ -157,23 +162,26 @@ mod tests {
     #[test]
     fn records_go_both_ways() {
         let id = |ms| MessageId::new(ms, 9);
-        let mut gone = Gone { truncated: Some(Truncated { to: id(3), number: 4 }), expired: Vec::new() };
-        gone.note_expired(id(10), 500);
-        gone.note_expired(id(20), 50);
+        let expired = vec![Expired { to: id(10), before_ms: 500 }, Expired { to: id(20), before_ms: 50 }];
+        let gone = Gone { truncated: Some(Truncated { to: id(3), number: 4 }), expired };
         let full = Record {
             clean: true,
-            last: Some(id(77)),
-            next_number: 1 << 50,
-            bytes: 1 << 60,
-            largest: 4 << 20,
-            latest_arrival_ms: 1_700_000_000_000,
-            disordered_to: Some(id(5)),
-            gone,
+            summary: Summary {
+                last: Some(id(77)),
+                next_number: 1 << 50,
+                bytes: 1 << 60,
+                largest: 4 << 20,
+                latest_arrival_ms: 1_700_000_000_000,
+                disordered_to: Some(id(5)),
+                gone,
+            },
             key_window_ms: None,
+            floor: None,
         };
         let with_keys = Record { key_window_ms: Some(5), ..full.clone() };
-        assert_eq!(Record::decode(&with_keys.encode()), Some(with_keys));
-        for record in [full, Record::default()] {
+        assert_eq!(Record::decode(&with_keys.encode()), Some(with_keys.clone()));
+        let with_floor = |record: &Record| Record { floor: Some(id(80)), ..record.clone() };
+        for record in [with_floor(&full), with_floor(&with_keys), full, Record::default()] {
             let bytes = record.encode();
             assert_eq!(Record::decode(&bytes), Some(record));
             (0..bytes.len()).for_each(|cut| assert_eq!(Record::decode(&bytes[..cut]), None));

@@ -5,8 +5,8 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{PREFIX_LEN, PutBatch, StoredMessage, StoredSlice, TopicTable};
 use hqueue_protocol::wire::binary::Binary;
 use hqueue_protocol::wire::{Encode, Encoding, Kind, WireError, skip};
+use hqueue_storage::engine::Chunk;
 
-use super::pending::Chunk;
 use crate::gateway::{Cell, PutCall, Row, Values};
 use crate::generated::TDurability;
 use crate::schema::{ANCHOR, Anchor, HEADERS, INDEX, MESSAGE, parse_row_key, row_key};
@@ -17,13 +17,29 @@ const ROW_OVERHEAD: usize = 120;
 /// Containers around a field of a message.
 const FIELD_DEPTH: usize = 1;
 
-/// A call that writes all of these.
-pub(super) fn put_call(table: &[u8], durability: Option<TDurability>, chunks: &[Chunk]) -> Result<Bytes, WireError> {
-    let size: usize = chunks.iter().map(|chunk| chunk.slice.bytes.len() + chunk.slice.count as usize * ROW_OVERHEAD).sum();
+/// An anchor and the row that it belongs to.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct AnchorCell {
+    pub(super) id: MessageId,
+    pub(super) arrival_ms: i64,
+    pub(super) anchor: Anchor,
+}
+
+/// A call that writes these chunks and anchors.
+pub(super) fn put_call(
+    table: &[u8],
+    durability: Option<TDurability>,
+    chunks: &[(&Chunk, Option<AnchorCell>)],
+) -> Result<Bytes, WireError> {
+    let size: usize = chunks.iter().map(|(chunk, _)| chunk.slice.bytes.len() + chunk.slice.count as usize * ROW_OVERHEAD).sum();
     let mut call = PutCall::new(table, durability, size + 100);
     let mut other_fields = Vec::new();
-    for chunk in chunks.iter().filter(|chunk| !chunk.of.is_blocked()) {
-        let mut anchor = chunk.anchor.map(|anchor| anchor.encode());
+    for (chunk, anchor) in chunks {
+        if let Some(earlier) = anchor.filter(|cell| cell.id != chunk.slice.first) {
+            let cell = Cell { family: INDEX, qualifier: ANCHOR, value: &earlier.anchor.encode() };
+            call.row(&row_key(chunk.of.partition, earlier.id), earlier.arrival_ms, std::iter::once(cell));
+        }
+        let mut anchor = anchor.filter(|cell| cell.id == chunk.slice.first).map(|cell| cell.anchor.encode());
         for message in chunk.slice.messages() {
             let message = message?;
             fields_from_five(&message, &mut other_fields)?;

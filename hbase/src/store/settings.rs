@@ -25,6 +25,18 @@ const NUMBERS: [&str; 4] = [
 /// HBase refuses a smaller one.
 const SMALLEST_FLUSH_SIZE: u64 = 1 << 20;
 
+/// The keys whose effect is known.
+pub(super) fn known_keys<'a>() -> impl Iterator<Item = &'a str> {
+    [PARTITIONS_PER_REGION, COMPRESSION, FLUSH_SIZE].into_iter().chain(NUMBERS)
+}
+
+pub(super) fn no_size_limit(max_bytes: u64) -> String {
+    format!(
+        "a queue in HBase cannot have a size limit ({max_bytes} bytes requested); use table quotas in the HBase \
+         shell: set_quota TYPE => SPACE, TABLE => 'QUEUE', LIMIT => '{max_bytes}', POLICY => NO_INSERTS"
+    )
+}
+
 /// How a queue's table is to be made.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableSettings {
@@ -55,7 +67,10 @@ impl TableSettings {
                     let (_, compression) = known.ok_or_else(|| format!("{key} is {value:?}: it must be one of {}", names()))?;
                     settings.compression = Some(*compression);
                 }
-                ours if ours.starts_with(OURS) => return Err(format!("unknown key {key:?}")),
+                ours if ours.starts_with(OURS) => {
+                    let nearest = hqueue_protocol::text::nearest(key, known_keys()).unwrap_or_default();
+                    return Err(format!("there is no configuration key {key:?}; the nearest known one is {nearest}"));
+                }
                 FLUSH_SIZE => {
                     let bytes = hqueue_protocol::size::parse(value).map_err(|error| format!("{key}: {error}"))?;
                     if bytes < SMALLEST_FLUSH_SIZE {
@@ -104,7 +119,7 @@ mod tests {
             (COMPRESSION, "fast", "SNAPPY"),
             (FLUSH_SIZE, "1000", "1048576"),
             ("hbase.hstore.compaction.max", "many", "a number"),
-            ("hbase.hqueue.splits", "1", "unknown key"),
+            ("hbase.hqueue.splits", "1", "nearest known"),
         ] {
             let error = parse(&[(key, value)]).unwrap_err();
             assert!(error.contains(why) && error.contains(key), "{error}");

@@ -15,11 +15,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::PutBatch;
+use hqueue_storage::engine::ids::{floor_of, may_assign};
+use hqueue_storage::engine::{Batching, Chunk, Claim, Partition};
+use hqueue_storage::expiry::GuardedTime;
 use hqueue_storage::marks::Mark;
+use hqueue_storage::store::StoreError;
 
-use super::ids::{Refusal, floor_of, may_give};
-use super::partition::{CallSize, Partition};
-use super::pending::Chunk;
+use super::owner::{Owner, floor, next_record};
 use super::record::Record;
 
 const BROKERS: usize = 3;
@@ -27,7 +29,8 @@ const STEPS: i64 = 3_000;
 /// A session ends so long after its broker was heard of last.
 const SESSION: i64 = 60;
 const AHEAD: i64 = 50;
-const SIZE: CallSize = CallSize { rows: 3, bytes: 1000, patience: std::time::Duration::from_secs(60) };
+const BATCHING: Batching =
+    Batching { partitions_per_lane: 1, calls_per_lane: 2, messages_per_call: 3, bytes_per_call: 1000, splits_appends: true };
 
 /// Which of the rules is broken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,7 +107,7 @@ struct Broker {
     /// As it believes.
     session: u64,
     mark: Option<Mark>,
-    held: Option<Partition>,
+    held: Option<Partition<Owner>>,
     /// Rises when the process starts anew.
     life: u64,
     skew: i64,
@@ -250,7 +253,7 @@ impl World {
         if held.has_pending() || self.owner != Some(session) || session != held.session {
             return;
         }
-        let (record, version) = held.record(true);
+        let (record, version) = next_record(held, true);
         self.brokers[n].held = None;
         self.owner = None;
         let comes = if self.random.bool() { 1..4 } else { 20..900 };
@@ -294,24 +297,24 @@ impl World {
         let Some(held) = &mut broker.held else { return };
         let session = if any_session { broker.session } else { held.session };
         let reach = held.would_reach(messages, now);
-        let needs = match may_give(broker.mark, session, reach) {
+        let needs = match may_assign(broker.mark, 0, session, reach) {
             Ok(mark) => mark.below_ms - reach < AHEAD / 3,
-            Err(Refusal::NoIds) => true,
-            Err(Refusal::NoSession | Refusal::AnotherSession) => return,
+            Err(StoreError::NoIds { .. }) => true,
+            Err(_) => return,
         };
         if needs && !std::mem::replace(&mut broker.reserving, true) {
             let (session, below) = (broker.session, reach + AHEAD);
             self.soon(Event::Reserve { broker: n, session, below });
         }
         let broker = &mut self.brokers[n];
-        if may_give(broker.mark, session, reach).is_err() {
+        if may_assign(broker.mark, 0, session, reach).is_err() {
             return;
         }
         let Some(held) = &mut broker.held else { return };
         let mut batch = PutBatch::default();
         (0..messages).for_each(|_| batch.push(b"t", b"v", &[]));
-        let Ok(Some((append, chunks))) = held.append(batch, now, SIZE) else { return };
-        held.sent(&chunks);
+        let appended = held.append(batch, None, (now, GuardedTime::exact(now)), BATCHING, tokio::time::Instant::now());
+        let Ok(Some((append, chunks))) = appended else { return };
         for id in append.ids.iter() {
             self.next_value += 1;
             self.brokers[n].values.insert(id, self.next_value);
@@ -393,7 +396,7 @@ impl World {
     }
 
     fn answer(&mut self, n: usize, life: u64, chunk: &Chunk) {
-        chunk.of.settle(Ok(()));
+        chunk.finish(Ok(()));
         if self.brokers[n].life != life {
             return;
         }
@@ -430,24 +433,27 @@ impl World {
             Step::Rows { highest } if self.owner == Some(session) => {
                 let (mut record, version) = self.record.clone().unwrap_or((Record { clean: true, ..Record::default() }, 0));
                 if !record.clean {
-                    let behind = record.last.map_or(MessageId::MIN, MessageId::successor);
+                    let behind = record.summary.last.map_or(MessageId::MIN, MessageId::successor);
                     for id in self.rows.range(behind..).map(|(id, _)| *id) {
-                        record.last = Some(id);
-                        record.next_number += 1;
+                        record.summary.last = Some(id);
+                        record.summary.next_number += 1;
                     }
                 }
-                if let Some((id, _)) = self.acknowledged.last_key_value().filter(|(id, _)| record.last < Some(**id)) {
-                    self.violations.push(format!("a new owner begins behind {:?}, and {id} was acknowledged", record.last));
+                if let Some((id, _)) = self.acknowledged.last_key_value().filter(|(id, _)| record.summary.last < Some(**id)) {
+                    self.violations
+                        .push(format!("a new owner begins behind {:?}, and {id} was acknowledged", record.summary.last));
                 }
                 Step::Hold { highest, record, version }
             }
             Step::Hold { highest, record, version } if self.owner == Some(session) => {
                 self.owners += 1;
                 let writes_its_own = self.rule != Rule::RecordOfAnother || record.clean;
-                let mut held = Partition::new(0, session, record, floor_of(highest), version);
+                let owner = Owner::new(&record, version, floor_of(highest));
+                let floor = floor(record.floor, Claim { session, reserved: floor_of(highest), unconfirmed: None });
+                let mut held = Partition::new(0, session, record.summary, floor, owner);
                 // As the first write of an owner does.
                 if writes_its_own {
-                    let (record, version) = held.record(false);
+                    let (record, version) = next_record(&mut held, false);
                     self.write(Write::Record(record, version));
                 }
                 self.brokers[n].held = Some(held);

@@ -1,13 +1,11 @@
 //! What brokers that share HBase do to the table of a queue, and what they are told of it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use hqueue_storage::store::StoreError;
 use uuid::Uuid;
 
 use super::HBaseStore;
-use super::queue::HBaseQueue;
 use super::shared::failed;
 use crate::schema::partition_of_region;
 use crate::table::{self, Compression, MayGoOn, Region};
@@ -92,15 +90,7 @@ impl HBaseStore {
 
     /// Lets go of a queue, whose table stays. Its handles answer `Closed` from then on.
     pub async fn close_queue(&self, name: &str, uid: Uuid) {
-        let known = {
-            let mut queues = self.lock();
-            let is_it = queues.get(name).is_some_and(|known| known.spec.uid == uid);
-            if is_it { queues.remove(name) } else { None }
-        };
-        if let Some(known) = known {
-            known.close();
-            known.wait_until_idle().await;
-        }
+        self.engine.detach(name, uid).await;
     }
 
     /// Removes a queue that no broker serves any more: its table, and what is known of its partitions.
@@ -125,11 +115,7 @@ impl HBaseStore {
     /// # Errors
     /// When HBase does not answer, or refuses; when it may not go on: some or all messages may be gone then.
     pub async fn empty(&self, name: &str, uid: Uuid, may_go_on: MayGoOn<'_>) -> Result<(), StoreError> {
-        let known: Option<Arc<HBaseQueue>> = self.lock().get(name).filter(|known| known.spec.uid == uid).cloned();
-        match known {
-            Some(known) => known.empty_unowned(may_go_on).await,
-            None => Err(StoreError::Closed),
-        }
+        self.engine.truncate_unowned(name, uid, may_go_on).await
     }
 }
 

@@ -1,4 +1,4 @@
-//! Delayed messages in HBase. All queues share the table `hqueue:delayed`, which the first delayed put creates.
+//! Delayed messages in HBase. All queues share one table, by default `hqueue:delayed`, which the first delayed put creates.
 //!
 //! ```text
 //! row key                                        columns

@@ -11,10 +11,10 @@ use uuid::Uuid;
 use super::head::Head;
 use crate::gateway::{Cell, Column, GatewayError, PutCall, Row, Scan, Values, args, optional, rows};
 use crate::generated::{TColumnValue, TDelete, TDurability, TPut};
-use crate::store::NAMESPACE;
 use crate::store::record::FAMILY;
 use crate::store::shared::Shared;
-use crate::table::{self, TableName, TableSpec};
+use crate::store::state_tables;
+use crate::table::{self, TableName};
 
 const HEAD: &[u8] = b"h";
 const DATA: &[u8] = b"r";
@@ -29,13 +29,13 @@ pub(super) const FOREVER: i64 = i64::MAX - 1;
 #[derive(Clone, Debug)]
 pub(in crate::store) struct DelayedRows {
     shared: Arc<Shared>,
-    table: TableName,
+    pub(super) table: TableName,
     incarnation: Uuid,
 }
 
 impl DelayedRows {
     pub(in crate::store) fn new(shared: &Arc<Shared>, incarnation: Uuid) -> Self {
-        Self { shared: Arc::clone(shared), table: TableName::new(NAMESPACE, "delayed"), incarnation }
+        Self { shared: Arc::clone(shared), table: shared.tables.delayed.clone(), incarnation }
     }
 
     /// The partitions that have a head, or should have one.
@@ -56,12 +56,7 @@ impl DelayedRows {
     }
 
     pub(super) async fn create_table(&self) -> Result<(), GatewayError> {
-        let (gateways, deadline) = (&self.shared.gateways, self.shared.table_deadline());
-        if !self.table_exists().await? {
-            let spec = TableSpec { families: vec![FAMILY.to_vec()], ..TableSpec::default() };
-            table::create(gateways, &self.table, &spec, Uuid::nil(), deadline).await?;
-        }
-        Ok(())
+        state_tables::ensure(&self.shared, &self.table).await
     }
 
     pub(super) async fn is_marked(&self, partition: i16) -> Result<bool, GatewayError> {
@@ -220,6 +215,6 @@ fn column(row: &Row, qualifier: &[u8]) -> Option<Bytes> {
 }
 
 pub(super) fn unreadable() -> GatewayError {
-    let message = "a row of hqueue:delayed is damaged or written by a newer release".to_owned();
+    let message = "a row of the table for delayed messages is damaged or written by a newer release".to_owned();
     GatewayError::Failed { message, can_retry: false }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hqueue_storage::delayed::{Change, DelayTable, Row, Value};
+use hqueue_storage::engine::Partitions;
 use hqueue_storage::store::{IdRuns, StoreError};
 use parking_lot::Mutex;
 
@@ -14,7 +15,8 @@ use super::head::Head;
 use super::rows::{DelayedRows, FOREVER, unreadable};
 use crate::gateway::GatewayError;
 use crate::schema::{KEY_LEN, row_key};
-use crate::store::queue::HBaseQueue;
+use crate::store::owner::Owner;
+use crate::store::queue_table::QueueTable;
 use crate::store::shared::failed;
 
 /// The key of a change that deletes rows of the queue's table. Its value is their row keys.
@@ -22,15 +24,16 @@ const RETRACTION: &[u8] = b"";
 
 #[derive(Debug)]
 pub(in crate::store) struct HBaseDelayTable {
-    queue: Arc<HBaseQueue>,
+    queue: Arc<QueueTable>,
+    owned: Arc<Partitions<Owner>>,
     rows: DelayedRows,
     /// The last head that this broker wrote, for each acquired partition that has one.
     heads: Mutex<HashMap<i16, Head>>,
 }
 
 impl HBaseDelayTable {
-    pub(in crate::store) fn new(queue: Arc<HBaseQueue>) -> Self {
-        Self { rows: DelayedRows::new(&queue.shared, queue.identity.incarnation), queue, heads: Mutex::default() }
+    pub(in crate::store) fn new(queue: Arc<QueueTable>, owned: Arc<Partitions<Owner>>) -> Self {
+        Self { rows: DelayedRows::new(&queue.shared, queue.identity.incarnation), queue, owned, heads: Mutex::default() }
     }
 
     fn head(&self, partition: i16) -> Option<Head> {
@@ -43,7 +46,7 @@ impl HBaseDelayTable {
         match changes {
             [Change { key, value: Value::Present(rows), .. }] if *key == RETRACTION => {
                 let keys: Vec<_> = rows.chunks(KEY_LEN).map(<[u8]>::to_vec).collect();
-                self.rows.delete(&self.queue.rows_table, &keys, FOREVER, durability).await?;
+                self.rows.delete(&self.queue.rows_name, &keys, FOREVER, durability).await?;
             }
             _ => self.rows.apply(partition, new.version, changes, durability).await?,
         }
@@ -56,7 +59,7 @@ impl HBaseDelayTable {
         job: impl Future<Output = Result<T, GatewayError>> + Send + 'a,
     ) -> BoxFuture<'a, Result<T, StoreError>> {
         Box::pin(async move {
-            if self.queue.is_closed() {
+            if self.owned.is_closed() {
                 return Err(StoreError::Closed);
             }
             job.await.map_err(failed("accessing delayed messages in HBase"))
@@ -75,8 +78,9 @@ impl DelayTable for HBaseDelayTable {
             let is_marked = self.rows.is_marked(partition).await?;
             let Some((old, last_write)) = self.rows.head(partition).await? else {
                 let message = format!(
-                    "the rows of partition {partition} are missing from table hqueue:delayed. Restore it from a snapshot, \
-                     or truncate the queue to give up all of its messages"
+                    "the rows of partition {partition} are missing from table {}. Restore it from a snapshot, \
+                     or truncate the queue to give up all of its messages",
+                    self.rows.table
                 );
                 return if is_marked { Err(GatewayError::Failed { message, can_retry: false }) } else { Ok(()) };
             };
@@ -127,6 +131,11 @@ impl DelayTable for HBaseDelayTable {
     }
 
     fn retract<'a>(&'a self, partition: i16, ids: &'a IdRuns) -> BoxFuture<'a, Result<(), StoreError>> {
+        // An owner that has stored no record has sent no rows, and the next owner may use the same ids.
+        match self.owned.with(partition, |held| held.state.is_marked()) {
+            Ok(true) => {}
+            unmarked => return Box::pin(std::future::ready(unmarked.map(drop))),
+        }
         let rows: Vec<u8> = ids.iter().flat_map(|id| row_key(partition, id)).collect();
         self.write(partition, vec![Change::put(Bytes::from_static(RETRACTION), rows)])
     }

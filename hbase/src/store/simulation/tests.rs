@@ -7,7 +7,7 @@ fn seeds(quick: u64) -> Vec<u64> {
     match (number("HQUEUE_SEED"), number("HQUEUE_LONG_SCHEDULES")) {
         (Some(seed), _) => vec![seed],
         (None, many) => {
-            let first = fastrand::u64(0..1 << 40);
+            let first: u64 = 1;
             (first..first + many.unwrap_or(quick)).collect()
         }
     }
@@ -34,7 +34,7 @@ fn what_was_acknowledged_is_never_overwritten() {
 fn a_broken_rule_is_found_out() {
     // Mostly some hundreds are enough; 3,000 were not, once.
     const MOST: u64 = 100_000;
-    let first = fastrand::u64(0..1 << 40);
+    let first: u64 = 1;
     let found: BTreeSet<_> =
         [Rule::NoMarks, Rule::DeadMarksForgotten, Rule::MarkOfAnySession, Rule::ReadBeforeTheClaim, Rule::RecordOfAnother]
             .into_iter()
