@@ -13,6 +13,9 @@ pub enum ConsumeError {
     /// The broker retries later without counting an attempt.
     #[error("the listener is busy")]
     Busy,
+    /// Like [`Busy`](Self::Busy), with a reason that `status` shows.
+    #[error("the listener is unavailable: {0}")]
+    Unavailable(String),
     /// The message can never be consumed. The broker treats it as out of attempts, and by default dead-letters it.
     #[error("rejected: {0}")]
     Rejected(String),
@@ -30,12 +33,13 @@ impl ConsumeError {
     }
 
     /// Applies the error to the message at `index` of a batch, and acknowledges the messages before it.
-    ///
-    /// A reply carries either a count or an error. If `index` is not 0, the broker therefore sends that message again at the start of
-    /// a batch, and acts on the answer to that call.
     #[must_use]
     pub const fn at(self, index: usize) -> BatchError {
         BatchError { consumed: index, error: self }
+    }
+
+    pub(crate) const fn is_busy(&self) -> bool {
+        matches!(self, Self::Busy | Self::Unavailable(_))
     }
 
     pub(crate) fn from_listener<E: Display + 'static>(error: &E) -> Self {

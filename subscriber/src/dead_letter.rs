@@ -67,6 +67,12 @@ impl DeadLetters {
         Ok(Self { scanner })
     }
 
+    /// How many damaged entries of the dead-letter queue were skipped so far. They may belong to any subscriber.
+    #[must_use]
+    pub fn damaged(&self) -> u64 {
+        self.scanner.as_ref().map_or(0, PartitionScanner::damaged)
+    }
+
     /// Returns the next dead letters, up to the given number. Empty at the end.
     pub async fn next_batch(&mut self, most: usize) -> Result<Vec<DeadLetter>, Error> {
         let Some(scanner) = &mut self.scanner else { return Ok(Vec::new()) };

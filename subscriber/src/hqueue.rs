@@ -7,6 +7,7 @@ use std::time::Duration;
 use hqueue_coordination::zookeeper::{DEFAULT_SESSION_TIMEOUT, ZooKeeperOptions};
 use hqueue_protocol::client::{ClientOptions, Credentials, RpcClient};
 use hqueue_protocol::names::QueueName;
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use crate::admin::Admin;
@@ -15,9 +16,13 @@ use crate::error::Error;
 use crate::queue::Queue;
 use crate::url::{self, Way};
 
+/// A broker that answers no ping for this long is left, if there is another.
+const SILENCE: Duration = Duration::from_millis(2500);
+
 /// A client for a broker or a cluster. Cloning is cheap and shares the connections.
 ///
-/// When a connection breaks, the call that detects it fails and the next one reconnects. With `zk://`, all clones and the handles
+/// When a connection breaks, the call that detects it fails and the next one reconnects. Of several brokers, one that is
+/// frozen or cut off from ZooKeeper is left for another. With `zk://`, all clones and the handles
 /// created from them share one ZooKeeper session, which closes when the last of them is dropped.
 #[derive(Clone, Debug)]
 pub struct HQueue {
@@ -33,6 +38,8 @@ pub struct HQueue {
 struct Brokers {
     options: ClientOptions,
     credentials: Credentials,
+    /// Never connects. The clients made from it share what they learn about the brokers.
+    template: RpcClient,
     /// Where they meet, if they are found there.
     cluster: Option<Arc<Cluster>>,
 }
@@ -132,12 +139,25 @@ impl HQueue {
     /// A client for one particular broker.
     pub(crate) fn client_to(&self, address: &str) -> RpcClient {
         let options = ClientOptions { addresses: vec![address.to_owned()], ..self.brokers.options.clone() };
-        RpcClient::new(options).with_credentials(self.brokers.credentials.clone())
+        let client = RpcClient::new(options).with_credentials(self.brokers.credentials.clone());
+        client.leave_silent_brokers(SILENCE);
+        client
     }
 
     /// A client with a connection of its own.
     pub(crate) fn new_client(&self) -> RpcClient {
         self.brokers.client()
+    }
+
+    /// The brokers' addresses, the credentials and the connect timeout, for a connection that is not an [`RpcClient`].
+    pub(crate) fn dial_settings(&self) -> (watch::Receiver<Vec<String>>, Credentials, Duration) {
+        let Brokers { options, credentials, cluster, .. } = &self.brokers;
+        let fixed = || watch::channel(options.addresses.clone()).1;
+        (
+            cluster.as_ref().map_or_else(fixed, |cluster| Cluster::addresses(cluster).list),
+            credentials.clone(),
+            options.connect_timeout,
+        )
     }
 
     /// Where the brokers meet, if they were found there.
@@ -157,15 +177,19 @@ impl Brokers {
                 (Vec::new(), Some(Arc::new(Cluster::join(zookeeper, deadline).await?)))
             }
         };
-        Ok(Self { options: ClientOptions { connect_timeout, ..ClientOptions::new(addresses) }, credentials, cluster })
+        let options = ClientOptions { connect_timeout, ..ClientOptions::new(addresses) };
+        let template = match &cluster {
+            None => RpcClient::new(options.clone()),
+            Some(cluster) => RpcClient::following(Cluster::addresses(cluster), &options),
+        };
+        if cluster.is_some() || options.addresses.len() > 1 {
+            template.leave_silent_brokers(SILENCE);
+        }
+        Ok(Self { options, credentials, template, cluster })
     }
 
     fn client(&self) -> RpcClient {
-        let client = match &self.cluster {
-            None => RpcClient::new(self.options.clone()),
-            Some(cluster) => RpcClient::following(Cluster::addresses(cluster), &self.options),
-        };
-        client.with_credentials(self.credentials.clone())
+        self.template.with_credentials(self.credentials.clone())
     }
 
     /// Why nobody was reached in time.

@@ -70,8 +70,8 @@
 //!
 //! # Subscribing
 //!
-//! A subscriber is a Thrift server in this process. It listens on a free port and stays registered while it runs. The broker stores
-//! its checkpoints under the subscription's name.
+//! A subscriber either [attaches](HQueueSubscriber::attach) to the brokers, or listens on a free port for them to connect. The broker
+//! stores its checkpoints under the subscription's name.
 //!
 //! ```
 //! # async fn example(url: &str) -> Result<(), hqueue::Error> {
@@ -81,7 +81,7 @@
 //! let (sender, mut values) = tokio::sync::mpsc::unbounded_channel();
 //! let listener = move |message: &Message| sender.send(message.value.clone());
 //! let wanted = Subscription::new("mailer").topic("orders").from(Position::Earliest);
-//! let mut subscriber = queue.create_subscriber(wanted, Listeners::one(listener));
+//! let mut subscriber = queue.create_subscriber(wanted, Listeners::one(listener)).attach();
 //! subscriber.start().await?;
 //!
 //! queue.put("orders", "one pair of boots").await?;
@@ -108,6 +108,7 @@
 //! | consume a whole batch at once | [`BatchListener`] with [`Listeners::batch`] |
 //! | run a handler that blocks | [`Listeners::blocking`] |
 //! | answer "busy", or reject a message permanently | [`ConsumeError`] |
+//! | know which attempt this is | [`Delivery::current`] |
 //! | consume different keys of one partition in parallel | [`Queue::put_keyed`] and [`HQueueSubscriber::ordering`] |
 //! | limit the number of parallel calls | [`HQueueSubscriber::connections`] |
 //!
@@ -163,7 +164,9 @@
 mod admin;
 mod cluster;
 mod consume_error;
+mod damage;
 mod dead_letter;
+mod delivery;
 mod error;
 mod hqueue;
 mod listener;
@@ -184,10 +187,11 @@ pub use hqueue_protocol::tls;
 pub use self::admin::{
     Admin, BrokerStatus, CallDetails, ClusterReport, ClusterStatus, CreateOptions, DelayedPut, Explanation, MessageStanding,
     PartitionReport, PartitionStatus, QueueChanges, QueueDescription, QueueReport, QueueSpec, QueueStatus, QueueSummary,
-    Redriven, SubscriberChanges, SubscriberSpec, SubscriptionReport, SubscriptionStatus, WhenFull,
+    RedriveReport, Redriven, SubscriberChanges, SubscriberSpec, SubscriptionReport, SubscriptionStatus, WhenFull,
 };
 pub use self::consume_error::{BatchError, ConsumeError};
 pub use self::dead_letter::{DeadLetter, DeadLetters};
+pub use self::delivery::Delivery;
 pub use self::error::{Error, ErrorCode};
 pub use self::hqueue::{ConnectOptions, HQueue};
 pub use self::listener::{BatchListener, Listeners, MessageListener};

@@ -9,6 +9,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 
 use crate::consume_error::{BatchError, ConsumeError};
+use crate::delivery::Delivery;
 use crate::message::Message;
 
 /// Consumes messages. Written with an `async fn`, or as a closure `|message: &Message| -> Result<(), E>`.
@@ -34,7 +35,10 @@ use crate::message::Message;
 /// To answer "busy" or to reject a message permanently, use [`ConsumeError`] as the error type.
 ///
 /// Calls for different partitions run in parallel. Calls for one partition never do, unless
-/// [`HQueueSubscriber::ordering`](crate::HQueueSubscriber::ordering) allows it. For code that blocks, use [`Listeners::blocking`].
+/// the [ordering](crate::HQueueSubscriber::ordering) allows it. For code that blocks, use [`Listeners::blocking`].
+///
+/// A listener may run past the subscription's call timeout. The broker's retries are answered busy until it returns, and what it has
+/// consumed by then is acknowledged without running it again.
 pub trait MessageListener: Send + Sync + 'static {
     type Error: Display;
 
@@ -94,6 +98,7 @@ struct EachMessage<L>(L);
 impl<L: MessageListener> BatchListener for EachMessage<L> {
     async fn consume_batch(&self, messages: &[Message]) -> Result<(), BatchError> {
         for (index, message) in messages.iter().enumerate() {
+            Delivery::check().map_err(|error| error.at(index))?;
             let call = async { self.0.consume(message).await.map_err(|error| ConsumeError::from_listener(&error)) };
             catch_panic(call).await.map_err(|error| error.at(index))?;
         }
@@ -112,10 +117,11 @@ where
     async fn consume_batch(&self, messages: &[Message]) -> Result<(), BatchError> {
         let (listener, messages) = (Arc::clone(&self.0), messages.to_vec());
         let consume = move |(index, message): (usize, Message)| {
+            Delivery::check().map_err(|error| error.at(index))?;
             let call = AssertUnwindSafe(|| listener(&message).map_err(|error| ConsumeError::from_listener(&error)));
             std::panic::catch_unwind(call).unwrap_or_else(|panic| Err(panicked(&*panic))).map_err(|error| error.at(index))
         };
-        tokio::task::spawn_blocking(|| messages.into_iter().enumerate().try_for_each(consume))
+        tokio::task::spawn_blocking(Delivery::carry(|| messages.into_iter().enumerate().try_for_each(consume)))
             .await
             .map_err(ConsumeError::failed)?
     }

@@ -17,7 +17,7 @@ use crate::listener::Listeners;
 use crate::pull::PullConsumer;
 use crate::put::{
     NewMessage, PUBLISH_OVERHEAD, Placed, PlacedBatch, Producer, ProducerOptions, PublishOptions, Published, PutArgs, Target,
-    lacks_publish, read_published, read_put_result,
+    read_published, read_put_result,
 };
 use crate::scan::{CombinedPartitionScanner, PartitionScanner, QueueScanner, Scan};
 use crate::subscriber::{HQueueSubscriber, Subscription};
@@ -154,7 +154,7 @@ impl Queue {
         let keys: usize = options.key.iter().chain(&options.idempotency_key).map(Vec::len).sum();
         let args = self.encode(messages, header.as_ref(), PUBLISH_OVERHEAD + keys)?.as_publish(partition, &options);
         match self.hqueue.client().call_encoded(Publish::NAME, args).await {
-            Err(error) if lacks_publish(&error) => Err(Error::Refused {
+            Err(error) if error.is_unknown_method() => Err(Error::Refused {
                 code: ErrorCode::WrongState,
                 message: "the broker does not support idempotent or delayed puts; upgrade it".to_owned(),
             }),

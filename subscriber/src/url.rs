@@ -2,7 +2,7 @@
 
 use hqueue_coordination::zookeeper::ZooKeeperOptions;
 pub use hqueue_metadata::is_address;
-use hqueue_protocol::text::trim;
+use hqueue_protocol::text::{bracket_hint, trim};
 
 use crate::error::Error;
 
@@ -21,7 +21,7 @@ pub(crate) enum Way {
 pub(crate) fn parse(url: &str) -> Result<Way, Error> {
     let wrong = |why: &str| Error::Invalid(format!("invalid broker URL {url:?}: {why}"));
     let Some((scheme, rest)) = trim(url).split_once("://") else {
-        return addresses(url).map(Way::Brokers).map_err(|_| wrong(FORMS));
+        return addresses(url).map(Way::Brokers).map_err(|_| wrong(&format!("{FORMS}{}", bracket_hint(url))));
     };
     match scheme.to_ascii_lowercase().as_str() {
         "hqueue" => addresses(rest.trim_end_matches('/')).map(Way::Brokers).map_err(|why| wrong(&why)),
@@ -39,7 +39,7 @@ fn addresses(hosts: &str) -> Result<Vec<String>, String> {
             if is_address(address) {
                 Ok(address.to_owned())
             } else {
-                Err(format!("{address:?} is not host:port with a port from 1 to 65535"))
+                Err(format!("{address:?} is not host:port with a port from 1 to 65535{}", bracket_hint(address)))
             }
         })
         .collect()

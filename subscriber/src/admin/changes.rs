@@ -63,8 +63,11 @@ impl SubscriberChanges {
 }
 
 impl fmt::Debug for SubscriberChanges {
-    /// Leaves out the secrets, and the addresses, which can contain some.
+    /// Leaves out the secrets, and the addresses and the values of options, which can contain some.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SubscriberChanges").field("topics", &self.topics).field("options", &self.options).finish_non_exhaustive()
+        f.debug_struct("SubscriberChanges")
+            .field("topics", &self.topics)
+            .field("options", &self.options.keys())
+            .finish_non_exhaustive()
     }
 }

@@ -1,9 +1,15 @@
-//! The arguments and results of commands on dead letters.
+//! Commands that create and redrive dead letters.
 
 use hqueue_protocol::generated::{TDeadLetterID, TMessageID};
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::rpc::{
+    ContinueRedrive, ContinueRedriveArgs, RedriveDeadLetters, RedriveDeadLettersArgs, SkipMessage, SkipMessageArgs,
+};
 
-/// The result of a redrive.
+use super::Admin;
+use crate::error::Error;
+
+/// The result of one step of a redrive.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Redriven {
     /// How many dead letters the subscriber accepted. They are removed.
@@ -12,6 +18,81 @@ pub struct Redriven {
     pub more: bool,
     /// Why the redrive stopped early. Dead letters that were not accepted are kept.
     pub error: Option<String>,
+}
+
+/// The totals of a redrive.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RedriveReport {
+    /// Dead letters that the subscriber accepted. They are removed.
+    pub accepted: u64,
+    /// Dead letters that failed again, or whose partition is offline. They are kept.
+    pub failed: u64,
+    /// Why the redrive stopped early, or why one of the dead letters failed.
+    pub error: Option<String>,
+}
+
+impl Admin {
+    /// Pushes each dead letter to its subscriber once more, and removes those that it accepts. Empty `ids` means all. `progress` gets
+    /// the totals every few seconds.
+    pub async fn redrive(
+        &self,
+        queue: &str,
+        subscriber: &str,
+        ids: &[(i16, MessageId)],
+        mut progress: impl FnMut(&RedriveReport) + Send,
+    ) -> Result<RedriveReport, Error> {
+        let (mut report, mut resume_id) = (RedriveReport::default(), None);
+        loop {
+            let (queue_name, subscriber, ids) = (queue.into(), subscriber.into(), letter_ids(ids));
+            let step = match resume_id {
+                None => self.call::<RedriveDeadLetters>(&RedriveDeadLettersArgs { queue_name, subscriber, ids }).await?,
+                Some(resume_id) => {
+                    self.call::<ContinueRedrive>(&ContinueRedriveArgs { queue_name, subscriber, ids, resume_id }).await?
+                }
+            };
+            report.accepted += u64::try_from(step.accepted.unwrap_or_default()).unwrap_or_default();
+            report.failed += u64::try_from(step.failed.unwrap_or_default()).unwrap_or_default();
+            report.error = step.error.or(report.error);
+            progress(&report);
+            resume_id = step.resume_i_d;
+            // Release 0.1.0 sets only `more`.
+            if resume_id.is_none() && step.more != Some(true) {
+                return Ok(report);
+            }
+        }
+    }
+
+    /// Dead-letters the oldest message of a partition that has failed or is waiting for a retry, and returns its id. With `expected`,
+    /// no other message is skipped, so the call is safe to repeat. Fails with the code `WrongState` if nothing was skipped.
+    pub async fn skip_message(
+        &self,
+        queue: &str,
+        subscriber: &str,
+        partition: i16,
+        expected: Option<MessageId>,
+    ) -> Result<MessageId, Error> {
+        self.skip(queue, subscriber, partition, expected, false).await
+    }
+
+    /// Returns the id of the message that [`skip_message`](Self::skip_message) would dead-letter. Changes nothing.
+    pub async fn plan_skip(&self, queue: &str, subscriber: &str, partition: i16) -> Result<MessageId, Error> {
+        self.skip(queue, subscriber, partition, None, true).await
+    }
+
+    async fn skip(
+        &self,
+        queue: &str,
+        subscriber: &str,
+        partition: i16,
+        expected: Option<MessageId>,
+        dry_run: bool,
+    ) -> Result<MessageId, Error> {
+        let expected_id = expected.map(|id| id.to_string()).unwrap_or_default();
+        let args = SkipMessageArgs { queue_name: queue.into(), subscriber: subscriber.into(), partition, expected_id, dry_run };
+        let id = self.call::<SkipMessage>(&args).await?;
+        Ok(MessageId::new(id.timestamp.unwrap_or_default(), id.sequence_i_d.unwrap_or_default()))
+    }
 }
 
 pub(super) fn letter_ids(ids: &[(i16, MessageId)]) -> Vec<TDeadLetterID> {

@@ -19,8 +19,8 @@ use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc;
 
 pub use self::changes::{QueueChanges, SubscriberChanges};
-pub use self::dead_letters::Redriven;
 use self::dead_letters::letter_ids;
+pub use self::dead_letters::{RedriveReport, Redriven};
 pub use self::delayed::DelayedPut;
 pub use self::description::QueueDescription;
 pub use self::explanation::{CallDetails, Explanation, MessageStanding};
@@ -310,7 +310,8 @@ impl Admin {
     }
 
     /// Pushes dead letters to their subscriber again and removes those that it accepts. Empty `ids` means all. Returns within a few seconds;
-    /// call it again while [`Redriven::more`] is true.
+    /// call it again while [`Redriven::more`] is true. Each call starts with the oldest dead letter, so prefer [`redrive`](Self::redrive),
+    /// which gets past any number that still fail.
     pub async fn redrive_dead_letters(&self, queue: &str, subscriber: &str, ids: &[(i16, MessageId)]) -> Result<Redriven, Error> {
         let args = rpc::RedriveDeadLettersArgs { queue_name: queue.into(), subscriber: subscriber.into(), ids: letter_ids(ids) };
         let done = self.client.call::<rpc::RedriveDeadLetters>(&args).await?;

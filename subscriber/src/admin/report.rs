@@ -1,5 +1,7 @@
 //! Status together with its diagnostics: warnings, offline reasons and blocked keys.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use hqueue_protocol::generated::{TClusterStatus, TPartitionStatus, TQueueStatus, TSubscriptionStatus};
 
@@ -12,6 +14,8 @@ use crate::error::Error;
 #[non_exhaustive]
 pub struct ClusterReport {
     pub status: ClusterStatus,
+    /// The release that each online broker runs, by the broker's name.
+    pub versions: BTreeMap<String, String>,
     /// Conditions that need an operator's attention.
     pub warnings: Vec<String>,
 }
@@ -28,6 +32,10 @@ pub struct QueueReport {
     /// Delayed messages that have not entered their partitions yet.
     pub delayed_messages: i64,
     pub delayed_bytes: i64,
+    /// The number of stored dead letters, for each subscriber that has any.
+    pub dead_letters: BTreeMap<String, i64>,
+    /// When each subscriber's oldest dead letter was stored, in milliseconds since 1970 UTC.
+    pub oldest_dead_letters: BTreeMap<String, i64>,
     /// Conditions that need an operator's attention.
     pub warnings: Vec<String>,
 }
@@ -56,7 +64,8 @@ pub struct SubscriptionReport {
 
 impl ClusterReport {
     pub(super) fn read(mut status: TClusterStatus) -> Self {
-        Self { warnings: status.warnings.take().unwrap_or_default(), status: status.into() }
+        let versions = status.brokers.iter().flatten().filter_map(|b| b.name.clone().zip(b.version.clone())).collect();
+        Self { versions, warnings: status.warnings.take().unwrap_or_default(), status: status.into() }
     }
 }
 
@@ -71,6 +80,8 @@ impl QueueReport {
             subscriptions: subscriptions.collect::<Result<_, _>>()?,
             delayed_messages: queue.delayed_messages.unwrap_or_default(),
             delayed_bytes: queue.delayed_bytes.unwrap_or_default(),
+            dead_letters: queue.dead_letters.unwrap_or_default(),
+            oldest_dead_letters: queue.oldest_dead_letters.unwrap_or_default(),
             warnings: queue.warnings.unwrap_or_default(),
         })
     }

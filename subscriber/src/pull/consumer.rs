@@ -1,23 +1,27 @@
 //! A consumer that sets the pace.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicI16, Ordering};
+use std::sync::atomic::{AtomicI16, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
+use hqueue_protocol::client::ClientError;
 use hqueue_protocol::generated::TMessageID;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::names::SubscriberName;
 use hqueue_protocol::position::Position;
-use hqueue_protocol::rpc::{Commit, CommitArgs, Fetch, Method, SeekSubscriber, SeekSubscriberArgs};
+use hqueue_protocol::rpc::{
+    Commit, CommitArgs, CommitFetched, CommitFetchedArgs, Fetch, Method, SeekSubscriber, SeekSubscriberArgs,
+};
 use tokio::time::Instant;
 
 use super::Fetched;
 use super::connections::Connections;
-use super::request::{self, ANSWER, MAX_WAIT, Request};
+use super::request::{self, ANSWER, MAX_WAIT, Reply, Request};
 use crate::admin::SubscriberSpec;
+use crate::damage;
 use crate::error::{Error, ErrorCode};
 use crate::hqueue::HQueue;
 use crate::queue::Queue;
@@ -43,6 +47,9 @@ pub struct PullConsumer {
     own: Arc<Mutex<BTreeMap<i16, MessageId>>>,
     /// Without a name: partitions from this number on were added after the last seek of all partitions.
     added_from: Arc<AtomicI16>,
+    /// The committed position that each partition's last fetch started from. A lower one at the time of a commit reveals a seek.
+    fetched_from: Arc<Mutex<BTreeMap<i16, MessageId>>>,
+    damaged: Arc<AtomicU64>,
 }
 
 impl PullConsumer {
@@ -57,6 +64,8 @@ impl PullConsumer {
             connections,
             own: Arc::default(),
             added_from: Arc::new(i16::MAX.into()),
+            fetched_from: Arc::default(),
+            damaged: Arc::default(),
         })
     }
 
@@ -71,6 +80,13 @@ impl PullConsumer {
     #[must_use]
     pub fn name(&self) -> Option<&str> {
         self.name.as_ref().map(SubscriberName::as_str)
+    }
+
+    /// How many messages this consumer and its clones have skipped because they are damaged on a broker's disk. Each skip is also
+    /// logged as a warning.
+    #[must_use]
+    pub fn damaged(&self) -> u64 {
+        self.damaged.load(Ordering::Relaxed)
     }
 
     /// The queue's current partitions.
@@ -115,21 +131,26 @@ impl PullConsumer {
         loop {
             let left = deadline.map_or(MAX_WAIT, |deadline| deadline.saturating_duration_since(Instant::now()));
             request.wait = left.min(MAX_WAIT);
-            let fetched = self.ask(&request).await?;
+            let reply = self.ask(&request).await?;
+            let fetched = self.accept(&mut request, reply);
             if !fetched.messages.is_empty() || deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                 return Ok(fetched);
             }
-            request.position = Some(fetched.next.to_string());
         }
     }
 
     /// Marks all messages before `next` (from a [`Fetched`]) as consumed. Never moves the position back. With a name, the commit is
     /// durable when this returns.
+    ///
+    /// If the partition's last fetch started at the committed position and a seek has moved that back since, the commit is ignored.
     pub async fn commit(&self, partition: i16, next: MessageId) -> Result<(), Error> {
+        let fetched_from = self.fetched_from().get(&partition).copied();
         let Some(name) = self.name() else {
             let mut own = self.own();
             let position = own.entry(partition).or_insert(next);
-            *position = next.max(*position);
+            if Some(*position) >= fetched_from {
+                *position = next.max(*position);
+            }
             return Ok(());
         };
         let args = CommitArgs {
@@ -138,6 +159,16 @@ impl PullConsumer {
             partition,
             next_id: TMessageID::new(next.timestamp, next.sequence),
         };
+        if let Some(from) = fetched_from {
+            let CommitArgs { queue_name, subscriber, next_id, .. } = args.clone();
+            let committed_id = TMessageID::new(from.timestamp, from.sequence);
+            let args = CommitFetchedArgs { queue_name, subscriber, partition, next_id, committed_id };
+            match self.hqueue.client().call::<CommitFetched>(&args).await {
+                // The fetch was relayed by a broker of release 0.1.0.
+                Err(ClientError::Exception { .. }) => {}
+                result => return Ok(result.map(drop)?),
+            }
+        }
         Ok(self.hqueue.client().call::<Commit>(&args).await?)
     }
 
@@ -161,7 +192,7 @@ impl PullConsumer {
                 Position::Id(id) => id,
                 // The broker says which id that is at this moment.
                 other => {
-                    let found = self.ask(&self.request(partition, Some(position_text(other)), 1)?).await?;
+                    let found = self.ask(&self.request(partition, Some(position_text(other)), 1)?).await?.fetched;
                     found.messages.first().map_or(found.next, |message| message.id)
                 }
             };
@@ -181,8 +212,8 @@ impl PullConsumer {
             return Err(Error::Invalid(format!("cannot fetch {max} messages: expected 1 to {}", request::MAX_MESSAGES)));
         }
         let start = || (partition >= self.added_from.load(Ordering::Relaxed)).then(|| position_text(Position::Earliest));
-        let own = || self.own().get(&partition).map(MessageId::to_string).or_else(start);
-        let position = position.or_else(|| if self.name.is_none() { own() } else { None });
+        let committed = self.own().get(&partition).copied().filter(|_| position.is_none());
+        let position = position.or_else(|| committed.map(|id| id.to_string())).or_else(start);
         if position.is_none() && self.name.is_none() {
             return Err(Error::Invalid(format!(
                 "no position in partition {partition}: a consumer without a name must seek first"
@@ -196,11 +227,12 @@ impl PullConsumer {
             topics: self.topics.clone(),
             messages: max,
             wait: Duration::ZERO,
+            committed,
         })
     }
 
     /// One call.
-    pub(super) async fn ask(&self, request: &Request) -> Result<Fetched, Error> {
+    pub(super) async fn ask(&self, request: &Request) -> Result<Reply, Error> {
         let taken = self.connections.take();
         let client = taken.client.with_call_timeout(request.wait + ANSWER);
         let body = client.call_encoded(Fetch::NAME, request.encode()).await?;
@@ -208,8 +240,24 @@ impl PullConsumer {
         request::read(&body, request.partition)
     }
 
+    /// Takes a reply that the caller is going to see, and makes the request continue after it.
+    pub(super) fn accept(&self, request: &mut Request, Reply { fetched, committed, damaged }: Reply) -> Fetched {
+        (request.position, request.committed) = (Some(fetched.next.to_string()), committed.or(request.committed));
+        match request.committed {
+            Some(id) => self.fetched_from().insert(request.partition, id),
+            None => self.fetched_from().remove(&request.partition),
+        };
+        damage::log(&request.queue, request.partition, damaged);
+        self.damaged.fetch_add(damaged, Ordering::Relaxed);
+        fetched
+    }
+
     pub(super) const fn connections(&self) -> &Arc<Connections> {
         &self.connections
+    }
+
+    fn fetched_from(&self) -> std::sync::MutexGuard<'_, BTreeMap<i16, MessageId>> {
+        self.fetched_from.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn own(&self) -> std::sync::MutexGuard<'_, BTreeMap<i16, MessageId>> {

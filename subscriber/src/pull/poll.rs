@@ -109,9 +109,9 @@ impl PullConsumer {
             // Those that were not asked come before those that were.
             for (answer, mut request) in answers {
                 match answer {
-                    Ok(fetched) => {
+                    Ok(reply) => {
+                        let fetched = self.accept(&mut request, reply);
                         left = left.saturating_sub(u32::try_from(fetched.messages.len()).unwrap_or(u32::MAX));
-                        request.position = Some(fetched.next.to_string());
                         if !fetched.messages.is_empty() {
                             later.push(request.clone());
                         }
@@ -142,8 +142,8 @@ impl PullConsumer {
         }
         while let Some((reply, mut request)) = replies.next().await {
             match reply.map_err(Error::from).and_then(|body| request::read(&body, request.partition)) {
-                Ok(fetched) => {
-                    request.position = Some(fetched.next.to_string());
+                Ok(reply) => {
+                    let fetched = self.accept(&mut request, reply);
                     let came = !fetched.messages.is_empty();
                     gathered.add(request, fetched);
                     if came {
@@ -171,6 +171,9 @@ impl Gathered {
         match self.fetched.get_mut(&fetched.partition) {
             Some((known, before)) => {
                 *known = request;
+                // After a seek back, the partition starts over.
+                let start = fetched.messages.first().map_or(fetched.next, |message| message.id);
+                before.messages.retain(|message| message.id < start);
                 before.messages.extend(fetched.messages);
                 before.next = fetched.next;
             }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hqueue_protocol::client::ClientError;
-use hqueue_protocol::generated::TFetch;
+use hqueue_protocol::generated::{TFetch, TMessageID};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{Fetch, FetchArgs, Method};
 use hqueue_protocol::wire::binary::Binary;
@@ -32,6 +32,15 @@ pub(super) struct Request {
     pub(super) topics: Vec<Bytes>,
     pub(super) messages: u32,
     pub(super) wait: Duration,
+    /// The committed position that this request continues from. `None` at first, and if the caller chose the position.
+    pub(super) committed: Option<MessageId>,
+}
+
+#[derive(Debug)]
+pub(super) struct Reply {
+    pub(super) fetched: Fetched,
+    pub(super) committed: Option<MessageId>,
+    pub(super) damaged: u64,
 }
 
 impl Request {
@@ -42,6 +51,7 @@ impl Request {
             max_messages: Some(i32::try_from(self.messages.min(MAX_MESSAGES)).unwrap_or(i32::MAX)),
             wait_ms: Some(i64::try_from(self.wait.min(MAX_WAIT).as_millis()).unwrap_or(i64::MAX)),
             topics: (!self.topics.is_empty()).then(|| self.topics.iter().map(|topic| topic.to_vec()).collect()),
+            committed_i_d: self.committed.map(|id| TMessageID::new(id.timestamp, id.sequence)),
         };
         let args = FetchArgs { queue_name: self.queue.clone().into_bytes(), partition: self.partition, what };
         Fetch::encode_args(Protocol::Binary, &args).into()
@@ -49,7 +59,7 @@ impl Request {
 }
 
 /// Reads the result of `fetch` without copying values.
-pub(super) fn read(body: &Bytes, partition: i16) -> Result<Fetched, Error> {
+pub(super) fn read(body: &Bytes, partition: i16) -> Result<Reply, Error> {
     let bad = |reason: String| Error::bad_reply(Fetch::NAME, reason);
     let mut at = 0;
     match Binary::field(body, &mut at, 0) {
@@ -63,23 +73,26 @@ pub(super) fn read(body: &Bytes, partition: i16) -> Result<Fetched, Error> {
     }
 }
 
-fn read_fetched(body: &Bytes, at: &mut usize, partition: i16) -> Result<Fetched, WireError> {
+fn read_fetched(body: &Bytes, at: &mut usize, partition: i16) -> Result<Reply, WireError> {
     /// The containers in which a field of the result stands.
     const DEPTH: usize = 2;
     let mut fetched = Fetched { partition, messages: Vec::new(), next: MessageId::MIN };
+    let (mut committed, mut damaged) = (None, 0);
     while let Some(field) = Binary::field(body, at, 0)? {
         match (field.id, field.kind) {
             (1, Kind::List) => fetched.messages = Message::read_list(body, at)?,
             (2, Kind::Struct) => fetched.next = read_id(body, at)?,
+            (3, Kind::Struct) => committed = Some(read_id(body, at)?),
+            (4, Kind::I64) => damaged = Binary::number(body, at, Kind::I64)?.unsigned_abs(),
             (_, kind) => skip::<Binary>(body, at, kind, DEPTH)?,
         }
     }
-    Ok(fetched)
+    Ok(Reply { fetched, committed, damaged })
 }
 
 #[cfg(test)]
 mod tests {
-    use hqueue_protocol::generated::{HQueueError, TErrorCode, TFetched, TMessage, TMessageID};
+    use hqueue_protocol::generated::{HQueueError, TErrorCode, TFetched, TMessage};
 
     use super::*;
     use crate::error::ErrorCode;
@@ -87,18 +100,20 @@ mod tests {
     #[test]
     fn a_result_is_read_as_it_was_written() {
         let message = TMessage::new(TMessageID::new(7, 8), 3, b"t".to_vec(), b"value".to_vec(), None);
-        let result = TFetched::new(vec![message.clone(), message.clone()], TMessageID::new(7, 9));
-        let read = read(&Fetch::encode_result(Protocol::Binary, &Ok(result)).into(), 3).unwrap();
+        let result = TFetched::new(vec![message.clone(), message.clone()], TMessageID::new(7, 9), TMessageID::new(5, 6), 4);
+        let Reply { fetched: read, committed, damaged } =
+            read(&Fetch::encode_result(Protocol::Binary, &Ok(result)).into(), 3).unwrap();
+        assert_eq!((committed, damaged), (Some(MessageId::new(5, 6)), 4));
         assert_eq!(read.messages, [Message::from(message.clone()), Message::from(message)]);
         assert_eq!((read.partition, read.next), (3, MessageId::new(7, 9)));
     }
 
     #[test]
     fn refusals_and_nonsense_are_errors() {
-        let refusal = HQueueError::new(TErrorCode::OFFLINE.0, "away".to_owned());
+        let refusal = HQueueError::new(TErrorCode::OFFLINE.0, "away".to_owned(), None);
         let body = Fetch::encode_result(Protocol::Binary, &Err(refusal));
         assert_eq!(read(&body.into(), 0).unwrap_err().code(), Some(ErrorCode::Offline));
-        let whole = Fetch::encode_result(Protocol::Binary, &Ok(TFetched::new(vec![], TMessageID::new(1, 2))));
+        let whole = Fetch::encode_result(Protocol::Binary, &Ok(TFetched::new(vec![], TMessageID::new(1, 2), None, None)));
         for end in 0..whole.len() - 1 {
             assert!(matches!(read(&Bytes::copy_from_slice(&whole[..end]), 0), Err(Error::Protocol(_))), "{end}");
         }
@@ -114,6 +129,7 @@ mod tests {
             topics: Vec::new(),
             messages: u32::MAX,
             wait: Duration::MAX,
+            committed: None,
         };
         let sent = Fetch::decode_args(Protocol::Binary, &request.encode()).unwrap();
         assert_eq!((sent.what.max_messages, sent.what.wait_ms, sent.what.topics), (Some(100_000), Some(30_000), None));

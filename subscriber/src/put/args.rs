@@ -121,6 +121,14 @@ impl PutArgs {
         self.with_head(&head)
     }
 
+    /// Appends a `TPublishRequest` to the arguments of `publishMany`.
+    pub(crate) fn write_request(&self, out: &mut Vec<u8>, partition: i16, options: &PublishOptions) {
+        options.write_request_head(out, Some(partition), self.count);
+        let unsealed = self.sealed.as_ref().map_or(&self.bytes[..], |sealed| sealed.get(..sealed.len() - 2).unwrap_or_default());
+        out.extend_from_slice(unsealed.get(self.headroom..).unwrap_or_default());
+        out.push(0);
+    }
+
     /// The head, the messages and two zero bytes. The messages are copied only if an earlier attempt is still being written.
     fn with_head(&mut self, head: &[u8]) -> Bytes {
         let mut bytes = self.sealed.take().map(BytesMut::from).unwrap_or_else(|| {

@@ -1,5 +1,8 @@
 //! The bounded buffer between a producer's callers and its sender.
 
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
@@ -17,6 +20,8 @@ pub(super) struct Buffer {
     max_messages: u32,
     max_bytes: usize,
     retrying: Mutex<Option<Error>>,
+    stops_on_failure: AtomicBool,
+    stopped_by: OnceLock<Error>,
 }
 
 impl Buffer {
@@ -29,6 +34,8 @@ impl Buffer {
             max_messages,
             max_bytes,
             retrying: Mutex::default(),
+            stops_on_failure: AtomicBool::new(false),
+            stopped_by: OnceLock::new(),
         }
     }
 
@@ -51,12 +58,22 @@ impl Buffer {
         self.gathering.lock().pop(is_ready)
     }
 
+    /// Takes the oldest batch of each partition that `is_ready`, up to `max_bytes` in total.
+    pub(super) fn pop_each(&self, max_bytes: usize, is_ready: impl Fn(i16) -> bool) -> Vec<Batch> {
+        self.gathering.lock().pop_each(max_bytes, is_ready)
+    }
+
     /// Waits for a new batch.
     pub(super) async fn changed(&self) {
         self.changed.notified().await;
     }
 
     pub(super) fn settle(&self, batch: Batch, result: Result<PlacedBatch, Error>) {
+        if let Err(error) = &result
+            && self.stops_on_failure()
+        {
+            self.stopped_by.get_or_init(|| error.clone());
+        }
         batch.outcome.settle(result);
         self.messages.add_permits(batch.args.count() as usize);
         self.bytes.add_permits(batch.held_bytes);
@@ -71,6 +88,19 @@ impl Buffer {
         let _all = self.messages.acquire_many(self.max_messages).await.map_err(|_| Error::Closed)?;
         self.messages.close();
         Ok(())
+    }
+
+    pub(super) fn stop_on_failure(&self) {
+        self.stops_on_failure.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn stops_on_failure(&self) -> bool {
+        self.stops_on_failure.load(Ordering::Relaxed)
+    }
+
+    /// The error for all further batches, once the producer has stopped.
+    pub(super) fn stopped(&self) -> Option<Error> {
+        self.stopped_by.get().map(|error| Error::NotSent(format!("not sent, because another batch failed: {error}")))
     }
 
     pub(super) fn retrying(&self) -> Option<Error> {

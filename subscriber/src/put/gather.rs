@@ -1,6 +1,6 @@
 //! Messages that wait to be sent, gathered into batches by partition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use tokio::time::Instant;
@@ -92,6 +92,23 @@ impl Gathering {
     /// Takes the oldest batch for a partition that `is_ready`.
     pub(super) fn pop(&mut self, is_ready: impl Fn(i16) -> bool) -> Option<Batch> {
         let number = *self.waiting.iter().find(|(_, batch)| is_ready(batch.partition))?.0;
+        self.remove(number)
+    }
+
+    /// Takes the oldest batch of each partition that `is_ready`, up to `max_bytes` in total.
+    pub(super) fn pop_each(&mut self, mut max_bytes: usize, is_ready: impl Fn(i16) -> bool) -> Vec<Batch> {
+        let (mut numbers, mut seen) = (Vec::new(), HashSet::new());
+        for (number, batch) in &self.waiting {
+            if is_ready(batch.partition) && seen.insert(batch.partition) {
+                let Some(left) = max_bytes.checked_sub(batch.args.byte_len()) else { break };
+                max_bytes = left;
+                numbers.push(*number);
+            }
+        }
+        numbers.into_iter().filter_map(|number| self.remove(number)).collect()
+    }
+
+    fn remove(&mut self, number: u64) -> Option<Batch> {
         let batch = self.waiting.remove(&number)?;
         if self.last.get(&batch.partition) == Some(&number) {
             self.last.remove(&batch.partition);
@@ -129,6 +146,17 @@ mod tests {
         }
         assert_eq!(drain(&mut gathering), [(0, 3), (1, 2), (0, 1)]);
         assert!(gathering.pop(|_| true).is_none());
+    }
+
+    #[test]
+    fn a_call_takes_the_oldest_batch_of_each_partition_while_they_fit() {
+        let mut gathering = Gathering::new("q".to_owned(), 1, 1 << 20);
+        for (partition, bytes) in [(0, 1), (1, 1), (0, 1), (2, 1), (3, 5000), (3, 1)] {
+            let _ = gathering.push(partition, &message(bytes), 1).unwrap();
+        }
+        let taken = gathering.pop_each(1000, |partition| partition != 1);
+        assert_eq!(taken.iter().map(|batch| batch.partition).collect::<Vec<_>>(), [0, 2]);
+        assert_eq!(drain(&mut gathering), [(1, 1), (0, 1), (3, 1), (3, 1)]);
     }
 
     #[test]

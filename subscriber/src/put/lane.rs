@@ -11,8 +11,8 @@ use crate::error::Error;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(10);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);
-/// After this time, an owner without `publish` may have been upgraded.
-const LEGACY_FOR: Duration = Duration::from_secs(60);
+/// After this time, a broker that lacked a method may have been upgraded.
+pub(super) const LEGACY_FOR: Duration = Duration::from_secs(60);
 
 /// A batch with its partition and sequence number, which never change.
 #[derive(Debug)]
@@ -71,6 +71,10 @@ impl Lane {
     /// When the first waiting batch may be sent. `None` while a reply is awaited.
     pub(super) fn due(&self, now: Instant) -> Option<Instant> {
         (self.in_flight.is_empty() && self.has_waiting()).then(|| self.retry_at.unwrap_or(now))
+    }
+
+    pub(super) fn has_in_flight(&self) -> bool {
+        !self.in_flight.is_empty()
     }
 
     pub(super) fn has_waiting(&self) -> bool {

@@ -2,6 +2,7 @@
 
 mod args;
 mod buffer;
+mod call;
 mod gather;
 mod lane;
 mod outcome;
@@ -15,7 +16,7 @@ pub(crate) use self::args::{ANY_PARTITION, PUBLISH_OVERHEAD, PutArgs};
 pub use self::outcome::PendingPut;
 pub use self::producer::{Producer, ProducerOptions};
 pub use self::publish::{PublishOptions, Published};
-pub(crate) use self::result::{lacks_publish, read_published, read_put_result};
+pub(crate) use self::result::{read_published, read_put_result};
 
 use bytes::Bytes;
 use hqueue_protocol::id::MessageId;
@@ -46,6 +47,11 @@ impl NewMessage {
         self
     }
 
+    /// The value of the key header, unless it is empty.
+    pub(crate) fn key(&self) -> Option<&Bytes> {
+        self.headers.iter().rfind(|(name, _)| name == KEY_HEADER).map(|(_, key)| key).filter(|key| !key.is_empty())
+    }
+
     /// Sets the key header, replacing one that was copied from another message.
     pub(crate) fn with_key(mut self, key: Bytes) -> Self {
         self.headers.retain(|(name, _)| name != KEY_HEADER);
@@ -56,7 +62,8 @@ impl NewMessage {
 /// Which partition a message is put into.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// A random partition, chosen for each put or for each batch of a producer.
+    /// A random partition, chosen for each put or for each batch of a producer. If the messages have one key in their
+    /// [`KEY_HEADER`], its partition.
     Any,
     /// The given partition, numbered from 0.
     Partition(i16),

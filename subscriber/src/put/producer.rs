@@ -1,6 +1,7 @@
 //! Gathers the puts of many tasks into batches.
 //!
-//! A message is sent at once while fewer than four batches are under way; what comes meanwhile waits and goes together. So a lone put
+//! A message is sent at once while fewer than four calls are under way; what comes meanwhile goes together, for all partitions
+//! of an owner. So a lone put
 //! is as fast as one without a producer, and many share the cost of a request and of a sync.
 
 use std::sync::Arc;
@@ -66,7 +67,7 @@ impl ProducerOptions {
 ///
 /// The messages that one task puts into a partition are stored in that order. While a broker restarts or a partition moves, batches
 /// are retried without being duplicated or reordered. When a batch finally fails, every message in it gets the error, and later
-/// batches are still sent. A broker too old to deduplicate gets each batch once.
+/// batches are still sent, unless [`stop_on_failure`](Self::stop_on_failure) was called. A broker too old to deduplicate gets each batch once.
 #[derive(Clone, Debug)]
 pub struct Producer {
     queue: Queue,
@@ -107,6 +108,14 @@ impl Producer {
         Ok(Self { queue, buffer, sender: Arc::new(SenderTask(task)) })
     }
 
+    /// Once a batch has finally failed, fails every put that has not been stored, so that no partition gets a message after a missing
+    /// one. It applies to all clones, and cannot be undone.
+    #[must_use]
+    pub fn stop_on_failure(self) -> Self {
+        self.buffer.stop_on_failure();
+        self
+    }
+
     /// Puts a message and returns when it is durable.
     pub async fn put(&self, target: Target, message: NewMessage) -> Result<Placed, Error> {
         self.enqueue(target, message).await?.placed().await
@@ -117,7 +126,10 @@ impl Producer {
     /// Cancel-safe: if the future is dropped before it completes, the message is not enqueued.
     pub async fn enqueue(&self, target: Target, message: NewMessage) -> Result<PendingPut, Error> {
         let (partition, message) = match target {
-            Target::Any => (ANY_PARTITION, message),
+            Target::Any => match message.key() {
+                Some(key) => (self.queue.partition_of_key(key).await?, message),
+                None => (ANY_PARTITION, message),
+            },
             Target::Partition(partition) => (self.queue.check_target(partition)?, message),
             Target::Key(key) => (self.queue.partition_of_key(&key).await?, message.with_key(key)),
         };

@@ -1,8 +1,9 @@
-//! The result of `putMessagesForIds` or `publish`, read without building structs for the ids.
+//! The result of `putMessagesForIds`, `publish` or `publishMany`, read without building structs for the ids.
 
 use bytes::Bytes;
 use hqueue_protocol::client::ClientError;
-use hqueue_protocol::rpc::{Method, PutMessagesForIds};
+use hqueue_protocol::generated::HQueueError;
+use hqueue_protocol::rpc::{Method, PublishMany, PutMessagesForIds};
 use hqueue_protocol::wire::binary::{self, Binary};
 use hqueue_protocol::wire::{Encoding, Kind, Protocol, WireError, read_id, skip};
 
@@ -12,11 +13,6 @@ use crate::error::Error;
 /// Where `count` messages went.
 pub(crate) fn read_put_result(body: &Bytes, count: usize) -> Result<PlacedBatch, Error> {
     read_published(body, count).map(|Published { partition, ids, .. }| PlacedBatch { partition, ids })
-}
-
-/// Whether the broker, or the owner behind it, is too old for `publish`. The wording is that of the first release.
-pub(crate) fn lacks_publish(error: &ClientError) -> bool {
-    matches!(error, ClientError::Exception { reason, .. } if reason.contains("there is no method publish"))
 }
 
 pub(crate) fn read_published(body: &Bytes, count: usize) -> Result<Published, Error> {
@@ -32,10 +28,64 @@ pub(crate) fn read_published(body: &Bytes, count: usize) -> Result<Published, Er
             Ok(_) => return Err(bad("the result is not the first field".to_owned())),
         },
     };
+    check_count(placed, count)
+}
+
+/// The outcomes of a `publishMany` call whose requests had `counts` messages.
+pub(super) fn read_outcomes(body: &Bytes, counts: &[usize]) -> Result<Vec<Result<Published, HQueueError>>, Error> {
+    let bad = |reason: String| Error::bad_reply(PublishMany::NAME, reason);
+    let outcomes = match read_successes(body, counts) {
+        Ok(Some(results)) => results.into_iter().map(Ok).collect(),
+        // Failures are rare, and left to the generated code.
+        _ => {
+            let outcomes = PublishMany::decode_result(Protocol::Binary, body).map_err(|e| bad(e.to_string()))?;
+            let mut read = Vec::new();
+            for outcome in outcomes.map_err(ClientError::from)? {
+                read.push(match outcome.result {
+                    Some(result) => {
+                        let body = hqueue_protocol::stored::put_result(Protocol::Binary, &result);
+                        Ok(read_published(&body.into(), result.ids.map_or(0, |ids| ids.len()))?)
+                    }
+                    None => Err(outcome.error.unwrap_or_default()),
+                });
+            }
+            read
+        }
+    };
+    if outcomes.len() != counts.len() {
+        return Err(bad(format!("{} outcomes for {} requests", outcomes.len(), counts.len())));
+    }
+    let check = |(outcome, count): (Result<Published, _>, &usize)| match outcome {
+        Ok(placed) => check_count(placed, *count).map(Ok),
+        refused => Ok(refused),
+    };
+    outcomes.into_iter().zip(counts).map(check).collect()
+}
+
+/// `None` unless the reply consists of one result per request.
+fn read_successes(bytes: &[u8], counts: &[usize]) -> Result<Option<Vec<Published>>, WireError> {
+    let next = |at: &mut usize| Binary::field(bytes, at, 0).map(|field| field.map(|field| (field.id, field.kind)));
+    let (at, mut results) = (&mut 0, Vec::with_capacity(counts.len()));
+    if next(at)? != Some((0, Kind::List)) || Binary::list(bytes, at)?.1 as usize != counts.len() {
+        return Ok(None);
+    }
+    for count in counts {
+        if next(at)? != Some((1, Kind::Struct)) {
+            return Ok(None);
+        }
+        results.push(read_placed(bytes, at, *count)?);
+        if next(at)?.is_some() {
+            return Ok(None);
+        }
+    }
+    Ok(Some(results))
+}
+
+fn check_count(placed: Published, count: usize) -> Result<Published, Error> {
     if placed.ids.len() == count || placed.handle.is_some() {
         Ok(placed)
     } else {
-        Err(bad(format!("{} ids for {count} messages", placed.ids.len())))
+        Err(Error::bad_reply("a put", format!("{} ids for {count} messages", placed.ids.len())))
     }
 }
 
@@ -88,11 +138,31 @@ mod tests {
     }
 
     #[test]
+    fn outcomes_are_read_with_and_without_failures() {
+        use hqueue_protocol::generated::{TPublishOutcome, TPublishResult};
+        let result = TPublishResult::new(3, vec![TMessageID::new(5, 6)], false, None, None, 8, true);
+        let (stored, error) = (TPublishOutcome::new(result, None, None), HQueueError::new(8, "later".to_owned(), 3));
+        let read = |outcomes, counts: &[usize]| {
+            read_outcomes(&PublishMany::encode_result(Protocol::Binary, &Ok(outcomes)).into(), counts)
+        };
+        let placed =
+            Published { partition: 3, ids: vec![MessageId::new(5, 6)], partitions: 8, forwarded: true, ..Published::default() };
+        assert_eq!(read(vec![stored.clone(); 2], &[1, 1]), Ok(vec![Ok(placed.clone()); 2]));
+        assert_eq!(
+            read(vec![stored.clone(), TPublishOutcome::new(None, error.clone(), 1)], &[1, 1]),
+            Ok(vec![Ok(placed), Err(error)])
+        );
+        for counts in [&[2][..], &[1, 1]] {
+            assert!(matches!(read(vec![stored.clone()], counts), Err(Error::Protocol(_))));
+        }
+    }
+
+    #[test]
     fn refusals_keep_their_code() {
-        let error = read_put_result(&encoded(Err(HQueueError::new(7, "full".to_owned()))), 1).unwrap_err();
+        let error = read_put_result(&encoded(Err(HQueueError::new(7, "full".to_owned(), None))), 1).unwrap_err();
         assert_eq!(error, Error::Refused { code: ErrorCode::NoSpace, message: "full".to_owned() });
         assert!(error.is_retryable() && !error.may_have_been_carried_out());
-        let unknown = read_put_result(&encoded(Err(HQueueError::new(99, None))), 1).unwrap_err();
+        let unknown = read_put_result(&encoded(Err(HQueueError::new(99, None, None))), 1).unwrap_err();
         assert_eq!(unknown.code(), Some(ErrorCode::Failed));
     }
 

@@ -64,6 +64,10 @@ impl Routes {
         Ok(())
     }
 
+    pub(super) fn queue_name(&self) -> &str {
+        self.queue.name()
+    }
+
     pub(super) fn partitions(&self) -> usize {
         self.owners.len()
     }

@@ -12,29 +12,25 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
-use hqueue_protocol::client::ClientError;
-use hqueue_protocol::rpc::{Method, Publish};
-use hqueue_protocol::stored::PublishOptions;
-use tokio::time::{Instant, sleep_until};
+use hqueue_protocol::stored::{PublishOptions, PublishPart};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::PlacedBatch;
-use super::args::{ANY_PARTITION, PutArgs};
+use super::args::ANY_PARTITION;
 use super::buffer::Buffer;
+use super::call::{CallKind, Reply, Verdict};
 use super::gather::Batch;
-use super::lane::{Lane, Sequenced};
-use super::result::{lacks_publish, read_published};
+use super::lane::{LEGACY_FOR, Lane, Sequenced};
 use super::routes::Routes;
 use crate::error::{Error, ErrorCode};
 
-/// Per owner, so that one that hangs does not stall the others.
+/// Calls per owner, so that one that hangs does not stall the others.
 const MAX_IN_FLIGHT: usize = 4;
-
-struct Reply {
-    sent: Sequenced,
-    /// Sent without a sequence number, so a retry could store it twice.
-    is_plain: bool,
-    body: Result<Bytes, ClientError>,
-}
+/// Batches share a call up to this size.
+const CALL_BYTES: usize = 1 << 20;
+const LOAD_INTERVAL: Duration = Duration::from_millis(250);
+/// How often the first lookup is repeated after its broker has gone silent or closed the connection.
+const LOST_LOOKUPS: u32 = 3;
 
 pub(super) struct Sender {
     buffer: Arc<Buffer>,
@@ -45,10 +41,12 @@ pub(super) struct Sender {
     /// The partitions whose lanes have waiting batches.
     stalled: HashSet<i16>,
     in_flight: FuturesUnordered<BoxFuture<'static, Reply>>,
-    /// The requested and the chosen partition of each batch in flight.
+    /// The requested and the chosen partition of the first batch of each call in flight.
     busy: Vec<(i16, i16)>,
     /// The latest error that was retried.
     last_failure: Option<(Instant, Error)>,
+    /// When a broker last turned out to be too old for `publishMany`.
+    lacked_many: Option<Instant>,
 }
 
 impl Sender {
@@ -66,18 +64,13 @@ impl Sender {
             in_flight: FuturesUnordered::new(),
             busy: Vec::new(),
             last_failure: None,
+            lacked_many: None,
         }
     }
 
     pub(super) async fn run(mut self) {
-        // Nothing is retried until a broker has answered, so a wrong address or name fails at once.
-        while !self.retry_for.is_zero()
-            && let Err(error) = self.routes.load().await
-        {
-            while let Some(batch) = self.buffer.pop(|_| true) {
-                self.buffer.settle(batch, Err(error.clone()));
-            }
-            self.buffer.changed().await;
+        if !self.retry_for.is_zero() {
+            self.load_routes().await;
         }
         loop {
             while self.has_room() && self.advance().await {}
@@ -92,6 +85,29 @@ impl Sender {
         }
     }
 
+    /// A wrong address or name fails at once. A broker that is lost during the lookup is left for another.
+    async fn load_routes(&mut self) {
+        let (mut failing_since, mut lost) = (None, 0);
+        while let Err(error) = self.routes.load().await {
+            let is_lost = matches!(error, Error::Unknown(_));
+            lost += u32::from(is_lost);
+            if (matches!(error.code(), Some(ErrorCode::Offline | ErrorCode::Busy)) || (is_lost && lost <= LOST_LOOKUPS))
+                && failing_since.get_or_insert_with(Instant::now).elapsed() < self.retry_for
+            {
+                self.buffer.set_retrying(Some(error));
+                sleep(LOAD_INTERVAL).await;
+                continue;
+            }
+            (failing_since, lost) = (None, 0);
+            self.buffer.set_retrying(None);
+            while let Some(batch) = self.buffer.pop(|_| true) {
+                self.buffer.settle(batch, Err(error.clone()));
+            }
+            self.buffer.changed().await;
+        }
+        self.buffer.set_retrying(None);
+    }
+
     fn has_room(&self) -> bool {
         self.busy.len() < MAX_IN_FLIGHT * self.routes.connections()
     }
@@ -104,8 +120,17 @@ impl Sender {
         self.busy.iter().filter(competes).count() < MAX_IN_FLIGHT
     }
 
-    /// The error for an unsent batch whose time ran out while others were failing.
+    /// Without sequence numbers, a broker would store a batch although the one in flight before it fails.
+    fn is_ready(&self, lane: &Lane) -> bool {
+        let is_unnumbered = self.retry_for.is_zero() || lane.is_legacy();
+        lane.is_ready() && !(is_unnumbered && lane.has_in_flight() && self.buffer.stops_on_failure())
+    }
+
+    /// The error for an unsent batch if the producer has stopped, or if its time ran out while others were failing.
     fn expired(&self, batch: &Batch) -> Option<Error> {
+        if let Some(error) = self.buffer.stopped() {
+            return Some(error);
+        }
         let (_, error) =
             self.last_failure.as_ref().filter(|(at, _)| *at >= batch.created && batch.created.elapsed() >= self.retry_for)?;
         Some(Error::NotSent(format!("not sent within {:?}, because an earlier batch failed: {error}", self.retry_for)))
@@ -129,7 +154,7 @@ impl Sender {
         let batch = self.buffer.pop(|partition| match partition {
             _ if !self.has_room_for(partition) => false,
             ANY_PARTITION => self.stalled.len() < self.routes.partitions().max(1),
-            _ => self.lanes.get(&partition).is_none_or(Lane::is_ready),
+            _ => self.lanes.get(&partition).is_none_or(|lane| self.is_ready(lane)),
         });
         let Some(batch) = batch else { return false };
         self.start(batch).await;
@@ -147,7 +172,34 @@ impl Sender {
         };
         let lane = self.lanes.entry(partition).or_default();
         let (is_ready, batch) = (lane.is_ready(), lane.assign(batch, partition));
-        if is_ready { self.send(batch).await } else { self.defer(batch) }
+        if !is_ready {
+            return self.defer(batch);
+        }
+        let mut batches = self.companions(&batch);
+        if batches.is_empty() {
+            return self.send(batch).await;
+        }
+        batches.insert(0, batch);
+        self.send_many(batches).await;
+    }
+
+    /// Takes the batches that can share a call with `first`: those for other partitions of the same owner.
+    fn companions(&mut self, first: &Sequenced) -> Vec<Sequenced> {
+        let is_open = |partition| self.lanes.get(&partition).is_none_or(|lane| lane.is_ready() && !lane.is_legacy());
+        if self.retry_for.is_zero() || self.lacked_many.is_some_and(|at| at.elapsed() < LEGACY_FOR) || !is_open(first.partition) {
+            return Vec::new();
+        }
+        let (owner, room) = (self.routes.owner(first.partition), CALL_BYTES.saturating_sub(first.batch.args.byte_len()));
+        let fits = |p| p != ANY_PARTITION && p != first.partition && self.routes.owner(p) == owner && is_open(p);
+        let mut companions = Vec::new();
+        for batch in self.buffer.pop_each(room, fits) {
+            let partition = batch.partition;
+            match self.expired(&batch) {
+                Some(error) => self.buffer.settle(batch, Err(error)),
+                None => companions.push(self.lanes.entry(partition).or_default().assign(batch, partition)),
+            }
+        }
+        companions
     }
 
     async fn retry(&mut self, partition: i16) {
@@ -156,39 +208,81 @@ impl Sender {
         if !lane.has_waiting() {
             self.stalled.remove(&partition);
         }
+        if let Some(error) = self.buffer.stopped() {
+            return self.fail(next, error);
+        }
         match next.last_error.take().or_else(|| self.expired(&next.batch)) {
             Some(error) if next.batch.created.elapsed() >= self.retry_for => self.fail(next, error),
             _ => self.send(next).await,
         }
     }
 
-    /// Returns once the call is queued on its connection, so that batches leave in order.
-    async fn send(&mut self, mut sent: Sequenced) {
+    /// Marks a batch as in flight, and sets `self.options` for it.
+    fn begin(&mut self, sent: &mut Sequenced) -> &Lane {
         let lane = self.lanes.entry(sent.partition).or_default();
         (self.options.sequence, self.options.pipelined) = (sent.sequence, lane.start(sent.sequence));
-        let is_plain = self.retry_for.is_zero() || (lane.is_legacy() && !sent.may_be_stored);
         sent.batch.outcome.sent();
-        let (client, method, args) = if is_plain {
-            (self.routes.gateway(), PutArgs::METHOD, sent.batch.args.as_put(sent.partition))
-        } else {
-            (self.routes.client(sent.partition), Publish::NAME, sent.batch.args.as_publish(Some(sent.partition), &self.options))
-        };
-        let call = client.start(method, args).await;
-        self.busy.push((sent.batch.partition, sent.partition));
-        self.in_flight.push(Box::pin(async move { Reply { sent, is_plain, body: async { call?.reply().await }.await } }));
+        lane
     }
 
-    fn receive(&mut self, Reply { mut sent, is_plain, body }: Reply) {
-        if let Some(index) = self.busy.iter().position(|entry| *entry == (sent.batch.partition, sent.partition)) {
+    async fn send(&mut self, mut sent: Sequenced) {
+        let is_legacy = self.begin(&mut sent).is_legacy();
+        let (kind, args) = if self.retry_for.is_zero() || (is_legacy && !sent.may_be_stored) {
+            (CallKind::Plain, sent.batch.args.as_put(sent.partition))
+        } else {
+            (CallKind::One, sent.batch.args.as_publish(Some(sent.partition), &self.options))
+        };
+        self.call(kind, args, vec![sent]).await;
+    }
+
+    async fn send_many(&mut self, mut batches: Vec<Sequenced>) {
+        let mut args = Vec::with_capacity(batches.iter().map(|sent| sent.batch.args.byte_len()).sum());
+        PublishPart::write_call_head(&mut args, self.routes.queue_name().as_bytes(), batches.len());
+        for sent in &mut batches {
+            self.begin(sent);
+            sent.batch.args.write_request(&mut args, sent.partition, &self.options);
+        }
+        args.push(0);
+        self.call(CallKind::Many, args.into(), batches).await;
+    }
+
+    /// Returns once the call is queued on its connection, so that batches leave in order.
+    async fn call(&mut self, kind: CallKind, args: Bytes, sent: Vec<Sequenced>) {
+        let Some(slot @ (_, partition)) = slot_of(&sent) else { return };
+        let client = if kind == CallKind::Plain { self.routes.gateway() } else { self.routes.client(partition) };
+        let call = client.start(kind.method(), args).await;
+        self.busy.push(slot);
+        self.in_flight.push(Box::pin(async move { Reply { kind, sent, body: async { call?.reply().await }.await } }));
+    }
+
+    fn receive(&mut self, reply: Reply) {
+        if let Some(index) = self.busy.iter().position(|entry| Some(*entry) == slot_of(&reply.sent)) {
             self.busy.swap_remove(index);
         }
-        let lane = self.lanes.entry(sent.partition).or_default();
-        if body.as_ref().is_err_and(lacks_publish) && !sent.may_be_stored {
-            lane.finish(sent.sequence, false);
-            lane.set_legacy();
-            return self.defer(sent);
+        for (verdict, sent) in reply.verdicts().into_iter().zip(reply.sent) {
+            self.conclude(sent, verdict, reply.kind == CallKind::Plain);
         }
-        let result = body.map_err(Error::from).and_then(|body| read_published(&body, sent.batch.args.count() as usize));
+        if self.stalled.is_empty() {
+            self.buffer.set_retrying(None);
+        }
+    }
+
+    fn conclude(&mut self, mut sent: Sequenced, verdict: Verdict, is_plain: bool) {
+        let lane = self.lanes.entry(sent.partition).or_default();
+        let result = match verdict {
+            Verdict::Stored(published) => Ok(published),
+            Verdict::Failed(error) => Err(error),
+            Verdict::LacksSequences(error) if sent.may_be_stored => Err(error),
+            Verdict::LacksSequences(_) | Verdict::LacksMany => {
+                if matches!(verdict, Verdict::LacksMany) {
+                    self.lacked_many = Some(Instant::now());
+                } else {
+                    lane.set_legacy();
+                }
+                lane.finish(sent.sequence, false);
+                return self.defer(sent);
+            }
+        };
         lane.finish(sent.sequence, result.is_err());
         match &result {
             _ if self.retry_for.is_zero() => {}
@@ -210,9 +304,6 @@ impl Sender {
                 self.defer(sent);
             }
         }
-        if self.stalled.is_empty() {
-            self.buffer.set_retrying(None);
-        }
     }
 
     fn defer(&mut self, batch: Sequenced) {
@@ -227,6 +318,11 @@ impl Sender {
         self.buffer.set_retrying(None);
         self.buffer.settle(failed.batch, Err(error));
     }
+}
+
+/// A call's entry in [`Sender::busy`].
+fn slot_of(sent: &[Sequenced]) -> Option<(i16, i16)> {
+    sent.first().map(|first| (first.batch.partition, first.partition))
 }
 
 /// `Offline` includes an owner that failed during the put.

@@ -16,11 +16,13 @@ pub struct CombinedPartitionScanner {
     queue: String,
     left: btree_map::IntoIter<i16, Scan>,
     current: Option<PartitionScanner>,
+    /// In the partitions that are finished.
+    damaged: u64,
 }
 
 impl CombinedPartitionScanner {
     pub(crate) fn new(client: RpcClient, queue: &str, scans: BTreeMap<i16, Scan>) -> Self {
-        Self { client, queue: queue.to_owned(), left: scans.into_iter(), current: None }
+        Self { client, queue: queue.to_owned(), left: scans.into_iter(), current: None, damaged: 0 }
     }
 
     /// The next message; `None` at the end.
@@ -46,6 +48,12 @@ impl CombinedPartitionScanner {
         Ok(Vec::new())
     }
 
+    /// The sum of [`PartitionScanner::damaged`] over the partitions read so far.
+    #[must_use]
+    pub fn damaged(&self) -> u64 {
+        self.damaged + self.current.as_ref().map_or(0, PartitionScanner::damaged)
+    }
+
     /// Closes the scanner on the broker.
     pub async fn close(mut self) {
         self.end_partition().await;
@@ -62,6 +70,7 @@ impl CombinedPartitionScanner {
 
     async fn end_partition(&mut self) {
         if let Some(scanner) = self.current.take() {
+            self.damaged += scanner.damaged();
             scanner.close().await;
         }
     }
@@ -84,6 +93,12 @@ impl QueueScanner {
     /// Returns up to `max` messages, all from the same partition. Empty at the end, or if `max` is 0.
     pub async fn next_batch(&mut self, max: usize) -> Result<Vec<Message>, Error> {
         self.0.next_batch(max).await
+    }
+
+    /// The sum of [`PartitionScanner::damaged`] over the partitions read so far.
+    #[must_use]
+    pub fn damaged(&self) -> u64 {
+        self.0.damaged()
     }
 
     /// Closes the scanner on the broker.

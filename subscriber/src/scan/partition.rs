@@ -3,16 +3,17 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
-use hqueue_protocol::client::{PendingCall, RpcClient};
+use hqueue_protocol::client::{ClientError, PendingCall, RpcClient};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{
     MessageScannerClose, MessageScannerCloseArgs, MessageScannerGetList, MessageScannerGetListArgs, MessageScannerOpen,
-    MessageScannerOpenArgs, Method,
+    MessageScannerOpenArgs, MessageScannerReport, MessageScannerReportArgs, Method,
 };
 use hqueue_protocol::wire::binary::Binary;
 use hqueue_protocol::wire::{Encoding, Kind, Protocol};
 
 use super::Scan;
+use crate::damage;
 use crate::error::{Error, ErrorCode};
 use crate::message::Message;
 
@@ -34,15 +35,36 @@ pub struct PartitionScanner {
     /// Came and was not returned yet.
     buffer: VecDeque<Message>,
     /// The request for what comes behind `buffer`, on its way while the caller works.
-    ahead: Option<PendingCall>,
+    ahead: Option<Request>,
     /// The last message that came.
     last: Option<MessageId>,
+    damaged: u64,
+    /// The part of `damaged` that the open scanner has reported.
+    reported: u64,
+}
+
+/// A call for messages, and the pipelined call that asks what it skipped.
+#[derive(Debug)]
+struct Request {
+    messages: PendingCall,
+    report: PendingCall,
 }
 
 impl PartitionScanner {
     pub(crate) fn new(client: RpcClient, queue: &str, partition: i16, scan: Scan) -> Self {
         let queue = queue.to_owned();
-        Self { client, queue, partition, scan, open: None, buffer: VecDeque::new(), ahead: None, last: None }
+        Self {
+            client,
+            queue,
+            partition,
+            scan,
+            open: None,
+            buffer: VecDeque::new(),
+            ahead: None,
+            last: None,
+            damaged: 0,
+            reported: 0,
+        }
     }
 
     /// The next message; `None` at the end.
@@ -61,6 +83,13 @@ impl PartitionScanner {
             self.fill(max.min(BATCH)).await?;
         }
         Ok(self.buffer.drain(..max.min(self.buffer.len())).collect())
+    }
+
+    /// How many messages were skipped so far because they are damaged on the broker's disk. Their topics are unknown, so the count
+    /// ignores the topic filter. Each skip is also logged as a warning.
+    #[must_use]
+    pub const fn damaged(&self) -> u64 {
+        self.damaged
     }
 
     /// Closes the scanner on the broker, where it would otherwise expire after 60 s.
@@ -96,19 +125,19 @@ impl PartitionScanner {
         };
         // Of a request whose reply was not seen nobody knows how far it has moved the broker's scanner.
         let open = self.open.take();
-        let body = match call.reply().await {
-            Ok(body) => body,
-            Err(error) => {
-                self.open = open;
-                return Err(error.into());
-            }
-        };
-        let messages = read_messages(&body);
+        let messages = call.messages.reply().await.map_err(Error::from).and_then(|body| read_messages(&body));
+        if messages.is_ok() {
+            let reported =
+                read_damaged(call.report.reply().await).inspect_err(|error| self.open = open.filter(|_| is_gone(error)))?;
+            let skipped = reported.saturating_sub(std::mem::replace(&mut self.reported, reported));
+            damage::log(&self.queue, self.partition, skipped);
+            self.damaged += skipped;
+        }
         self.open = open;
         messages
     }
 
-    async fn request(&mut self, count: usize) -> Result<PendingCall, Error> {
+    async fn request(&mut self, count: usize) -> Result<Request, Error> {
         let id = match self.open {
             Some(id) => id,
             None => {
@@ -118,12 +147,19 @@ impl PartitionScanner {
                     partition: self.partition,
                     scan: self.scan.on_the_wire(start),
                 };
+                self.reported = 0;
                 *self.open.insert(self.client.call::<MessageScannerOpen>(&args).await?)
             }
         };
         let args = MessageScannerGetListArgs { id, nb_messages: i32::try_from(count).unwrap_or(i32::MAX) };
         let args = MessageScannerGetList::encode_args(Protocol::Binary, &args);
-        Ok(self.client.start(MessageScannerGetList::NAME, args.into()).await?)
+        let report = MessageScannerReport::encode_args(Protocol::Binary, &MessageScannerReportArgs { id });
+        let messages = self.client.start(MessageScannerGetList::NAME, args.into()).await?;
+        // The broker's scanner moves on, so it has to be reopened if this future fails or is dropped.
+        self.open = None;
+        let report = self.client.start(MessageScannerReport::NAME, report.into()).await?;
+        self.open = Some(id);
+        Ok(Request { messages, report })
     }
 
     /// An error here is met again when the messages are needed.
@@ -152,8 +188,19 @@ fn read_messages(body: &Bytes) -> Result<Vec<Message>, Error> {
             Message::read_list(body, &mut at).map_err(|e| bad(e.to_string()))
         }
         _ => match MessageScannerGetList::decode_result(Protocol::Binary, body).map_err(|e| bad(e.to_string()))? {
-            Err(refusal) => Err(hqueue_protocol::client::ClientError::from(refusal).into()),
+            Err(refusal) => Err(ClientError::from(refusal).into()),
             Ok(_) => Err(bad("the result is not the first field".to_owned())),
         },
     }
+}
+
+fn read_damaged(reply: Result<Bytes, ClientError>) -> Result<u64, Error> {
+    let body = match reply {
+        // The original HQueue has no such method.
+        Err(ClientError::Exception { .. }) => return Ok(0),
+        other => other?,
+    };
+    let result = MessageScannerReport::decode_result(Protocol::Binary, &body);
+    let report = result.map_err(|error| Error::bad_reply(MessageScannerReport::NAME, error))?.map_err(ClientError::from)?;
+    Ok(report.damaged.unwrap_or_default().unsigned_abs())
 }

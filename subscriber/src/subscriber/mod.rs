@@ -1,12 +1,21 @@
-//! Being a subscriber: a Thrift server that the broker calls, and a registration that says where it is,
-//! kept by a broker (`registration`) or written to ZooKeeper by itself (`zookeeper`).
+//! Push subscribers. An attached one connects to the brokers (`attachment`). A listening one serves their calls (`service`), and registers
+//! through a broker (`registration`) or in ZooKeeper (`zookeeper`). Both pass each push to a `consumer`.
 
+mod attachment;
+mod consumer;
 mod endpoint;
+mod frames;
 mod hqueue_subscriber;
+mod listening;
+mod overdue;
+mod owners;
+mod reachability;
 mod registration;
 mod sequencer;
 mod service;
+mod stream;
 mod subscription;
+mod unacknowledged;
 mod zookeeper;
 
 pub use self::hqueue_subscriber::HQueueSubscriber;

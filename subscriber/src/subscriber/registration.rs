@@ -14,6 +14,8 @@ use crate::error::Error;
 
 /// A registration is renewed so often; the broker keeps it for 10 s without.
 const RENEWAL: Duration = Duration::from_secs(3);
+/// The interval after a failure.
+const QUICK_RENEWAL: Duration = Duration::from_millis(500);
 /// For the broker's answer to `subscribe` and `renew`.
 const ANSWER: Duration = Duration::from_secs(5);
 /// The broker answers `unsubscribe` when the calls in flight are done, after 10 s at most.
@@ -77,8 +79,10 @@ impl Registration {
     async fn keep(self, mut id: i64, stop: CancellationToken) {
         let mut trouble: Option<String> = None;
         loop {
+            // A renewal is also how a failed broker is noticed.
+            let interval = if self.client.addresses() > 1 { RENEWAL / 3 } else { RENEWAL };
             let renewal = async {
-                tokio::time::sleep(RENEWAL).await;
+                tokio::time::sleep(if trouble.is_some() { QUICK_RENEWAL } else { interval }).await;
                 self.client.call::<Renew>(&RenewArgs { registration_id: id }).await
             };
             let Some(renewed) = stop.run_until_cancelled(renewal).await else { break };

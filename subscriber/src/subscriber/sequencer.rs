@@ -1,11 +1,13 @@
-//! Keeps calls that must not overlap in order.
+//! Decides when a call may run.
 //!
-//! The broker already does, except after a timeout: the listener may still be running when the messages arrive again.
+//! A broker closes the connection of a call that times out, and sends the messages again while the listener may still be working on
+//! them. Such a call is *abandoned*. Calls that would repeat it or wait for it are answered busy, which costs no attempt.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::key::key_hash;
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
@@ -25,6 +27,11 @@ pub enum DeliveryOrder {
 }
 
 impl DeliveryOrder {
+    /// Any other value is taken for the strictest order.
+    pub(super) fn of_option(value: &[u8]) -> Self {
+        [Self::Key, Self::None].into_iter().find(|order| order.option().as_bytes() == value).unwrap_or_default()
+    }
+
     /// The value of the subscription option `ordering`.
     pub(super) const fn option(self) -> &'static str {
         match self {
@@ -35,78 +42,134 @@ impl DeliveryOrder {
     }
 }
 
-/// A partition, and a key in it.
-type Lane = (i16, Option<Bytes>);
-/// Cancelled when a call has finished.
-type Finished = Arc<CancellationToken>;
-
 #[derive(Debug)]
+struct Call {
+    /// Sorted.
+    ids: Vec<MessageId>,
+    /// Sorted. Calls of one partition that share a lane run one after the other.
+    lanes: Vec<u64>,
+    abandoned: CancellationToken,
+    finished: CancellationToken,
+}
+
+#[derive(Debug, Default)]
 pub(super) struct Sequencer {
-    order: DeliveryOrder,
-    /// The latest unfinished call of each lane.
-    latest: Mutex<HashMap<Lane, Finished>>,
+    /// The running and waiting calls of each partition.
+    calls: Mutex<HashMap<i16, Vec<Arc<Call>>>>,
+}
+
+/// A call's permission to run, until it is dropped.
+#[derive(Debug)]
+pub(super) struct Permit<'a> {
+    sequencer: &'a Sequencer,
+    partition: i16,
+    call: Arc<Call>,
 }
 
 impl Sequencer {
-    pub(super) fn new(order: DeliveryOrder) -> Self {
-        Self { order, latest: Mutex::default() }
-    }
-
-    /// Runs `work` after every earlier call that shares a lane with `messages`. Must be polled to completion.
-    pub(super) async fn run<R>(&self, messages: &[Message], work: impl Future<Output = R>) -> R {
-        let lanes: HashSet<Lane> = match self.order {
-            DeliveryOrder::Partition => messages.iter().take(1).map(|message| (message.partition, None)).collect(),
-            DeliveryOrder::Key => messages.iter().map(|message| (message.partition, message.key().cloned())).collect(),
-            DeliveryOrder::None => HashSet::new(),
+    /// Waits for the earlier calls that share a lane with `messages`. Returns `None` if the call has to be answered busy.
+    pub(super) async fn admit(
+        &self,
+        order: DeliveryOrder,
+        messages: &[Message],
+        abandoned: &CancellationToken,
+    ) -> Option<Permit<'_>> {
+        let partition = messages.first()?.partition;
+        let lanes = match order {
+            DeliveryOrder::Partition => vec![0],
+            DeliveryOrder::Key => sorted(messages.iter().map(|message| message.key().map_or(0, |key| key_hash(key)))),
+            DeliveryOrder::None => Vec::new(),
         };
-        let finished = Finished::default();
-        let _finish = finished.drop_guard_ref();
-        let earlier: Vec<Finished> = {
-            let mut latest = self.latest.lock();
-            lanes.iter().filter_map(|lane| latest.insert(lane.clone(), Arc::clone(&finished))).collect()
-        };
-        for call in earlier {
-            call.cancelled().await;
-        }
-        let result = work.await;
-        let mut latest = self.latest.lock();
-        for lane in &lanes {
-            if latest.get(lane).is_some_and(|call| Arc::ptr_eq(call, &finished)) {
-                latest.remove(lane);
+        let ids = sorted(messages.iter().map(|message| message.id));
+        let call = Arc::new(Call { ids, lanes, abandoned: abandoned.clone(), finished: CancellationToken::new() });
+        let earlier = self.enqueue(partition, &call)?;
+        let permit = Permit { sequencer: self, partition, call };
+        for other in earlier {
+            tokio::select! {
+                biased;
+                () = abandoned.cancelled() => return None,
+                () = other.finished.cancelled() => {}
+                () = other.abandoned.cancelled() => return None,
             }
         }
-        result
+        Some(permit)
     }
+
+    /// Returns the calls to wait for, or `None` if an unfinished call has one of the same messages.
+    fn enqueue(&self, partition: i16, call: &Arc<Call>) -> Option<Vec<Arc<Call>>> {
+        let mut calls = self.calls.lock();
+        let calls = calls.entry(partition).or_default();
+        // A repeat proves that the broker has given up, even if the connection still looks open.
+        let repeated = calls.iter().filter(|other| intersects(&other.ids, &call.ids));
+        if repeated.inspect(|other| other.abandoned.cancel()).count() > 0 {
+            return None;
+        }
+        let earlier = calls.iter().filter(|other| intersects(&other.lanes, &call.lanes)).cloned().collect();
+        calls.push(Arc::clone(call));
+        Some(earlier)
+    }
+}
+
+impl Drop for Permit<'_> {
+    fn drop(&mut self) {
+        if let Some(calls) = self.sequencer.calls.lock().get_mut(&self.partition) {
+            calls.retain(|call| !Arc::ptr_eq(call, &self.call));
+        }
+        self.call.finished.cancel();
+    }
+}
+
+fn sorted<T: Ord>(items: impl Iterator<Item = T>) -> Vec<T> {
+    let mut items: Vec<T> = items.collect();
+    items.sort_unstable();
+    items
+}
+
+/// Whether two sorted slices have an item in common.
+fn intersects<T: Ord>(mut a: &[T], mut b: &[T]) -> bool {
+    while let (Some((x, rest_of_a)), Some((y, rest_of_b))) = (a.split_first(), b.split_first()) {
+        match x.cmp(y) {
+            std::cmp::Ordering::Less => a = rest_of_a,
+            std::cmp::Ordering::Equal => return true,
+            std::cmp::Ordering::Greater => b = rest_of_b,
+        }
+    }
+    false
 }
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+    use futures_util::FutureExt;
     use futures_util::future::join_all;
 
     use super::*;
-    use crate::{KEY_HEADER, MessageId};
+    use crate::KEY_HEADER;
 
-    /// Starts a call for each word, with one message per letter as its key. The first call is slow. Returns them as they finished.
-    async fn finishing_order(order: DeliveryOrder, calls: [&'static str; 4]) -> Vec<&'static str> {
-        let (sequencer, finished) = (&Sequencer::new(order), &Mutex::new(Vec::new()));
-        let message = |key| Message {
+    /// One message per letter, with that letter as its key.
+    fn batch(first: usize, keys: &str) -> Vec<Message> {
+        let message = |(key, n)| Message {
             partition: 0,
-            id: MessageId::MIN,
+            id: MessageId::new(i64::try_from(n).unwrap(), 0),
             topic: Bytes::new(),
             value: Bytes::new(),
             headers: vec![(KEY_HEADER.to_owned(), vec![key].into())],
         };
-        let call = async |keys: &'static str| {
-            let work = async {
-                if keys == calls[0] {
-                    tokio::task::yield_now().await;
-                }
-                finished.lock().push(keys);
-            };
-            sequencer.run(&keys.bytes().map(message).collect::<Vec<_>>(), work).await;
+        keys.bytes().zip(first..).map(message).collect()
+    }
+
+    /// Starts a call for each word. The first call is slow. Returns them as they finished.
+    async fn finishing_order(order: DeliveryOrder, calls: [&'static str; 4]) -> Vec<&'static str> {
+        let (sequencer, finished) = (&Sequencer::default(), &Mutex::new(Vec::new()));
+        let call = async |(n, keys): (usize, &'static str)| {
+            let _permit = sequencer.admit(order, &batch(10 * n, keys), &CancellationToken::new()).await.unwrap();
+            if n == 0 {
+                tokio::task::yield_now().await;
+            }
+            finished.lock().push(keys);
         };
-        join_all(calls.into_iter().map(call)).await;
-        assert!(sequencer.latest.lock().is_empty());
+        join_all(calls.into_iter().enumerate().map(call)).await;
+        assert!(sequencer.calls.lock()[&0].is_empty());
         finished.lock().clone()
     }
 
@@ -116,5 +179,35 @@ mod tests {
         assert_eq!(finishing_order(DeliveryOrder::Partition, calls).await, calls);
         assert_eq!(finishing_order(DeliveryOrder::Key, calls).await, ["c", "aa", "ab", "b"]);
         assert_eq!(finishing_order(DeliveryOrder::None, calls).await, ["ab", "b", "c", "aa"]);
+    }
+
+    #[tokio::test]
+    async fn an_abandoned_call_makes_only_its_messages_and_lanes_busy() {
+        for (order, admitted) in [
+            (DeliveryOrder::Partition, [false, false, false]),
+            (DeliveryOrder::Key, [false, false, true]),
+            (DeliveryOrder::None, [false, true, true]),
+        ] {
+            let (sequencer, abandoned) = (Sequencer::default(), CancellationToken::new());
+            let _running = sequencer.admit(order, &batch(0, "ab"), &abandoned).await.unwrap();
+            let admit =
+                |call: Vec<Message>| sequencer.admit(order, &call, &CancellationToken::new()).now_or_never().unwrap().is_some();
+            assert_eq!([batch(1, "b"), batch(2, "a"), batch(3, "c")].map(admit), admitted, "{order:?}");
+            assert!(abandoned.is_cancelled());
+        }
+    }
+
+    #[tokio::test]
+    async fn a_call_stops_waiting_when_either_call_is_abandoned() {
+        for which in 0..2 {
+            let (order, sequencer, tokens) =
+                (DeliveryOrder::Partition, Sequencer::default(), [(); 2].map(|()| CancellationToken::new()));
+            let (_running, next) = (sequencer.admit(order, &batch(0, "a"), &tokens[0]).await.unwrap(), batch(1, "a"));
+            let mut waiting = Box::pin(sequencer.admit(order, &next, &tokens[1]));
+            assert!((&mut waiting).now_or_never().is_none());
+            tokens[which].cancel();
+            assert!(waiting.await.is_none());
+            assert_eq!(sequencer.calls.lock()[&0].len(), 1);
+        }
     }
 }

@@ -1,16 +1,18 @@
-//! Answers `consumeMessages`.
+//! Answers `consumeMessages` and `openStream`.
 
 use std::sync::Arc;
 
-use hqueue_protocol::rpc::{ConsumeMessages, Method};
+use hqueue_protocol::rpc::{ConsumeMessages, Method, OpenStream};
 use hqueue_protocol::server::{Call, Reply, ReplyFuture, Service, Session};
 use hqueue_protocol::wire::binary::Binary;
 use hqueue_protocol::wire::{Encoding, Kind, Protocol, skip};
-use tokio_util::task::TaskTracker;
+use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 
-use super::sequencer::{DeliveryOrder, Sequencer};
+use super::consumer::Consumer;
+use super::sequencer::DeliveryOrder;
+use super::stream::{self, Role};
 use crate::consume_error::{BatchError, ConsumeError};
-use crate::listener::Listeners;
 use crate::message::Message;
 
 /// Nothing is consumed, the call comes again.
@@ -19,24 +21,29 @@ const BUSY: i32 = -2;
 const REJECTED: i32 = -3;
 
 /// The subscriber's side of the calls that a broker makes.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct SubscriberService {
-    shared: Arc<Shared>,
-    /// Calls run to their end in tasks of their own: a listener is not dropped half-way because its caller went away.
-    calls: TaskTracker,
-}
-
-#[derive(Debug)]
-struct Shared {
-    /// For the log.
-    name: String,
-    listeners: Listeners,
-    sequencer: Sequencer,
+    pub(super) consumer: Arc<Consumer>,
+    /// Cancelled by the first call.
+    pub(super) reached: CancellationToken,
+    /// Ends the streams after their pushes in flight.
+    pub(super) close: CancellationToken,
+    /// Ends them at once.
+    pub(super) abort: CancellationToken,
+    /// `None` in the service that accepts connections.
+    pub(super) session: Option<Session>,
 }
 
 impl SubscriberService {
-    pub(super) fn new(name: String, listeners: Listeners, order: DeliveryOrder, calls: TaskTracker) -> Self {
-        Self { shared: Arc::new(Shared { name, listeners, sequencer: Sequencer::new(order) }), calls }
+    fn open_stream(&self, session: &Session, protocol: Protocol) -> Reply {
+        let (Self { consumer, close, abort, .. }, (sender, opened)) = (self.clone(), oneshot::channel());
+        self.consumer.spawn(abort.run_until_cancelled_owned(async move {
+            let reason = stream::serve(opened.await.ok()?, &consumer, Role::Listening, &close, drop).await;
+            tracing::debug!(%reason, "a broker's stream has ended");
+            Some(())
+        }));
+        session.upgrade(sender);
+        Reply::Result(vec![OpenStream::encode_result(protocol, &Ok(())).into()])
     }
 }
 
@@ -44,26 +51,47 @@ impl Service for SubscriberService {
     /// The handshake has already decided who may call.
     fn open(self: Arc<Self>, session: &Session) -> Option<Arc<dyn Service>> {
         session.set_authenticated();
-        None
+        Some(Arc::new(Self { session: Some(session.clone()), ..Self::clone(&self) }))
     }
 
     fn overlaps(&self, _: &[u8]) -> bool {
         false
     }
 
+    /// Makes the server report a closed connection, which is how a broker's timeout shows.
+    fn waits(&self, _: &[u8]) -> bool {
+        true
+    }
+
     fn call(&self, call: Call) -> ReplyFuture {
-        if call.method != ConsumeMessages::NAME.as_bytes() {
+        self.reached.cancel();
+        if let Some(session) = self.session.as_ref().filter(|_| call.method == OpenStream::NAME.as_bytes()) {
+            return Box::pin(std::future::ready(self.open_stream(session, call.protocol)));
+        } else if call.method != ConsumeMessages::NAME.as_bytes() {
             return Box::pin(std::future::ready(Reply::UnknownMethod));
         }
         let messages = match read_messages(&call) {
             Ok(messages) => messages,
             Err(reason) => return Box::pin(std::future::ready(Reply::BadArguments(reason))),
         };
-        let shared = Arc::clone(&self.shared);
-        let consumed = self.calls.spawn(async move { shared.consume(&messages).await });
+        let (consumer, abandoned) = (Arc::clone(&self.consumer), CancellationToken::new());
+        let abandon = abandoned.clone().drop_guard();
+        let mut consumed = self
+            .consumer
+            .spawn(async move { reply_value(consumer.consume(&messages, DeliveryOrder::default(), &abandoned).await) });
         Box::pin(async move {
-            // It catches the panics of listeners, and is never aborted.
-            let result = consumed.await.unwrap_or(FAILED);
+            let result = tokio::select! {
+                result = &mut consumed => {
+                    abandon.disarm();
+                    result
+                }
+                () = call.hurry.told() => {
+                    drop(abandon);
+                    consumed.await
+                }
+            };
+            // The task catches the panics of listeners, and is never aborted.
+            let result = result.unwrap_or(FAILED);
             Reply::Result(vec![ConsumeMessages::encode_result(call.protocol, &Ok(result)).into()])
         })
     }
@@ -86,21 +114,13 @@ fn read_messages(call: &Call) -> Result<Vec<Message>, String> {
     Ok(messages)
 }
 
-impl Shared {
-    async fn consume(&self, messages: &[Message]) -> i32 {
-        let Some(first) = messages.first() else { return 0 };
-        let Err(BatchError { consumed, error }) = self.sequencer.run(messages, self.listeners.consume(messages)).await else {
-            return 0;
-        };
-        if error != ConsumeError::Busy {
-            let (id, reason) = (messages.get(consumed).map(|m| m.id.to_string()).unwrap_or_default(), error.to_string());
-            tracing::warn!(subscriber = self.name, partition = first.partition, id, reason, "a message was not consumed");
-        }
-        match error {
-            _ if consumed > 0 => i32::try_from(consumed).unwrap_or(FAILED),
-            ConsumeError::Failed(_) => FAILED,
-            ConsumeError::Busy => BUSY,
-            ConsumeError::Rejected(_) => REJECTED,
-        }
+/// The reply has room for either a count or a failure. After a count, the failing message comes again at the start of a call.
+fn reply_value(result: Result<(), BatchError>) -> i32 {
+    let Err(BatchError { consumed, error }) = result else { return 0 };
+    match error {
+        _ if consumed > 0 => i32::try_from(consumed).unwrap_or(FAILED),
+        ConsumeError::Failed(_) => FAILED,
+        ConsumeError::Busy | ConsumeError::Unavailable(_) => BUSY,
+        ConsumeError::Rejected(_) => REJECTED,
     }
 }

@@ -68,6 +68,7 @@ impl Subscription {
             transport: Some("framed".to_owned()),
             protocol: Some("binary".to_owned()),
             connections: None,
+            accepts_stream: Some(true),
         }
     }
 }

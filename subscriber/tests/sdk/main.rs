@@ -7,6 +7,8 @@ mod pull;
 mod puts;
 mod registered;
 mod scans;
+mod slow_listeners;
+mod streams;
 mod subscribers;
 mod support;
 mod zookeeper;

@@ -144,3 +144,14 @@ async fn an_idle_producer_maps_keys_by_the_new_partition_count() {
     assert_eq!(put().await, 4);
     broker.stop().await;
 }
+
+#[tokio::test]
+async fn a_key_header_selects_the_partition() {
+    let mut broker = Broker::start().await;
+    let producer = broker.queue("q", 32).await.producer(ProducerOptions::default()).unwrap();
+    for (key, partition) in [("customer-42", 30), ("a", 12)] {
+        let message = NewMessage::new("t", "v").header(hqueue::KEY_HEADER, key);
+        assert_eq!(producer.put(Target::Any, message).await.unwrap().partition, partition);
+    }
+    broker.stop().await;
+}

@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use hqueue_coordination::{CoordinationError, Ended, Watched};
 use hqueue_metadata::{
-    AddressRecord, MetadataError, QueueRecord, Record, RegistrationWriter, SubscriptionRecord, TopicsRecord, paths,
+    AddressRecord, EndpointRecord, MetadataError, QueueRecord, Record, RegistrationWriter, SubscriptionRecord, TopicsRecord,
+    paths,
 };
 use hqueue_protocol::client::{ClientError, RpcClient};
 use hqueue_protocol::generated::TErrorCode;
@@ -79,7 +80,12 @@ impl SubscriberZooKeeper {
         };
         let topics = TopicsRecord(subscription.topics.iter().map(|topic| topic.to_vec()).collect());
         Self {
-            writer: cluster.store().registration(&queue, &subscription.name, &record, &topics),
+            writer: cluster.store().endpoint_registration(
+                &queue,
+                &subscription.name,
+                &EndpointRecord::listening(record, true),
+                &topics,
+            ),
             watched: Watched::new(Arc::clone(cluster.store().coordinator())),
             partitions: Vec::new(),
             session: 0,

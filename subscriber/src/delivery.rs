@@ -1,0 +1,70 @@
+//! What a listener can learn about the push that it is handling.
+
+use bytes::Bytes;
+use tokio_util::sync::CancellationToken;
+
+use crate::consume_error::ConsumeError;
+
+tokio::task_local! {
+    static CURRENT: Option<Delivery>;
+}
+
+/// The queue and the attempt of the messages that a listener is consuming.
+///
+/// ```
+/// use hqueue::{Delivery, Message};
+///
+/// let listener = |message: &Message| {
+///     let attempt = Delivery::current().map_or(1, |delivery| delivery.attempt());
+///     println!("attempt {attempt} at {}", message.id);
+///     Ok::<_, std::convert::Infallible>(())
+/// };
+/// ```
+#[derive(Clone, Debug)]
+pub struct Delivery {
+    pub(crate) queue: Bytes,
+    pub(crate) attempt: u32,
+    pub(crate) abandoned: CancellationToken,
+}
+
+impl Delivery {
+    /// `None` outside a listener, including in tasks that it spawns, and with a broker older than 0.1.1.
+    #[must_use]
+    pub fn current() -> Option<Self> {
+        CURRENT.try_with(Clone::clone).ok().flatten()
+    }
+
+    #[must_use]
+    pub fn queue(&self) -> &str {
+        str::from_utf8(&self.queue).unwrap_or_default()
+    }
+
+    /// From 1. A failure that the broker blames on the consumer, such as a crash of every handler, does not count.
+    #[must_use]
+    pub const fn attempt(&self) -> u32 {
+        self.attempt
+    }
+
+    /// The broker has stopped waiting, and may be giving the messages to another process. A [`MessageListener`](crate::MessageListener)
+    /// then gets no more of them, and a batch listener should stop too.
+    #[must_use]
+    pub fn is_abandoned(&self) -> bool {
+        self.abandoned.is_cancelled()
+    }
+
+    /// Fails once the current push is abandoned.
+    pub(crate) fn check() -> Result<(), ConsumeError> {
+        let is_abandoned = CURRENT.try_with(|current| current.as_ref().is_some_and(Self::is_abandoned));
+        if is_abandoned.unwrap_or(false) { Err(ConsumeError::Busy) } else { Ok(()) }
+    }
+
+    pub(crate) fn scope<F: Future>(self, listeners: F) -> impl Future<Output = F::Output> {
+        CURRENT.scope(Some(self), listeners)
+    }
+
+    /// Wraps a closure that runs on another thread.
+    pub(crate) fn carry<T, F: FnOnce() -> T>(listener: F) -> impl FnOnce() -> T {
+        let current = Self::current();
+        move || CURRENT.sync_scope(current, listener)
+    }
+}

@@ -1,0 +1,86 @@
+//! Runs the listeners on one push, however it arrived.
+
+use tokio::runtime::Handle;
+use tokio::task::JoinHandle;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::overdue::Overdue;
+use super::sequencer::{DeliveryOrder, Sequencer};
+use super::unacknowledged::Unacknowledged;
+use crate::consume_error::{BatchError, ConsumeError};
+use crate::listener::Listeners;
+use crate::message::Message;
+
+/// Applications' log filters name it.
+const LOG_TARGET: &str = "hqueue::subscriber::service";
+
+#[derive(Debug)]
+pub(super) struct Consumer {
+    /// For the log.
+    name: String,
+    listeners: Listeners,
+    /// `None`: each push says.
+    order: Option<DeliveryOrder>,
+    sequencer: Sequencer,
+    unacknowledged: Unacknowledged,
+    /// The application's runtime.
+    runtime: Handle,
+    pub(super) overdue: Overdue,
+    pub(super) calls: TaskTracker,
+}
+
+impl Consumer {
+    pub(super) fn new(name: String, listeners: Listeners, order: Option<DeliveryOrder>) -> Self {
+        let (sequencer, unacknowledged) = (Sequencer::default(), Unacknowledged::default());
+        Self {
+            name,
+            listeners,
+            order,
+            sequencer,
+            unacknowledged,
+            runtime: Handle::current(),
+            overdue: Overdue::default(),
+            calls: TaskTracker::new(),
+        }
+    }
+
+    /// Each push has a task of its own, so that a listener is not dropped halfway when the broker goes away.
+    pub(super) fn spawn<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+        self.calls.spawn_on(task, &self.runtime)
+    }
+
+    /// `abandoned` is cancelled when the broker stops waiting for the result.
+    pub(super) async fn consume(
+        &self,
+        messages: &[Message],
+        order: DeliveryOrder,
+        abandoned: &CancellationToken,
+    ) -> Result<(), BatchError> {
+        let Some(first) = messages.first() else { return Ok(()) };
+        let _permit = self.sequencer.admit(self.order.unwrap_or(order), messages, abandoned).await.ok_or(ConsumeError::Busy)?;
+        let result = self.consume_remaining(messages).await;
+        let done = result.as_ref().err().and_then(|error| messages.get(..error.consumed)).unwrap_or(messages);
+        if abandoned.is_cancelled() {
+            self.unacknowledged.insert(done);
+        } else {
+            self.unacknowledged.remove(done);
+        }
+        if let Some(BatchError { consumed, error }) = result.as_ref().err().filter(|failure| !failure.error.is_busy()) {
+            let (id, reason) = (messages.get(*consumed).map(|m| m.id.to_string()).unwrap_or_default(), error.to_string());
+            tracing::warn!(target: LOG_TARGET, subscriber = self.name, partition = first.partition, id, reason, "a message was not consumed");
+        }
+        result
+    }
+
+    /// Runs the listeners on the messages that no abandoned call has consumed.
+    async fn consume_remaining(&self, messages: &[Message]) -> Result<(), BatchError> {
+        let Some(positions) = self.unacknowledged.remaining(messages) else { return self.listeners.consume(messages).await };
+        let remaining: Vec<Message> = positions.iter().filter_map(|position| messages.get(*position)).cloned().collect();
+        if remaining.is_empty() {
+            return Ok(());
+        }
+        let result = self.listeners.consume(&remaining).await;
+        result.map_err(|BatchError { consumed, error }| error.at(positions.get(consumed).copied().unwrap_or(0)))
+    }
+}
