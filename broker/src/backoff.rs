@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+/// The longest wait for an endpoint to recover. `--retry-max` can be longer, which applies only to a message's own attempts.
+pub const MAX_OUTAGE_DELAY: Duration = Duration::from_secs(3600);
+
 /// The delay before retry number `failures` (1 is the first): doubles from `min` up to `max`, with 20% jitter either way.
 /// `dice` is uniform in 0..1.
 #[must_use]

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use hqueue_coordination::embedded::{EmbeddedCoordinator, JOURNAL_NAME};
 use hqueue_coordination::zookeeper::ZooKeeperCoordinator;
-use hqueue_coordination::{NodeKind, SharedCoordinator};
-use hqueue_metadata::{BrokerRecord, MetadataStore, Record, paths};
+use hqueue_coordination::{NodeKind, SharedCoordinator, parent_of};
+use hqueue_metadata::{BrokerRecord, MemberRecord, MetadataStore, Record, paths};
 use hqueue_protocol::dial::{AllowList, DialOptions};
 use hqueue_protocol::server::{Server, ServerOptions};
 use hqueue_storage::disk::{Disk, RealDisk};
@@ -21,15 +21,16 @@ use tokio_util::sync::CancellationToken;
 
 use crate::advertised::advertised;
 use crate::api::{AccessControl, BrokerIdentity};
-use crate::cluster::{Balancer, Claims, Cluster, Lease, Members, Peers};
+use crate::cluster::{Balancer, Claims, Cluster, Lease, Members, Peers, Versions};
 use crate::data_folder::{DataFolder, SessionBook};
 use crate::gateway::ThriftGateway;
 use crate::http::{self, Guard, MetricsSource};
 use crate::identity;
 use crate::memory::MemoryBudgets;
 use crate::options::{Coordination, Options, ProcessOptions};
+use crate::permissions;
 use crate::placement::Placement;
-use crate::secure_start::{check_options, secure_cluster, secure_server};
+use crate::secure_start::{check_options, restrict_data, secure_cluster, secure_server};
 use crate::services::Services;
 use crate::start_error::StartError;
 use crate::stores::{WAIT_LOG_INTERVAL, open_store};
@@ -71,6 +72,7 @@ impl Broker {
         check_options(&access, &options)?;
         let memory = MemoryBudgets::new(process.memory_limit, &options);
         crate::descriptors::raise_limit();
+        access.is_secured().then(|| permissions::create_private(&options.data));
         let folder = DataFolder::open(&options.data)?;
         let name = folder.broker_name()?;
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
@@ -81,15 +83,17 @@ impl Broker {
         };
         let (metadata, scope) = (MetadataStore::new(Arc::clone(&coordinator)), TaskScope::current());
         identity::check(&metadata, &folder, zookeeper.is_none()).await?;
-        let store = open_store(&options, &memory.plan, &folder, &metadata, &name, disk).await?;
+        let store = open_store(&options, &process, &memory.plan, &folder, &metadata, &name, disk).await?;
+        restrict_data(&access, folder.path());
         // Bound early to learn the port, which is advertised before it accepts connections.
         let (socket, address) = bind(options.listen)?;
         let (http_socket, http_address) = options.http.map(bind).transpose()?.unzip();
-        let identity = BrokerIdentity { name: name.clone(), address: advertised(&options, address).await? };
+        let identity =
+            BrokerIdentity { name: name.clone(), address: advertised(&options, address).await?, data: folder.path().to_owned() };
         let record = BrokerRecord { tls: access.is_secured(), ..BrokerRecord::new(identity.address.clone(), Moment::now().0) };
         let placement = if let Some(zookeeper) = &zookeeper {
             secure_cluster(&access, zookeeper, &name, address, &identity.address).await?;
-            join(&coordinator, &folder, &name, record, store.is_remote(), &access, &scope).await
+            join(&coordinator, &folder, &name, record, store.capabilities().is_shared, &access, &scope).await
         } else {
             coordinator.create(&paths::broker(&name), &record.to_payload(), NodeKind::Ephemeral).await?;
             Placement::Standalone
@@ -98,6 +102,8 @@ impl Broker {
         let services =
             Services::start(identity, Arc::clone(&access), metadata, Arc::clone(&store), placement, &memory, push, &scope)
                 .await?;
+        let api = Arc::clone(&services.api);
+        scope.spawn_until_stop(async move { api.figures().record_history().await });
         services.reconciler.loaded(LISTEN_DELAY).await;
         for path in folder.unknown_queues(|name| services.registry.contains(name)) {
             tracing::warn!(
@@ -112,11 +118,12 @@ impl Broker {
             access: Arc::clone(&access),
             registry: Arc::clone(&services.registry),
             router: Arc::clone(&services.router),
-            store: Arc::clone(&store) as _,
+            store: Arc::clone(&store),
             server: server.counters(),
             http_responses: Default::default(),
             memory,
             dropped_log_lines: process.dropped_log_lines,
+            start_time: Moment::now(),
             started: false.into(),
         });
         // Both ports are opened before any client is served, so that a port in use fails the start.
@@ -202,7 +209,7 @@ impl Broker {
 
 async fn ended(what: &str, task: JoinHandle<()>) {
     if let Err(error) = task.await {
-        tracing::error!("{what} failed: {error}");
+        tracing::error!("{what} panicked: {error}");
     }
 }
 
@@ -234,7 +241,7 @@ async fn join(
     scope: &TaskScope,
 ) -> Placement {
     let book = Arc::new(SessionBook::open(folder));
-    let record = BrokerRecord { starting: is_shared, ..record };
+    let record = MemberRecord::new(BrokerRecord { starting: is_shared, ..record }, is_shared.then_some(true));
     let members = Arc::new(Members::new(Arc::clone(coordinator), Arc::clone(&book), name.to_owned(), record));
     let balancer = Arc::new(Balancer::new(Arc::clone(coordinator), Arc::clone(&members), Arc::clone(&book), is_shared));
     scope.spawn(Arc::clone(&members).run(scope.stop.clone()));
@@ -244,7 +251,10 @@ async fn join(
         Claims { coordinator: Arc::clone(coordinator), lease: Lease::new(&**coordinator), book, broker: name.to_owned() };
     let tls = access.security().map(|security| security.broker_connector().clone());
     let peers = Peers::new(Arc::clone(&members), tls, access.accepts_plaintext());
-    let cluster = Arc::new(Cluster { members, balancer, claims, peers });
+    let versions = Versions::new(MetadataStore::new(Arc::clone(coordinator)), Arc::clone(&members), !is_shared);
+    let cluster = Arc::new(Cluster { members, balancer, claims, peers, versions });
+    let tracked = Arc::clone(&cluster);
+    scope.spawn_until_stop(async move { tracked.versions.run(&tracked.peers).await });
     if is_shared { Placement::Shared(cluster) } else { Placement::Pinned(cluster) }
 }
 
@@ -256,7 +266,9 @@ fn open_embedded(folder: &DataFolder, disk: Arc<dyn Disk>) -> Result<EmbeddedCoo
         let (data, journal) = (folder.path().display().to_string(), journal.display().to_string());
         return Err(StartError::CoordinationLost { data, journal });
     }
-    let coordinator = EmbeddedCoordinator::open(disk, &dir)?;
+    // `alter`, `disable` and `drop` update a queue's record.
+    let is_queue_record = |path: &str| parent_of(path) == Some(paths::QUEUES);
+    let coordinator = EmbeddedCoordinator::open_with_reserve(disk, &dir, is_queue_record)?;
     if let Err(error) = fs::set_permissions(&dir, fs::Permissions::from_mode(0o700)) {
         tracing::warn!("cannot restrict access to {}, which holds webhook secrets: {error}", dir.display());
     }

@@ -81,7 +81,10 @@ impl DataFolder {
     /// There are messages of queues in it.
     #[must_use]
     pub fn has_queues(&self) -> bool {
-        fs::read_dir(self.path.join("queues")).is_ok_and(|mut queues| queues.next().is_some())
+        let holds_messages = |name: &str| name == ".quarantine" || may_be_queue(name);
+        fs::read_dir(self.path.join("queues")).is_ok_and(|mut entries| {
+            entries.any(|entry| entry.map_or(true, |entry| holds_messages(&entry.file_name().to_string_lossy())))
+        })
     }
 
     /// The broker's name: made at the first start, kept in the folder.
@@ -113,12 +116,17 @@ impl DataFolder {
         let folders = fs::read_dir(self.path.join("queues")).into_iter().flatten().flatten();
         let is_unknown = |path: &PathBuf| {
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-            !name.starts_with('.') && !known(name)
+            may_be_queue(name) && !known(name)
         };
         let mut unknown: Vec<PathBuf> = folders.map(|entry| entry.path()).filter(is_unknown).collect();
         unknown.sort();
         unknown
     }
+}
+
+/// A mounted volume brings entries of its own, such as `lost+found` or `.snapshot`.
+fn may_be_queue(name: &str) -> bool {
+    !name.starts_with('.') && name != "lost+found"
 }
 
 /// Takes the data lock and writes our pid into its file.

@@ -5,6 +5,11 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// Below so many a start warns.
 const LOW: u64 = 4096;
 
+/// How many descriptors the process may open.
+pub(crate) fn limit() -> usize {
+    getrlimit(Resource::Nofile).current.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX)
+}
+
 /// Raises the soft limit to the hard one, says what it is, and warns when it is low.
 pub(crate) fn raise_limit() {
     let found = getrlimit(Resource::Nofile);

@@ -16,10 +16,13 @@ mod explain;
 mod gateway;
 mod http;
 mod identity;
+mod limit;
 mod memory;
 mod options;
 mod partition;
+mod permissions;
 mod placement;
+mod pool;
 mod reconcile;
 mod refusal;
 mod routing;
@@ -47,3 +50,4 @@ pub use options::{
     Coordination, HttpApi, MESSAGE_BYTES_LIMIT, Options, OptionsError, ProcessOptions, SMALLEST_TAIL_CACHE, Store,
 };
 pub use start_error::StartError;
+pub use subscription::{NotForwarded, WebhookForwarder};

@@ -89,6 +89,8 @@ pub struct ProcessOptions {
     pub security: Option<Arc<Security>>,
     /// With `security`: also accept plaintext connections, with full access, while a cluster is being secured.
     pub allow_plaintext: bool,
+    /// With HBase: keep partition state and delayed messages in the queues' namespace. It is fixed at a cluster's first start.
+    pub hbase_own_tables: bool,
 }
 
 /// Whether the HTTP port serves the API and the console, in addition to metrics and health checks.

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Feature};
+use crate::refusal::Refusal;
 
 /// The deployment mode, chosen once at startup.
 #[derive(Clone, Debug)]
@@ -21,6 +22,20 @@ impl Placement {
             Self::Standalone => None,
             Self::Pinned(cluster) | Self::Shared(cluster) => Some(cluster),
         }
+    }
+
+    /// Fails unless every broker supports the features.
+    pub async fn require(&self, features: &[Feature]) -> Result<(), Refusal> {
+        let Some(cluster) = self.cluster() else { return Ok(()) };
+        for feature in features {
+            cluster.versions.check(*feature).await?;
+        }
+        Ok(())
+    }
+
+    /// Like [`require`](Self::require), for a feature that does not concern brokers that are down. Cheap enough for every put.
+    pub fn require_of_running(&self, feature: Feature) -> Result<(), Refusal> {
+        self.cluster().map_or(Ok(()), |cluster| cluster.versions.check_running(feature))
     }
 
     /// Whether another broker may have owned one of our partitions a moment ago, or may own it next.

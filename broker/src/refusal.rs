@@ -4,7 +4,9 @@ use std::fmt::Display;
 
 use hqueue_coordination::{CoordinationError, Ended};
 use hqueue_metadata::MetadataError;
-use hqueue_protocol::generated::{HQueueError, TErrorCode};
+use hqueue_protocol::generated::{HQueueError, TErrorCode, TErrorReason};
+use hqueue_protocol::stored::PutError;
+use hqueue_protocol::text::{MAX_ERROR_BYTES, sanitized};
 use hqueue_storage::store::StoreError;
 
 /// A refusal: what, why, and which limit.
@@ -13,11 +15,23 @@ use hqueue_storage::store::StoreError;
 pub struct Refusal {
     pub code: TErrorCode,
     pub message: String,
+    pub reason: Option<TErrorReason>,
 }
 
 impl Refusal {
+    /// The message may quote the request: it is shortened, and loses its secrets and control characters.
     pub fn new(code: TErrorCode, message: impl Display) -> Self {
-        Self { code, message: message.to_string() }
+        Self { code, message: sanitized(&message.to_string(), MAX_ERROR_BYTES), reason: None }
+    }
+
+    #[must_use]
+    pub fn because(self, reason: TErrorReason) -> Self {
+        Self { reason: Some(reason), ..self }
+    }
+
+    /// This broker has no ZooKeeper session, and has done nothing. The client should try another.
+    pub fn no_session(message: impl Display) -> Self {
+        Self::offline(message).because(TErrorReason::NO_SESSION)
     }
 
     /// The request itself is wrong.
@@ -61,7 +75,21 @@ impl Refusal {
 
 impl From<Refusal> for HQueueError {
     fn from(refusal: Refusal) -> Self {
-        Self { code: Some(refusal.code.0), message: Some(refusal.message) }
+        Self { code: Some(refusal.code.0), message: Some(refusal.message), reason: refusal.reason.map(|reason| reason.0) }
+    }
+}
+
+/// Another broker's refusal. Its lack of a session is no reason for a client to leave this broker.
+impl From<HQueueError> for Refusal {
+    fn from(error: HQueueError) -> Self {
+        let reason = error.typed_reason().filter(|reason| *reason != TErrorReason::NO_SESSION);
+        Self { code: error.code.map_or(TErrorCode::FAILED, TErrorCode), message: error.message.unwrap_or_default(), reason }
+    }
+}
+
+impl From<PutError> for Refusal {
+    fn from(error: PutError) -> Self {
+        Self::new(error.code(), error)
     }
 }
 
@@ -88,7 +116,8 @@ impl From<CoordinationError> for Refusal {
 
 impl From<MetadataError> for Refusal {
     fn from(error: MetadataError) -> Self {
-        Self::new(error.code(), error.to_string())
+        let is_away = matches!(error, MetadataError::Coordination(CoordinationError::Away(_)));
+        Self { reason: is_away.then_some(TErrorReason::NO_SESSION), ..Self::new(error.code(), error) }
     }
 }
 

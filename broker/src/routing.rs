@@ -6,18 +6,19 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use hqueue_protocol::client::{ClientError, Credentials, RpcClient};
-use hqueue_protocol::generated::TErrorCode;
+use hqueue_protocol::generated::{TErrorCode, TErrorReason};
 use hqueue_protocol::rpc::Method;
 use hqueue_protocol::wire::Protocol;
+use uuid::Uuid;
 
 use crate::catalog::{Queue, QueueRegistry};
-use crate::cluster::Lease;
+use crate::cluster::{Lease, Lines};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
 
 /// How long a request waits for a partition that is about to be claimed.
 pub const CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a put waits for a handover. The previous owner may spend 8 seconds draining its calls.
+/// How long a put waits for a handover. A broker that is stopping may spend 8 seconds draining its calls.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// Who sent a request.
@@ -47,6 +48,8 @@ pub enum Route {
     Offline(String),
 }
 
+const IS_OFFLINE: &str = " is offline: ";
+
 impl Route {
     /// Why no broker serves the partition, if none does.
     pub fn offline_reason(self) -> Option<String> {
@@ -54,6 +57,11 @@ impl Route {
             Self::Pending(reason) | Self::Offline(reason) => Some(reason),
             Self::Local | Self::Remote(_) => None,
         }
+    }
+
+    /// The same without the partition's name, so that partitions with one cause can be listed together.
+    pub fn offline_cause(self) -> Option<String> {
+        self.offline_reason().map(|reason| reason.split_once(IS_OFFLINE).map_or(&*reason, |(_, cause)| cause).to_owned())
     }
 }
 
@@ -78,13 +86,23 @@ impl Router {
         self.lease.session().is_some()
     }
 
+    /// Fails without a session: what this broker knows about the cluster may then be outdated.
+    pub fn require_session(&self) -> Result<(), Refusal> {
+        if self.has_session() { Ok(()) } else { Err(Refusal::no_session("this broker is cut off from ZooKeeper")) }
+    }
+
+    /// The error for a partition that this broker cannot serve or reach.
+    pub fn offline(&self, message: impl std::fmt::Display) -> Refusal {
+        if self.has_session() { Refusal::offline(message) } else { Refusal::no_session(message) }
+    }
+
     /// The partition's route at this moment.
     pub fn route(&self, queue: &Queue, partition: i16, access: Access) -> Route {
         if queue.owns(partition) {
             return Route::Local;
         }
         let unserved = |expected: bool, why: &str| {
-            let reason = format!("partition {partition} of queue {} is offline: {why}", queue.name);
+            let reason = format!("partition {partition} of queue {}{IS_OFFLINE}{why}", queue.name);
             if expected && self.has_session() { Route::Pending(reason) } else { Route::Offline(reason) }
         };
         let moves = self.placement.partitions_move();
@@ -105,6 +123,19 @@ impl Router {
         }
     }
 
+    /// Like [`route`](Self::route), but a partition's former owner takes its puts until it has handed it over.
+    pub fn put_route(&self, queue: &Queue, partition: i16) -> Route {
+        let former = || {
+            let (owners, brokers) = (queue.former_owners.read(), self.placement.cluster()?.members.brokers());
+            let info = brokers.get(owners.get(&partition)?).filter(|info| info.reaches_store == Some(true))?;
+            Some(Route::Remote(info.address.clone()))
+        };
+        match self.route(queue, partition, Access::Write) {
+            route @ (Route::Remote(_) | Route::Pending(_)) => former().unwrap_or(route),
+            route => route,
+        }
+    }
+
     /// The broker to forward a request to, or `None` to serve it here. Waits briefly for a pending partition.
     pub async fn owner(&self, origin: Origin, queue: &Queue, partition: i16, access: Access) -> Result<Option<Peer>, Refusal> {
         self.registry.find_partition(queue, partition).await?;
@@ -112,9 +143,9 @@ impl Router {
         let settled = self.registry.wait_for(CLAIM_TIMEOUT, || Some(route()).filter(|r| !matches!(r, Route::Pending(_))));
         match settled.await.unwrap_or_else(route) {
             Route::Local => Ok(None),
-            Route::Remote(address) if origin == Origin::Client => self.peer(&address).map(Some),
+            Route::Remote(address) if origin == Origin::Client => self.peer_for(queue, &address).map(Some),
             Route::Remote(_) => Err(not_owner(queue, partition)),
-            Route::Pending(reason) | Route::Offline(reason) => Err(Refusal::offline(reason)),
+            Route::Pending(reason) | Route::Offline(reason) => Err(self.offline(reason)),
         }
     }
 
@@ -141,7 +172,14 @@ impl Router {
             client: cluster.peers.client(address),
             credentials: cluster.peers.credentials(address),
             address: address.to_owned(),
+            lines: None,
         })
+    }
+
+    /// A peer for calls that use a queue's messages. In a shared store these can hang for one queue alone.
+    pub fn peer_for(&self, queue: &Queue, address: &str) -> Result<Peer, Refusal> {
+        let Placement::Shared(cluster) = &self.placement else { return self.peer(address) };
+        Ok(Peer { lines: Some((cluster.peers.lines(address), queue.uid)), ..self.peer(address)? })
     }
 
     /// Calls every other live broker and returns each one's name and result.
@@ -172,14 +210,15 @@ impl Router {
     }
 }
 
-/// The answer to a request that was forwarded to the wrong broker, which has done nothing. Part of the protocol between brokers:
-/// the sender recognizes this exact value and routes a put again.
+/// The answer to a request that was forwarded to the wrong broker, which has done nothing. The sender routes a put again.
+/// Older brokers recognize it by its exact text.
 pub fn not_owner(queue: &Queue, partition: i16) -> Refusal {
     not_owner_of(queue.name.as_str(), partition)
 }
 
 fn not_owner_of(name: &str, partition: i16) -> Refusal {
     Refusal::offline(format!("partition {partition} of queue {name} is offline: the broker that was asked does not hold it"))
+        .because(TErrorReason::NOT_OWNER)
 }
 
 /// A connection to another broker. Calls use the `owner:` method names.
@@ -188,11 +227,38 @@ pub struct Peer {
     client: RpcClient,
     credentials: Credentials,
     address: String,
+    /// Used instead of `client`, with the uid of the calls' queue.
+    lines: Option<(Arc<Lines>, Uuid)>,
 }
 
 impl Peer {
+    async fn with_client<F: Future>(&self, call: impl FnOnce(RpcClient) -> F) -> F::Output {
+        let (client, seat) = self.lines.as_ref().map(|(lines, queue)| lines.seat(*queue)).unzip();
+        let result = call(client.unwrap_or_else(|| self.client.clone())).await;
+        if let Some(seat) = seat {
+            seat.answered();
+        }
+        result
+    }
+
+    async fn call_owner<M: Method>(&self, args: &M::Args) -> Result<M::Success, ClientError> {
+        self.with_client(|client| async move { client.call_owner::<M>(args).await }).await
+    }
+
+    async fn send(&self, method: &'static str, args: Bytes) -> Result<Bytes, ClientError> {
+        self.with_client(|client| async move { client.call_encoded(method, args).await }).await
+    }
+
     pub async fn call<M: Method>(&self, args: &M::Args) -> Result<M::Success, PeerError> {
-        self.client.call_owner::<M>(args).await.map_err(|error| PeerError::new(&self.address, error))
+        self.call_owner::<M>(args).await.map_err(|error| PeerError::new(&self.address, error))
+    }
+
+    /// Like [`call`](Self::call), but returns `None` if the broker runs a release that lacks the method.
+    pub async fn call_if_supported<M: Method>(&self, args: &M::Args) -> Result<Option<M::Success>, PeerError> {
+        match self.call_owner::<M>(args).await {
+            Err(ClientError::Exception { .. }) => Ok(None),
+            other => other.map(Some).map_err(|error| PeerError::new(&self.address, error)),
+        }
     }
 
     /// Returns the binary-encoded result without decoding it.
@@ -201,17 +267,30 @@ impl Peer {
     }
 
     pub async fn call_encoded(&self, method: &'static str, args: Bytes) -> Result<Bytes, PeerError> {
-        self.client.call_encoded(method, args).await.map_err(|error| PeerError::new(&self.address, error))
+        self.send(method, args).await.map_err(|error| PeerError::new(&self.address, error))
+    }
+
+    /// Like [`call_encoded`](Self::call_encoded), but returns `None` if the broker runs a release that lacks the method.
+    pub async fn call_encoded_if_supported(&self, method: &'static str, args: Bytes) -> Result<Option<Bytes>, PeerError> {
+        match self.send(method, args).await {
+            Err(error) if error.is_unknown_method() => Ok(None),
+            other => other.map(Some).map_err(|error| PeerError::new(&self.address, error)),
+        }
+    }
+
+    pub fn address(&self) -> &str {
+        &self.address
     }
 
     /// A separate connection for a long poll, which would otherwise delay every reply on the shared one.
     pub fn dedicated(&self, call_timeout: Duration) -> Self {
-        Self { client: self.client.with_credentials(self.credentials.clone()).with_call_timeout(call_timeout), ..self.clone() }
+        let client = self.client.with_credentials(self.credentials.clone()).with_call_timeout(call_timeout);
+        Self { client, lines: None, ..self.clone() }
     }
 }
 
 /// A failed call to another broker.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct PeerError {
     pub refusal: Refusal,
     /// The request never left this broker, so it is safe to send it elsewhere.
@@ -230,6 +309,12 @@ impl PeerError {
             other => Refusal::offline(format!("broker {broker}: {other}")),
         };
         Self { refusal, unsent }
+    }
+}
+
+impl From<Refusal> for PeerError {
+    fn from(refusal: Refusal) -> Self {
+        Self { refusal, unsent: false }
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 
 use hqueue_coordination::zookeeper::ZooKeeperCoordinator;
 use hqueue_coordination::{CoordinationError, Coordinator};
@@ -11,6 +12,7 @@ use hqueue_protocol::server::{Plaintext, Server, ServerSecurity};
 use crate::api::AccessControl;
 use crate::cluster::retry_startup;
 use crate::options::{Coordination, Options};
+use crate::permissions::restrict;
 use crate::start_error::StartError;
 
 /// Rejects or warns about settings that leave the broker open.
@@ -32,6 +34,14 @@ pub fn check_options(access: &AccessControl, options: &Options) -> Result<(), Co
     access.warnings().iter().for_each(|warning| tracing::warn!("{warning}"));
     security.exposed_files().iter().for_each(|path| tracing::warn!("{} is accessible to every local user", path.display()));
     Ok(())
+}
+
+/// An existing data directory may hold other files, so only ours are closed. Webhook secrets are stored without `--security` too.
+pub fn restrict_data(access: &AccessControl, data: &Path) {
+    restrict(&data.join("coordination"));
+    if access.is_secured() {
+        restrict(&data.join("queues"));
+    }
 }
 
 fn is_exposed(listen: SocketAddr) -> bool {

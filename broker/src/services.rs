@@ -11,11 +11,12 @@ use crate::api::{AccessControl, Api, BrokerIdentity};
 use crate::catalog::QueueRegistry;
 use crate::cluster::{Lease, retry_startup};
 use crate::dead_letters::DeadLetters;
+use crate::delayed::ReleaseBudget;
 use crate::memory::MemoryBudgets;
 use crate::placement::Placement;
-use crate::reconcile::{Reconciler, SubscriptionFactory};
+use crate::reconcile::Reconciler;
 use crate::routing::Router;
-use crate::subscription::CheckpointUpdater;
+use crate::subscription::{AttachedConsumers, BrokerParts, CheckpointUpdater, Network};
 use crate::tasks::TaskScope;
 
 #[derive(Debug)]
@@ -43,11 +44,21 @@ impl Services {
         retry_startup(|| metadata.create_node(paths::QUEUES, &[])).await?;
         let registry = Arc::new(QueueRegistry::new(metadata.clone()));
         let router = Arc::new(Router::new(Arc::clone(&registry), placement.clone(), Lease::new(&**metadata.coordinator())));
-        let checkpoints = Arc::new(CheckpointUpdater::new(Arc::clone(metadata.coordinator()), scope.clone()));
+        let checkpoints =
+            Arc::new(CheckpointUpdater::new(Arc::clone(metadata.coordinator()), placement.cluster().is_some(), scope.clone()));
         let dead_letters = Arc::new(DeadLetters::new(Arc::clone(&registry), Arc::clone(&router), metadata.clone()));
         let allow = push.allow.clone().unwrap_or_default();
-        let subscriptions =
-            SubscriptionFactory::new(Arc::clone(&checkpoints), dead_letters, Arc::clone(&memory.deliveries), push, scope.clone());
+        let attached = Arc::<AttachedConsumers>::default();
+        let subscriptions = BrokerParts {
+            metadata: metadata.clone(),
+            checkpoints: Arc::clone(&checkpoints),
+            letters: dead_letters,
+            budget: Arc::clone(&memory.deliveries),
+            calls: Arc::default(),
+            transports: Arc::new(Network { dial: push, attached: Arc::clone(&attached) }),
+            attached: Arc::clone(&attached),
+            scope: scope.clone(),
+        };
         let api = Arc::new(Api::new(
             identity,
             access,
@@ -56,11 +67,14 @@ impl Services {
             &router,
             &store,
             &checkpoints,
-            &memory.replies,
+            memory,
             allow,
+            attached,
             scope,
         ));
-        let reconciler = Reconciler::start(metadata, Arc::clone(&registry), store, placement, subscriptions, scope.clone());
+        let releases = ReleaseBudget::new(memory.plan.delayed_releases());
+        let reconciler =
+            Reconciler::start(metadata, Arc::clone(&registry), store, placement, subscriptions, releases, scope.clone());
         Ok(Self { api, reconciler, registry, router, checkpoints })
     }
 }

@@ -17,11 +17,20 @@ pub enum StoreKindError {
     Other { known: StoreKind, ours: StoreKind },
 }
 
+/// Marks a cluster with its own state tables. It is part of the recorded namespace, so that older releases refuse to join.
+const OWN_TABLES: &str = "/own-tables";
+
+pub fn hbase(cluster: String, namespace: &str, has_own_tables: bool) -> StoreKind {
+    StoreKind::HBase { cluster, namespace: [namespace, if has_own_tables { OWN_TABLES } else { "" }].concat() }
+}
+
 fn describe(kind: &StoreKind) -> String {
     match kind {
         StoreKind::Log => "in the log of each broker (--store log)".to_owned(),
         StoreKind::HBase { cluster, namespace } => {
-            format!("in HBase {cluster}, namespace {namespace} (--store hbase --hbase-namespace {namespace})")
+            let (namespace, flag) =
+                namespace.strip_suffix(OWN_TABLES).map_or((&namespace[..], ""), |name| (name, " --hbase-own-tables"));
+            format!("in HBase {cluster}, namespace {namespace} (--store hbase --hbase-namespace {namespace}{flag})")
         }
     }
 }
@@ -61,7 +70,7 @@ mod tests {
         let metadata = MetadataStore::new(Arc::new(EmbeddedCoordinator::open(Arc::new(RealDisk), folder.path()).unwrap()));
         check(&metadata, &hbase("one")).await.unwrap();
         check(&metadata, &hbase("one")).await.unwrap();
-        for other in [StoreKind::Log, hbase("two")] {
+        for other in [StoreKind::Log, hbase("two"), super::hbase("one".to_owned(), "default", true)] {
             let error = check(&metadata, &other).await.unwrap_err().to_string();
             assert!(error.contains("HBase one") && error.contains(&describe(&other)), "{error}");
         }

@@ -14,7 +14,7 @@ use hqueue_storage::store::StoreError;
 use crate::cluster::BrokerMarks;
 use crate::data_folder::DataFolder;
 use crate::memory::MemoryPlan;
-use crate::options::{Coordination, Options, Store};
+use crate::options::{Coordination, Options, ProcessOptions, Store};
 use crate::start_error::StartError;
 use crate::store_kind;
 
@@ -27,6 +27,7 @@ pub const WAIT_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Opens the store. HBase is waited for as long as it takes, unless what answers there is something else.
 pub async fn open_store(
     options: &Options,
+    process: &ProcessOptions,
     memory: &MemoryPlan,
     folder: &DataFolder,
     metadata: &MetadataStore,
@@ -49,7 +50,12 @@ pub async fn open_store(
     let (store, cluster) = loop {
         let began = tokio::time::Instant::now();
         let opened = async {
-            let store = HBaseStore::open(hbase.clone(), Arc::new(SystemClock::default()), Arc::clone(&marks) as _).await?;
+            let (clock, marks) = (Arc::new(SystemClock::default()), Arc::clone(&marks));
+            let store = if process.hbase_own_tables {
+                HBaseStore::open_with_own_tables(hbase.clone(), clock, marks).await?
+            } else {
+                HBaseStore::open(hbase.clone(), clock, marks).await?
+            };
             let cluster = store.cluster_id().await?;
             Ok((store, cluster))
         };
@@ -65,7 +71,7 @@ pub async fn open_store(
         }
         tokio::time::sleep_until(began + WAIT_LOG_INTERVAL).await;
     };
-    let kind = StoreKind::HBase { cluster, namespace: store.namespace().to_owned() };
+    let kind = store_kind::hbase(cluster, store.namespace(), process.hbase_own_tables);
     store_kind::check(metadata, &kind).await?;
     Ok(Arc::new(store))
 }

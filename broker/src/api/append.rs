@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, TryFutureExt};
-use hqueue_protocol::generated::{TPublishResult, TPutResult};
+use hqueue_protocol::generated::{TErrorCode, TErrorReason, TPublishResult, TPutResult};
 use hqueue_protocol::stored::{PublishOptions, PutBatch};
 use hqueue_storage::dedup::{Identity, MAX_KEYS, Skipped, Tag};
 use hqueue_storage::delayed::PutKey;
@@ -14,8 +14,8 @@ use hqueue_storage::store::{IdRuns, StoreError};
 
 use crate::catalog::Queue;
 use crate::cluster::Stay;
+use crate::limit::{self, Limit};
 use crate::refusal::Refusal;
-use crate::time::Moment;
 use crate::trace::Parents;
 use crate::wire::wire_id;
 
@@ -57,23 +57,35 @@ pub(super) fn store(
     batch: PutBatch,
     options: &PublishOptions,
 ) -> impl Future<Output = PutResult> + Send + use<> {
+    queue.ownership.add_traffic(partition, batch.count() as u64, batch.byte_len() as u64);
     match tag(&queue, &batch, options) {
         Err(refusal) => ready(Err(rejected(&queue, refusal))).boxed().right_future(),
-        Ok(tag) if options.is_delayed() && batch.count() > 0 => {
-            schedule(queue, partition, guard, batch, options, tag).right_future()
+        Ok((tag, traced)) if options.is_delayed() && batch.count() > 0 => {
+            schedule(queue, partition, guard, batch, options, tag, traced).right_future()
         }
-        Ok(tag) => append(queue, partition, guard, batch, tag).left_future(),
+        Ok((tag, traced)) => append(queue, partition, guard, batch, tag, traced).left_future(),
     }
 }
 
-fn tag(queue: &Queue, batch: &PutBatch, options: &PublishOptions) -> Result<Option<Tag>, Refusal> {
-    let Some(hash) = options.identity() else { return Ok(None) };
+/// Checks the batch, and returns its tag if it is to be deduplicated.
+///
+/// A retry is usually a new span, so the trace context is not part of a put's content. The second result is the hash that includes it,
+/// which is what 0.1.0 stored.
+fn tag(queue: &Queue, batch: &PutBatch, options: &PublishOptions) -> Result<(Option<Tag>, Option<u64>), Refusal> {
+    limit::check_headers(batch.most_headers())?;
+    let Some(hash) = options.identity() else { return Ok((None, None)) };
     if options.producer_id.is_some() {
-        return Ok(Some(Tag::producer(hash, options.sequence.unsigned_abs(), options.pipelined)));
+        return Ok((Some(Tag::producer(hash, options.sequence.unsigned_abs(), options.pipelined)), None));
     }
-    let mut tag = Tag::key(hash, options.content_hash(batch).map_err(Refusal::failed)?, queue.dedup_window_ms());
+    let mut is_traced = false;
+    let is_content = |name: &str| {
+        let is_trace = matches!(name, "traceparent" | "tracestate");
+        is_traced |= is_trace;
+        !is_trace
+    };
+    let mut tag = Tag::key(hash, options.content_hash_of(batch, is_content).map_err(Refusal::failed)?, queue.dedup_window_ms());
     tag.lookup_only = options.lookup_only;
-    Ok(Some(tag))
+    Ok((Some(tag), is_traced.then(|| options.content_hash(batch)).transpose().map_err(Refusal::failed)?))
 }
 
 fn schedule(
@@ -83,21 +95,29 @@ fn schedule(
     batch: PutBatch,
     options: &PublishOptions,
     tag: Option<Tag>,
+    traced: Option<u64>,
 ) -> BoxFuture<'static, PutResult> {
-    let (now_ms, messages, bytes) = (Moment::now().0, batch.count() as u64, batch.byte_len() as u64);
+    let (now_ms, messages, bytes) = (queue.store.now().latest_ms, batch.count() as u64, batch.byte_len() as u64);
     let due_ms = options.deliver_at_ms.unwrap_or_else(|| now_ms.saturating_add(options.delay_ms.unwrap_or(0)));
-    let key = match tag {
+    let (key, traced_key) = match tag {
         Some(Tag { identity: Identity::Key { hash, content }, window_ms, .. }) => {
-            Some(PutKey::new(u128::from_be_bytes(hash), content, now_ms.saturating_add(window_ms)))
+            let key = |content| PutKey::new(u128::from_be_bytes(hash), content, now_ms.saturating_add(window_ms));
+            (Some(key(content)), traced.map(key))
         }
-        _ => None,
+        _ => (None, None),
     };
     let stored = match key {
         Some(key) if options.lookup_only => queue.delayed.lookup(partition, key).left_future(),
         _ => queue.delayed.put(partition, due_ms, batch, key).map_ok(Some).right_future(),
     };
     Box::pin(async move {
-        let scheduled = stored.await.map_err(|refusal| rejected(&queue, refusal))?;
+        let mut stored = stored.await;
+        if let Some(key) = traced_key.filter(|_| stored.as_ref().is_err_and(|refusal| refusal.code == TErrorCode::INVALID))
+            && let Ok(Some(earlier)) = queue.delayed.lookup(partition, key).await
+        {
+            stored = Ok(Some(earlier));
+        }
+        let scheduled = stored.map_err(|refusal| rejected(&queue, refusal))?;
         check_owned(&queue, partition, &guard)?;
         let duplicate = scheduled.is_some_and(|scheduled| scheduled.duplicate);
         if scheduled.is_some() && !duplicate {
@@ -111,7 +131,14 @@ fn schedule(
     })
 }
 
-fn append(queue: Arc<Queue>, partition: i16, guard: Stay, batch: PutBatch, tag: Option<Tag>) -> impl Future<Output = PutResult> {
+fn append(
+    queue: Arc<Queue>,
+    partition: i16,
+    guard: Stay,
+    batch: PutBatch,
+    tag: Option<Tag>,
+    traced: Option<u64>,
+) -> impl Future<Output = PutResult> {
     let (messages, bytes, parents) = (batch.count() as u64, batch.byte_len() as u64, Parents::of(&batch));
     let appended = match tag {
         _ if messages == 0 => Ok(ready(Ok(Ok(IdRuns::default()))).boxed().right_future()),
@@ -124,6 +151,12 @@ fn append(queue: Arc<Queue>, partition: i16, guard: Stay, batch: PutBatch, tag: 
     async move {
         let outcome = ready(appended).try_flatten().await.map_err(|error| rejected(&queue, error.into()))?;
         check_owned(&queue, partition, &guard)?;
+        let outcome = outcome.map_err(|skipped| match skipped {
+            Skipped::Conflict(original) if matches!(original.identity, Identity::Key { content, .. } if Some(content) == traced) => {
+                Skipped::Duplicate(original)
+            }
+            other => other,
+        });
         let duplicate = matches!(outcome, Err(Skipped::Duplicate(_)));
         let ids = match outcome {
             Ok(ids) => {
@@ -150,13 +183,16 @@ fn original_ids(queue: &Queue, skipped: Skipped) -> Result<IdRuns, Refusal> {
                 "the {what} was already used for different content: message {first} of partition {partition}"
             )))
         }
-        Skipped::OutOfOrder => Err(Refusal::busy("the producer's previous batch is not stored; send that one first")),
+        Skipped::OutOfOrder => Err(Refusal::busy("the producer's previous batch is not stored; send that one first")
+            .because(TErrorReason::EARLIER_FAILED)),
         Skipped::Stale => Err(Refusal::invalid("the producer has already stored a higher sequence number")),
-        Skipped::TooManyKeys => Err(Refusal::busy(format!(
-            "queue {} has reached the limit of {MAX_KEYS} idempotency keys on this broker; retry when some have expired, or shorten \
-             --dedup-window",
-            queue.name
-        ))),
+        Skipped::TooManyKeys => {
+            let limit = format!("its part of --memory-limit, at most {MAX_KEYS}");
+            let advice = "retry when some have expired, or shorten --dedup-window";
+            let message =
+                format!("queue {} has reached the limit of idempotency keys on this broker ({limit}); {advice}", queue.name);
+            Err(Limit::IdempotencyKeys.busy(None, message))
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use hqueue_protocol::rpc;
 
 use super::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::QueueRegistry;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Feature};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
 
@@ -37,12 +37,16 @@ impl ClusterAdmin {
         let (name, partition) = (queue.name.as_str(), args.partition);
         let live = self.shared_cluster("partitions of this cluster do not move")?.members.brokers();
         queue.check_partition(partition)?;
-        let Some((broker, _)) = live.iter().find(|(name, info)| **name == args.broker || info.address == args.broker) else {
+        let Some((broker, info)) = live.iter().find(|(name, info)| **name == args.broker || info.address == args.broker) else {
             let known = live.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
             return Err(Refusal::not_found(format!("there is no broker {:?}; the live brokers are {known}", args.broker)));
         };
+        if info.reaches_store == Some(false) {
+            return Err(Refusal::new(TErrorCode::WRONG_STATE, format!("broker {broker} cannot reach the message store")));
+        }
         let reassign = |assignment: &mut Assignment| {
             *assignment = assignment.moved(partition, broker, queue.partitions());
+            assignment.set_manual(partition);
             Ok::<_, Refusal>(())
         };
         if self.metadata.update(&paths::assignment(name), reassign).await?.is_none() {
@@ -59,7 +63,7 @@ impl ClusterAdmin {
         let claimed = owner.wait_for(|seen| matches!(seen, Observed::Seen(Some(node)) if is_target(&node.payload)));
         if tokio::time::timeout(MOVE_TIMEOUT, claimed).await.is_err() {
             return Err(Refusal::in_progress(format!(
-                "broker {broker} has not claimed partition {partition} of queue {name} yet"
+                "broker {broker} has not claimed partition {partition} of queue {name} yet; a slow call to a subscriber can delay that"
             )));
         }
         Ok(())
@@ -74,6 +78,7 @@ impl ClusterAdmin {
     ) -> Result<Vec<TLostPartitions>, Refusal> {
         let broker = args.broker.trim();
         let lost = self.partitions_of_down_broker(broker).await?;
+        self.placement.require_of_running(Feature::DECOMMISSION)?;
         if !args.dry_run {
             for (queue, partitions) in &lost {
                 let reset = |p| self.metadata.reset_checkpoint_counts(queue, p);
@@ -122,7 +127,7 @@ impl ClusterAdmin {
     async fn check_down(&self, broker: &str) -> Result<(), Refusal> {
         let why = match self.placement {
             Placement::Standalone => "this broker is the only one",
-            Placement::Shared(_) => "with HBase, the partitions of a broker that is down move automatically",
+            Placement::Shared(_) => "with a shared store, the partitions of a broker that is down move automatically",
             _ if self.metadata.exists(&paths::broker(broker)).await? => "it is running, or its session has not expired yet",
             _ => return Ok(()),
         };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hqueue_storage::admin::StoreAdmin;
+use hqueue_storage::admin::{Capabilities, StoreAdmin};
 
 use crate::catalog::{Queue, QueueRegistry};
 use crate::placement::Placement;
@@ -12,18 +12,19 @@ const REMOTE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Reads figures for one report. A failure leaves them out, and after one a remote store is not asked again.
 pub(super) struct StoreProbe {
-    is_remote: bool,
+    store: Capabilities,
     failure: Option<String>,
 }
 
 impl StoreProbe {
     pub(super) fn new(store: &dyn StoreAdmin) -> Self {
-        Self { is_remote: store.is_remote(), failure: None }
+        Self { store: store.capabilities(), failure: None }
     }
 
     pub(super) async fn read<T>(&mut self, read: impl Future<Output = Result<T, Refusal>>) -> Option<T> {
-        let timed_out = |_| Err(Refusal::offline(format!("HBase did not answer within {REMOTE_TIMEOUT:?}")));
-        let result = match (self.is_remote, &self.failure) {
+        let name = self.store.name;
+        let timed_out = |_| Err(Refusal::offline(format!("{name} did not answer within {REMOTE_TIMEOUT:?}")));
+        let result = match (self.store.may_hang, &self.failure) {
             (false, _) => read.await,
             (true, None) => tokio::time::timeout(REMOTE_TIMEOUT, read).await.unwrap_or_else(timed_out),
             (true, Some(_)) => return None,
@@ -68,11 +69,14 @@ pub(super) async fn unserved_data(
     broker: &str,
     only: Option<&[u8]>,
 ) -> Vec<String> {
-    let mut stored = match store.stored_queues().await {
+    let stored = match only {
+        Some(name) => store.stored_queues_named(&String::from_utf8_lossy(name)).await,
+        None => store.stored_queues().await,
+    };
+    let stored = match stored {
         Ok(stored) => stored,
         Err(error) => return vec![format!("the data directory of {broker} cannot be listed: {error}")],
     };
-    stored.retain(|data| only.is_none_or(|name| data.name.as_bytes() == name));
     let is_known =
         |name: &str| registry.get_opening(name.as_bytes()).is_some() || registry.unavailable().iter().any(|q| q.name == name);
     let describe = |data: hqueue_storage::store::StoredQueue| {

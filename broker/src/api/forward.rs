@@ -1,7 +1,7 @@
 //! A put on its way to another broker.
 
 use bytes::Bytes;
-use hqueue_protocol::generated::{TErrorCode, TPublishResult, TPutResult};
+use hqueue_protocol::generated::{TErrorCode, TErrorReason, TPublishResult, TPutResult};
 use hqueue_protocol::limits::MAX_REQUEST_BYTES;
 use hqueue_protocol::rpc::{Method, Publish, PutMessage, PutMessagesForIds};
 use hqueue_protocol::stored::{PREFIX_LEN, PublishOptions, PutBatch};
@@ -37,27 +37,19 @@ impl EncodedPut {
             Binary::write_list(&mut args, Kind::Struct, count);
             (PutMessagesForIds::AT_OWNER, &[0])
         };
-        for message in batch.messages() {
-            args.extend_from_slice(message.map_err(Refusal::failed)?.raw.get(PREFIX_LEN..).unwrap_or_default());
-        }
+        write_messages(&mut args, batch)?;
         args.extend_from_slice(end);
         Ok(Self { owner_method, args: args.into() })
     }
 
-    /// The outer error is final; after the inner one the put may be routed again.
-    pub(super) async fn send(self, peer: Peer) -> Result<Result<TPublishResult, PeerError>, Refusal> {
+    pub(super) async fn send(self, peer: &Peer) -> Result<TPublishResult, PeerError> {
         let Self { owner_method, args } = self;
         let size = CALL_HEADER_BYTES + owner_method.len() + args.len();
         if size > MAX_REQUEST_BYTES {
             let message = format!("the put has {size} bytes when forwarded to its owner; the limit is {MAX_REQUEST_BYTES}");
-            return Err(Refusal::new(TErrorCode::TOO_LARGE, message));
+            return Err(Refusal::new(TErrorCode::TOO_LARGE, message).into());
         }
-        let reply = match peer.call_encoded(owner_method, args).await {
-            Ok(reply) => reply,
-            // The fixed wording of the first release.
-            Err(error) if error.refusal.message.ends_with("there is no method owner:publish") => return Err(owner_too_old()),
-            Err(error) => return Ok(Err(error)),
-        };
+        let reply = peer.call_encoded_if_supported(owner_method, args).await?.ok_or_else(owner_too_old)?;
         let widen = |put: TPutResult| TPublishResult::new(put.partition_i_d, put.ids, false, None, None, None, None);
         let result = if owner_method == Publish::AT_OWNER {
             Publish::decode_result(Protocol::Binary, &reply)
@@ -66,20 +58,26 @@ impl EncodedPut {
         } else {
             PutMessage::decode_result(Protocol::Binary, &reply).map(|result| result.map(|()| widen(TPutResult::default())))
         };
-        Ok(result.map_err(Refusal::failed)?.map_err(|error| {
-            let refusal = Refusal::new(error.code.map_or(TErrorCode::FAILED, TErrorCode), error.message.unwrap_or_default());
-            PeerError { refusal, unsent: false }
-        }))
+        Ok(result.map_err(Refusal::failed)?.map_err(Refusal::from)?)
     }
+}
+
+/// Writes the messages without their blank ids and partitions.
+pub(super) fn write_messages(out: &mut Vec<u8>, batch: &PutBatch) -> Result<(), Refusal> {
+    for message in batch.messages() {
+        out.extend_from_slice(message.map_err(Refusal::failed)?.raw.get(PREFIX_LEN..).unwrap_or_default());
+    }
+    Ok(())
 }
 
 pub(super) const fn needs_publish(options: &PublishOptions) -> bool {
     options.idempotency_key.is_some() || options.producer_id.is_some() || options.is_delayed()
 }
 
-pub fn owner_too_old() -> Refusal {
+fn owner_too_old() -> Refusal {
     Refusal::new(
         TErrorCode::WRONG_STATE,
         "the partition's owner does not support idempotent or delayed puts; upgrade that broker",
     )
+    .because(TErrorReason::OWNER_TOO_OLD)
 }

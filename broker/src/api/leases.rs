@@ -74,8 +74,4 @@ impl<K: Copy + Eq + Hash + Send + 'static, V: Clone + Send + 'static> Leases<K, 
     pub(super) fn values(&self) -> Vec<V> {
         self.entries.lock().values().map(|(value, _)| value.clone()).collect()
     }
-
-    pub(super) fn count(&self) -> usize {
-        self.entries.lock().len()
-    }
 }

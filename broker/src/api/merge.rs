@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use hqueue_protocol::generated::{TPartitionStatus, TQueueStatus, TQueueSummary, TSubscriptionStatus};
 
 /// The worst first: what is shown when brokers see a subscription differently.
-const STATES: [&str; 8] = ["broken", "blocked", "failing", "retrying", "paused", "active", "waiting", ""];
+const STATES: [&str; 8] = ["broken", "blocked", "failing", "retrying", "paused", "waiting", "active", ""];
 
 /// Adds what another broker says of a queue: each answers for its own partitions.
 pub fn merge_statuses(status: &mut TQueueStatus, broker: &str, other: TQueueStatus) {
@@ -18,6 +18,7 @@ pub fn merge_statuses(status: &mut TQueueStatus, broker: &str, other: TQueueStat
         }
     }
     status.dead_letters.get_or_insert_default().extend(other.dead_letters.unwrap_or_default());
+    status.oldest_dead_letters.get_or_insert_default().extend(other.oldest_dead_letters.unwrap_or_default());
     status.subscriptions = merge_by_name(status.subscriptions.take(), other.subscriptions, merge_subscription);
 }
 
@@ -147,6 +148,13 @@ mod tests {
         let merged = merged.subscriptions.unwrap().remove(0);
         assert_eq!((merged.state.as_deref(), merged.lag_messages), (Some("retrying"), Some(5)));
         assert_eq!(merged.checkpoints.unwrap().len(), 2);
+    }
+
+    #[test]
+    fn partitions_without_an_endpoint_on_one_broker_show() {
+        let mut merged = status(0, subscription("active", 0, Some(0)));
+        merge_statuses(&mut merged, "b", status(1, subscription("waiting", 3, Some(1))));
+        assert_eq!(merged.subscriptions.unwrap().remove(0).state.as_deref(), Some("waiting"));
     }
 
     #[test]

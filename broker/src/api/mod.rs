@@ -6,15 +6,20 @@
 mod access;
 mod alter;
 mod append;
+mod attach;
 mod browse;
 mod cluster;
 mod delayed;
 mod diagnostics;
+mod enrollment;
+mod figures;
 mod forward;
+mod json_call;
 mod leases;
 mod leftovers;
 mod merge;
 mod messages;
+mod poll;
 mod positions;
 mod producer;
 mod put_order;
@@ -22,7 +27,9 @@ mod queues;
 mod reader;
 mod registration_calls;
 mod registrations;
+mod relay;
 mod scanners;
+mod seek;
 mod status;
 mod subscriber_endpoints;
 mod subscriber_records;
@@ -40,14 +47,22 @@ use hqueue_storage::admin::StoreAdmin;
 
 pub use self::access::{AccessControl, Caller, RequestContext};
 use self::alter::QueueAlter;
+use self::attach::{AttachContext, Attachments};
 use self::browse::Browser;
 pub use self::browse::{BrowseQuery, Browsed, SearchMessages};
 use self::cluster::ClusterAdmin;
 use self::delayed::DelayedAdmin;
-pub use self::forward::{EncodedPut, owner_too_old};
+pub use self::delayed::ReadDelayed;
+use self::enrollment::Enrollment;
+use self::figures::Figures;
+pub use self::figures::{INTERVAL_MS, ReadHistory, ReadLag, ReadUsage};
+pub use self::forward::EncodedPut;
+pub use self::json_call::{JsonArgs, JsonCall};
 pub use self::leftovers::FindLeftover;
 use self::leftovers::Leftovers;
 use self::messages::MessageAdmin;
+use self::poll::Poller;
+pub use self::poll::{AwaitMessages, Polled};
 use self::positions::Positions;
 pub use self::producer::Producer;
 use self::queues::QueueAdmin;
@@ -55,6 +70,7 @@ use self::reader::Reader;
 pub use self::registration_calls::{ForwardedRenew, ForwardedUnsubscribe};
 use self::registrations::Registrations;
 use self::scanners::Scanners;
+use self::seek::Seeks;
 pub use self::status::BrokerIdentity;
 use self::status::Status;
 use self::subscriber_endpoints::SubscriberEndpoints;
@@ -62,10 +78,10 @@ use self::subscriber_records::SubscriberRecords;
 pub use self::subscription_status::subscription_status;
 use self::subscriptions::SubscriptionAdmin;
 use crate::catalog::QueueRegistry;
-use crate::dead_letters::DeadLetters;
-use crate::memory::ReplyBudget;
+use crate::dead_letters::{DeadLetters, RedriveSlots};
+use crate::memory::MemoryBudgets;
 use crate::routing::Router;
-use crate::subscription::CheckpointUpdater;
+use crate::subscription::{AttachedConsumers, CheckpointUpdater};
 use crate::tasks::TaskScope;
 
 /// How many metadata requests one command keeps in flight.
@@ -85,6 +101,8 @@ pub struct Api {
     access: Arc<AccessControl>,
     producer: Producer,
     reader: Reader,
+    poller: Poller,
+    figures: Figures,
     scanners: Scanners,
     browser: Browser,
     queues: QueueAdmin,
@@ -92,7 +110,9 @@ pub struct Api {
     leftovers: Arc<Leftovers>,
     subscriptions: SubscriptionAdmin,
     positions: Arc<Positions>,
+    seeks: Seeks,
     registrations: Arc<Registrations>,
+    attachments: Attachments,
     messages: MessageAdmin,
     delayed: DelayedAdmin,
     cluster: ClusterAdmin,
@@ -109,32 +129,46 @@ impl Api {
         router: &Arc<Router>,
         store: &Arc<dyn StoreAdmin>,
         checkpoints: &Arc<CheckpointUpdater>,
-        replies: &Arc<ReplyBudget>,
+        memory: &MemoryBudgets,
         allow: Arc<AllowList>,
+        attached: Arc<AttachedConsumers>,
         scope: &TaskScope,
     ) -> Self {
-        let placement = router.placement();
+        let (placement, replies) = (router.placement(), &memory.replies);
         let (metadata, registry, router) = (|| metadata.clone(), || Arc::clone(registry), || Arc::clone(router));
         let (store, checkpoints) = (|| Arc::clone(store), || Arc::clone(checkpoints));
         let records = Arc::new(SubscriberRecords::new(metadata(), registry(), placement.clone(), allow, scope.clone()));
         let records = || Arc::clone(&records);
-        let positions = Arc::new(Positions::new(metadata(), registry(), router(), records(), checkpoints()));
+        let retained = || Arc::clone(&memory.retained);
+        let positions = Arc::new(Positions::new(metadata(), registry(), router(), records()));
+        let enrollment = Enrollment { records: records(), positions: Arc::clone(&positions), retained: retained() };
+        let attach = AttachContext {
+            address: identity.address.clone(),
+            metadata: metadata(),
+            registry: registry(),
+            placement: placement.clone(),
+            checkpoints: checkpoints(),
+            consumers: Arc::clone(&attached),
+            scope: scope.clone(),
+        };
         let registrations = Registrations::start(
             Arc::clone(&access),
             metadata(),
             registry(),
             router(),
-            records(),
-            Arc::clone(&positions),
+            enrollment.clone(),
+            attached,
             checkpoints(),
             scope,
         );
         let leftovers = Arc::new(Leftovers::new(metadata(), router(), store()));
         Self {
-            producer: Producer::new(registry(), router(), scope.stop.clone()),
+            producer: Producer::new(registry(), router(), memory.plan.publish_requests(), scope.stop.clone()),
             reader: Reader::new(metadata(), registry(), router(), checkpoints(), Arc::clone(replies)),
+            poller: Poller::new(registry(), router()),
+            figures: Figures::new(&identity, memory.plan.limit, registry(), router(), store()),
             browser: Browser::new(registry(), router(), Arc::clone(replies)),
-            scanners: Scanners::new(Arc::clone(&access), registry(), router(), Arc::clone(replies), scope),
+            scanners: Scanners::new(Arc::clone(&access), registry(), router(), Arc::clone(replies), retained(), scope),
             queues: QueueAdmin::new(metadata(), registry(), router(), store(), Arc::clone(&leftovers)),
             alter: QueueAlter::new(metadata(), registry(), router(), store(), records()),
             leftovers,
@@ -147,10 +181,19 @@ impl Api {
                 Arc::clone(&registrations),
                 checkpoints(),
             ),
-            messages: MessageAdmin::new(registry(), router(), records(), DeadLetters::new(registry(), router(), metadata())),
+            messages: MessageAdmin::new(
+                registry(),
+                router(),
+                records(),
+                DeadLetters::new(registry(), router(), metadata()),
+                RedriveSlots::new(memory.plan.limit),
+                checkpoints(),
+            ),
             delayed: DelayedAdmin::new(registry(), router()),
             cluster: ClusterAdmin::new(metadata(), registry(), placement.clone()),
             status: Status::new(identity, Arc::clone(&access), registry(), router(), store()),
+            seeks: Seeks::new(metadata(), registry(), router(), records(), checkpoints()),
+            attachments: Attachments::new(attach, enrollment),
             positions,
             registrations,
             access,
@@ -167,6 +210,14 @@ impl Api {
 
     pub fn reader(&self) -> &Reader {
         &self.reader
+    }
+
+    pub fn poller(&self) -> &Poller {
+        &self.poller
+    }
+
+    pub fn figures(&self) -> &Figures {
+        &self.figures
     }
 
     pub fn browser(&self) -> &Browser {
@@ -197,8 +248,16 @@ impl Api {
         &self.positions
     }
 
+    pub fn seeks(&self) -> &Seeks {
+        &self.seeks
+    }
+
     pub fn registrations(&self) -> &Registrations {
         &self.registrations
+    }
+
+    pub fn attachments(&self) -> &Attachments {
+        &self.attachments
     }
 
     pub fn messages(&self) -> &MessageAdmin {

@@ -1,31 +1,28 @@
-//! Creates, moves and deletes checkpoints. Only a partition's owner can turn a position such as `latest` into an id.
+//! Creates and deletes checkpoints. Only a partition's owner can turn a position such as `latest` into an id.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use hqueue_coordination::{CoordinationError, Observed, delete_tree};
-use hqueue_metadata::{Checkpoint, MetadataError, MetadataStore, paths};
-use hqueue_protocol::generated::{TErrorCode, TSeekPreview, TSubscriberSpec};
+use hqueue_coordination::{CoordinationError, MAX_PAYLOAD_BYTES, Node, Observed, delete_tree};
+use hqueue_metadata::{Checkpoint, MetadataError, MetadataStore, Record, SubscriptionRecord, paths};
+use hqueue_protocol::generated::{TErrorCode, TSubscriberSpec};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::names::SubscriberName;
 use hqueue_protocol::position::{Position, text_of_id};
 use hqueue_protocol::rpc;
 
-use super::merge::sum;
 use super::subscriber_records::SubscriberRecords;
-use super::subscription_status::MAX_INSPECTED;
 use super::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::{Queue, QueueRegistry};
+use crate::limit;
 use crate::refusal::Refusal;
 use crate::routing::{Access, Route, Router};
-use crate::subscription::CheckpointUpdater;
 use crate::time::Moment;
-use crate::wire::to_i64;
 
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
-const PEER_TIMEOUT: Duration = Duration::from_secs(10);
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub struct Positions {
@@ -33,7 +30,6 @@ pub struct Positions {
     registry: Arc<QueueRegistry>,
     router: Arc<Router>,
     records: Arc<SubscriberRecords>,
-    checkpoints: Arc<CheckpointUpdater>,
 }
 
 impl Positions {
@@ -42,104 +38,34 @@ impl Positions {
         registry: Arc<QueueRegistry>,
         router: Arc<Router>,
         records: Arc<SubscriberRecords>,
-        checkpoints: Arc<CheckpointUpdater>,
     ) -> Self {
-        Self { metadata, registry, router, records, checkpoints }
+        Self { metadata, registry, router, records }
     }
 
-    /// Moves a subscriber's checkpoints. Nothing moves if one of the partitions is offline.
-    pub async fn seek(&self, context: RequestContext, mut args: rpc::SeekSubscriberArgs) -> Result<(), Refusal> {
-        let queue = self.registry.find(&args.queue_name).await?;
-        let name = String::from_utf8_lossy(&args.subscriber);
-        args.position = absolute(parse_position(Some(&args.position))?, Moment::now());
-        args.partitions = self.partitions_to_seek(&queue, &name, args.partitions).await?;
-        self.router.check_online(&queue, &args.partitions, "nothing is moved")?;
-        self.seek_local(context, args.clone()).await?;
-        self.router.broadcast_all::<rpc::SeekSubscriber>(&args, PEER_TIMEOUT).await?;
-        tracing::info!(queue = %queue.name, subscriber = &*name, position = args.position, "subscriber moved by a seek");
-        Ok(())
-    }
-
-    pub async fn seek_local(&self, _: RequestContext, args: rpc::SeekSubscriberArgs) -> Result<(), Refusal> {
-        let queue = self.registry.find(&args.queue_name).await?;
-        let (name, position) = (check_name(&args.subscriber)?, parse_position(Some(&args.position))?);
-        // Every position is resolved before any checkpoint moves.
-        let mut moves = Vec::new();
-        for partition in args.partitions.into_iter().filter(|p| queue.owns(*p)) {
-            let id = queue.checkpoint_at(partition, &position)?;
-            moves.push((partition, Checkpoint { number: queue.number_after(partition, id).await?, ..Checkpoint::at(id) }));
+    /// Writes a new subscriber's checkpoints and then its record. A failure leaves no checkpoints behind, unless the name had some
+    /// before. The caller holds the subscriber's lock.
+    pub(super) async fn create_subscriber(
+        &self,
+        queue: &Queue,
+        name: &str,
+        record: &SubscriptionRecord,
+        position_of: impl Fn(i16) -> Position,
+    ) -> Result<(), Refusal> {
+        check_size(record)?;
+        let (partitions, is_unused) =
+            (queue.partitions_or_all(&record.partitions), self.records.find(queue, name).await?.is_none());
+        let mut created = self.initialize(queue, name, &partitions, position_of).await;
+        if created.is_ok() {
+            created = self.records.create(queue, name, record).await;
         }
-        for (partition, checkpoint) in moves {
-            let Some(worker) = queue.worker(&name, partition) else {
-                // The node is missing or unusable. The reconciler starts a worker once it is overwritten.
-                let path = paths::checkpoint(queue.name.as_str(), partition, &name);
-                queue.unread.begins(partition, &name, checkpoint.id.successor());
-                if !self.metadata.create_node(&path, &checkpoint.to_payload()).await? {
-                    self.metadata.coordinator().set(&path, &checkpoint.to_payload(), None).await?;
-                }
-                continue;
-            };
-            worker.seek(checkpoint);
-            // New options may have replaced the worker at this very moment.
-            let replacement = || queue.worker(&name, partition).filter(|worker| !worker.is_closed());
-            if worker.is_closed()
-                && let Some(replacement) = self.registry.wait_for(APPLY_TIMEOUT, replacement).await
-            {
-                replacement.seek(checkpoint);
-            }
+        if is_unused
+            && created.is_err()
+            && self.records.stored(queue, name).await == Ok(None)
+            && let Err(refusal) = self.delete(queue, name, partitions).await
+        {
+            tracing::warn!(queue = %queue.name, subscriber = name, "not added, but some of its checkpoints remain: {refusal}");
         }
-        self.checkpoints.flush().await;
-        Ok(())
-    }
-
-    /// Counts the messages that [`seek`](Self::seek) would replay and skip.
-    pub async fn preview_seek(&self, context: RequestContext, mut args: rpc::PreviewSeekArgs) -> Result<TSeekPreview, Refusal> {
-        let queue = self.registry.find(&args.queue_name).await?;
-        args.position = absolute(parse_position(Some(&args.position))?, Moment::now());
-        args.partitions = self.partitions_to_seek(&queue, &String::from_utf8_lossy(&args.subscriber), args.partitions).await?;
-        self.router.check_online(&queue, &args.partitions, "the seek would fail")?;
-        let mut total = self.preview_seek_local(context, args.clone()).await?;
-        for (_, preview) in self.router.broadcast::<rpc::PreviewSeek>(&args, PEER_TIMEOUT).await {
-            let TSeekPreview { replayed, skipped, exact } = preview?;
-            total = TSeekPreview::new(sum(total.replayed, replayed), sum(total.skipped, skipped), total.exact.min(exact));
-        }
-        Ok(total)
-    }
-
-    pub async fn preview_seek_local(&self, _: RequestContext, args: rpc::PreviewSeekArgs) -> Result<TSeekPreview, Refusal> {
-        let queue = self.registry.find(&args.queue_name).await?;
-        let (name, position) = (check_name(&args.subscriber)?, parse_position(Some(&args.position))?);
-        let topics = queue.subscription(&name).map(|found| Arc::clone(found.shared().filter().topics())).unwrap_or_default();
-        let max_inspected = MAX_INSPECTED / args.partitions.len().max(1) as u64;
-        let (mut replayed, mut skipped, mut exact) = (0, 0, true);
-        for partition in args.partitions.into_iter().filter(|p| queue.owns(*p)) {
-            let target = queue.checkpoint_at(partition, &position)?;
-            let checkpoint = queue.worker(&name, partition).map(|worker| worker.checkpoint().id);
-            // With a lost checkpoint, any message may have been delivered before.
-            let current = checkpoint.unwrap_or(MessageId::MAX);
-            if target == current {
-                continue;
-            }
-            let count_after =
-                |id: MessageId| queue.store.count_from(partition, id.successor(), Arc::clone(&topics), max_inspected);
-            let committed = queue.store.committed(partition)?;
-            // In this order, a concurrent put can only increase the difference.
-            let (later, earlier) = (count_after(target.max(current)).await?, count_after(target.min(current)).await?);
-            let total = if target < current { &mut replayed } else { &mut skipped };
-            *total += earlier.messages.saturating_sub(if later.exact { later.messages } else { 0 });
-            exact &= checkpoint.is_some() && earlier.exact && later.exact && queue.store.committed(partition)? == committed;
-        }
-        Ok(TSeekPreview::new(to_i64(replayed), to_i64(skipped), exact))
-    }
-
-    /// Validates the named partitions. An empty list means all that the subscriber reads.
-    async fn partitions_to_seek(&self, queue: &Queue, name: &str, named: Vec<i16>) -> Result<Vec<i16>, Refusal> {
-        let named = check_partitions(queue, Some(named))?;
-        let record = self.records.require(queue, name).await?;
-        if let Some(p) = named.iter().find(|p| !record.reads(**p)) {
-            return Err(Refusal::invalid(format!("subscriber {name} does not read partition {p}")));
-        }
-        Ok(if named.is_empty() { queue.partitions_or_all(&record.partitions) } else { named })
+        created
     }
 
     /// Gives each partition a checkpoint unless it has one. The caller holds the subscriber's lock.
@@ -150,6 +76,9 @@ impl Positions {
         partitions: &[i16],
         position_of: impl Fn(i16) -> Position,
     ) -> Result<(), Refusal> {
+        if queue.subscription(name).is_err() {
+            limit::check_subscribers(queue.subscription_count() + 1)?;
+        }
         let _suspended = queue.inbox.suspend(name);
         let now = Moment::now();
         let (mut local, mut remote, mut offline) = (Vec::new(), BTreeMap::<_, Vec<i16>>::new(), Vec::new());
@@ -174,15 +103,28 @@ impl Positions {
             }
         }
         let write_unresolved = |p| {
-            // The owner resolves an empty node to `latest` when it returns.
+            // The next owner resolves an empty node to `latest` before it accepts a put.
             let payload = match position_of(p) {
                 Position::Latest => Vec::new(),
                 position => Checkpoint::first(position.resolve(now.0, None).predecessor()).to_payload(),
             };
             async move { self.metadata.create_node(&paths::checkpoint(queue.name.as_str(), p, name), &payload).await.map(drop) }
         };
-        stream::iter(offline).map(Ok).try_for_each_concurrent(CONCURRENT_REQUESTS, write_unresolved).await?;
-        self.write_initial(queue, name, local).await
+        stream::iter(offline.clone()).map(Ok).try_for_each_concurrent(CONCURRENT_REQUESTS, write_unresolved).await?;
+        self.write_initial(queue, name, local).await?;
+        let resolved = stream::iter(offline).for_each_concurrent(CONCURRENT_REQUESTS, |p| self.wait_for_owner(queue, name, p));
+        // The owner node of a broker that has crashed outlives it.
+        let _ = tokio::time::timeout(RESOLVE_TIMEOUT, resolved).await;
+        Ok(())
+    }
+
+    /// A partition that seemed offline may have an owner that accepts puts. If so, waits until it has resolved the empty checkpoint.
+    async fn wait_for_owner(&self, queue: &Queue, name: &str, partition: i16) {
+        let (queue, coordinator) = (queue.name.as_str(), self.metadata.coordinator());
+        if let Ok(Some(_)) = coordinator.get(&paths::owner(queue, partition)).await {
+            let is_resolved = |seen: &Observed<Option<Node>>| matches!(seen, Observed::Seen(Some(node)) if !Checkpoint::is_blank(&node.payload));
+            let _ = coordinator.watch_node(&paths::checkpoint(queue, partition, name)).wait_for(is_resolved).await;
+        }
     }
 
     pub async fn initialize_local(&self, context: RequestContext, args: rpc::AddSubscriberArgs) -> Result<(), Refusal> {
@@ -245,6 +187,16 @@ impl Positions {
     }
 }
 
+pub(super) fn check_size(record: &SubscriptionRecord) -> Result<(), Refusal> {
+    let size = record.to_payload().len();
+    if size <= MAX_PAYLOAD_BYTES {
+        return Ok(());
+    }
+    let message =
+        format!("the subscriber's topics, partitions and addresses take {size} bytes: the limit is {MAX_PAYLOAD_BYTES}");
+    Err(Refusal::new(TErrorCode::TOO_LARGE, message))
+}
+
 pub(super) fn check_name(name: &[u8]) -> Result<String, Refusal> {
     Ok(SubscriberName::from_bytes(name).map_err(Refusal::invalid)?.as_str().to_owned())
 }
@@ -264,7 +216,7 @@ pub(super) fn parse_position(text: Option<&str>) -> Result<Position, Refusal> {
 }
 
 /// Formats a position so that its meaning does not depend on the receiving broker's clock.
-fn absolute(position: Position, now: Moment) -> String {
+pub(super) fn absolute(position: Position, now: Moment) -> String {
     match position {
         Position::Earliest => "earliest".to_owned(),
         Position::Latest => "latest".to_owned(),

@@ -9,8 +9,16 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// The puts that must stay in order: those with the same connection, queue and requested partition.
-type Key = (SocketAddr, Vec<u8>, Option<i16>);
+/// The puts that must stay in order: those with the same connection, queue and stage.
+type Key = (SocketAddr, Vec<u8>, Stage);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Stage {
+    /// Waiting for the queue, without which a key's partition is unknown.
+    Queue,
+    /// Waiting for the selected partition, or for any.
+    Partition(Option<i16>),
+}
 
 /// The unfinished puts of one key, by sequence number.
 #[derive(Debug, Default)]
@@ -34,12 +42,12 @@ pub(super) struct PutOrder {
 
 impl PutOrder {
     /// Whether a new put has no earlier one to wait for.
-    pub(super) fn is_clear(&self, peer: SocketAddr, queue: &[u8], partition: Option<i16>) -> bool {
-        self.tickets.load(Ordering::Acquire) == 0 || !self.pipelines.lock().contains_key(&(peer, queue.to_vec(), partition))
+    pub(super) fn is_clear(&self, peer: SocketAddr, queue: &[u8], stage: Stage) -> bool {
+        self.tickets.load(Ordering::Acquire) == 0 || !self.pipelines.lock().contains_key(&(peer, queue.to_vec(), stage))
     }
 
-    pub(super) fn join(self: &Arc<Self>, peer: SocketAddr, queue: &[u8], partition: Option<i16>) -> Ticket {
-        let key = (peer, queue.to_vec(), partition);
+    pub(super) fn join(self: &Arc<Self>, peer: SocketAddr, queue: &[u8], stage: Stage) -> Ticket {
+        let key = (peer, queue.to_vec(), stage);
         let mut pipelines = self.pipelines.lock();
         let (pipeline, since) =
             pipelines.entry(key.clone()).or_insert_with(|| (watch::Sender::default(), Instant::now())).clone();
@@ -127,7 +135,7 @@ mod tests {
 
     fn three() -> (Arc<PutOrder>, [Ticket; 3]) {
         let order = Arc::new(PutOrder::default());
-        (Arc::clone(&order), [(); 3].map(|()| order.join(peer(), b"q", Some(0))))
+        (Arc::clone(&order), [(); 3].map(|()| order.join(peer(), b"q", Stage::Partition(Some(0)))))
     }
 
     fn may_go(ticket: &Ticket, address: Option<&str>) -> bool {
@@ -141,7 +149,9 @@ mod tests {
         assert!(may_go(&first, Some("a")) && may_go(&second, Some("a")));
         assert!(!may_go(&third, Some("b")) && !may_go(&third, None));
         drop((second, third));
-        assert!(!order.is_clear(peer(), b"q", Some(0)) && order.is_clear(peer(), b"q", Some(1)));
+        assert!(
+            !order.is_clear(peer(), b"q", Stage::Partition(Some(0))) && order.is_clear(peer(), b"q", Stage::Partition(Some(1)))
+        );
         drop(first);
         assert!(order.pipelines.lock().is_empty());
     }

@@ -15,6 +15,8 @@ use super::RequestContext;
 use super::leftovers::Leftovers;
 use crate::catalog::letter_format::{dead_letter_queue, is_dead_letter_queue};
 use crate::catalog::{QueueRegistry, Unavailable, check_ownership_quota, create_queue, queue_exists, wait_until_served};
+use crate::cluster::Feature;
+use crate::limit;
 use crate::placement::Placement;
 use crate::reconcile::truncate_shared;
 use crate::refusal::Refusal;
@@ -24,6 +26,11 @@ use crate::time::Moment;
 const APPLY_TIMEOUT: Duration = Duration::from_secs(15);
 const DROP_TIMEOUT: Duration = Duration::from_secs(30);
 const TRUNCATE_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) fn check_size_limit(store: &dyn StoreAdmin, record: &QueueRecord) -> Result<(), Refusal> {
+    let max_bytes = record.retention.max_bytes.map(i64::unsigned_abs);
+    max_bytes.map_or(Ok(()), |max_bytes| store.check_size_limit(max_bytes).map_err(Refusal::invalid))
+}
 
 #[derive(Debug)]
 pub struct QueueAdmin {
@@ -48,18 +55,21 @@ impl QueueAdmin {
     /// Creates a queue and returns notices about its configuration.
     pub async fn create(&self, _: RequestContext, args: rpc::CreateQueueArgs) -> Result<Vec<String>, Refusal> {
         let (name, record) = QueueRecord::from_spec(&args.spec, Moment::now().0).map_err(Refusal::invalid)?;
-        if self.store.is_remote() {
-            record.check_for_hbase().map_err(Refusal::invalid)?;
-        }
+        check_size_limit(&*self.store, &record)?;
         self.store.check_settings(&record.configuration).map_err(Refusal::invalid)?;
-        let (name, mut notices) = (name.as_str(), record.notices(self.store.is_remote()));
+        let (name, mut notices) = (name.as_str(), self.store.notices(&record.configuration));
+        if record.dedup_window_ms.is_some() {
+            self.router.placement().require(&[Feature::DEDUP_WINDOW]).await?;
+        }
         if args.spec.adopt == Some(true) {
+            self.router.placement().require(&[Feature::ADOPT]).await?;
             notices.extend(self.adopt(name, record).await?);
             return Ok(notices);
         }
         if self.metadata.queue(name).await?.is_some() {
             return Err(queue_exists(name));
         }
+        limit::check_queues(self.registry.queues().iter().filter(|queue| queue.letters.is_none()).count() + 1)?;
         check_ownership_quota(&self.metadata, self.router.placement(), name, 0..record.partitions)?;
         let letters = dead_letter_queue(name);
         let (of_queue, of_letters) = tokio::join!(self.leftovers.check_absent(name), self.leftovers.check_absent(&letters));
@@ -244,7 +254,7 @@ impl QueueAdmin {
             partitions: Some(record.partitions.into()),
             ttl_seconds: Some(record.ttl_seconds),
             state: Some(record.state.name().to_owned()),
-            notices: Some(record.notices(self.store.is_remote())),
+            notices: Some(self.store.notices(&record.configuration)),
             created_ms: Some(record.created),
             dedup_window_ms: Some(record.dedup_window_ms()),
             configuration: Some(record.configuration),

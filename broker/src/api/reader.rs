@@ -2,6 +2,9 @@
 //!
 //! A fetch that finds nothing waits for the partition's next commit. Replies leave a connection in request order, so it stops waiting
 //! as soon as a later reply is ready ([`Hurry`]).
+//!
+//! Only a seek moves a checkpoint back. A fetch therefore reports the committed position that it saw, and a later fetch or commit that
+//! finds a lower one knows that it was overtaken by a seek. This needs no state, so it holds across restarts and handovers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,41 +12,48 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use hqueue_metadata::{MetadataStore, paths};
-use hqueue_protocol::generated::TFetch;
+use hqueue_protocol::generated::{TErrorCode, TFetch, TFetched};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc::{self, FetchArgs, Method};
 use hqueue_protocol::server::Hurry;
-use hqueue_protocol::stored::StoredSlice;
-use hqueue_protocol::wire::Protocol;
+use hqueue_protocol::stored::{StoredSlice, fetch_result_with};
+use hqueue_protocol::wire::{Protocol, WireError};
 use tokio::time::{Instant, sleep_until};
 
+use super::relay::Relay;
 use super::{Messages, RequestContext};
 use crate::catalog::{Queue, QueueRegistry};
-use crate::memory::ReplyBudget;
+use crate::limit;
+use crate::memory::{ReplyBudget, Tenant};
 use crate::partition::{Fill, MessageScanner};
 use crate::refusal::Refusal;
-use crate::routing::{Access, Peer, Router};
+use crate::routing::{Access, Router};
 use crate::subscription::{CheckpointUpdater, SubscriptionWorker};
-use crate::wire::{read_id, to_i64};
+use crate::wire::{read_id, wire_id};
 
 const MAX_MESSAGES: u32 = 100_000;
 const MAX_WAIT_MS: u64 = 30_000;
 /// A filtered fetch searches at least this long before it returns only its progress.
 const SEARCH_TIME: Duration = Duration::from_secs(5);
-/// Added to the wait of a forwarded fetch to get its timeout.
-const FORWARD_MARGIN: Duration = Duration::from_secs(15);
 /// How long a subscriber that was just added may take to start on this broker.
 const START_TIMEOUT: Duration = Duration::from_secs(3);
 const COMMIT_ATTEMPTS: usize = 3;
-/// An encoded result without messages is smaller than this.
-const EMPTY_RESULT_BYTES: usize = 128;
 
 #[derive(Debug)]
 pub struct Fetched {
     pub slices: Vec<StoredSlice>,
     /// Where the next fetch starts.
-    pub next: MessageId,
+    next: MessageId,
+    /// The subscriber's committed position, unless the fetch chose its own.
+    committed: Option<MessageId>,
+    damaged: u64,
+}
+
+impl Fetched {
+    pub fn encode(&self, protocol: Protocol) -> Result<Vec<Bytes>, WireError> {
+        fetch_result_with(protocol, &self.slices, self.next, self.committed, self.damaged)
+    }
 }
 
 #[derive(Debug)]
@@ -73,23 +83,32 @@ impl Reader {
         interrupt: &Hurry,
     ) -> Result<Messages<Fetched>, Refusal> {
         let (count, wait) = limits(&args.what)?;
-        // Generated code in some languages sends an empty string for an unset field.
+        // Generated code in some languages sends an empty value for an unset field.
         args.what.position = args.what.position.filter(|text| !text.is_empty());
         args.what.subscriber = args.what.subscriber.filter(|name| !name.is_empty());
-        let deadline = Instant::now() + wait;
+        args.what.committed_i_d = args.what.committed_i_d.filter(|id| id.timestamp > Some(0) || id.sequence_i_d > Some(0));
+        let (deadline, tenant, mut slot) = (Instant::now() + wait, context.tenant(&args.queue_name), None);
         loop {
             let queue = self.registry.find(&args.queue_name).await?;
             if let Some(owner) = self.router.owner(context.origin, &queue, args.partition, Access::Read).await? {
-                return forward(&owner, args, deadline, interrupt).await.map(Messages::Relayed);
+                drop(slot);
+                let relay = Relay { owner: &owner, budget: &self.budget, tenant, interrupt };
+                return relay.fetch(args, deadline).await.map(Messages::Relayed);
             }
             let fetches = queue.waiters.fetches();
             // Registered before the read, so that no commit is missed.
             let commit = OptionFuture::from(fetches.of(args.partition).map(|commits| commits.notified()));
-            let found = self.read(&queue, &args, count, deadline, interrupt).await?;
-            if !found.slices.is_empty() || Instant::now() >= deadline || interrupt.is_told() {
+            let found = self.read(tenant, &queue, &args, count, deadline, interrupt).await?;
+            if !found.slices.is_empty() || found.damaged > 0 || Instant::now() >= deadline || interrupt.is_told() {
+                for slice in &found.slices {
+                    queue.ownership.add_traffic(args.partition, slice.count.into(), slice.bytes.len() as u64);
+                }
                 return Ok(Messages::Local(found));
             }
-            args.what.position = Some(found.next.to_string());
+            (args.what.position, args.what.committed_i_d) = (Some(found.next.to_string()), found.committed.map(wire_id));
+            if slot.is_none() {
+                slot = Some(self.budget.poll(tenant)?);
+            }
             // A waiting fetch must not keep a dropped queue alive.
             drop(queue);
             tokio::select! {
@@ -100,6 +119,17 @@ impl Reader {
         }
     }
 
+    /// Like [`fetch`](Self::fetch), for a caller that does not send the result as Thrift.
+    pub async fn fetch_decoded(&self, context: RequestContext, args: FetchArgs) -> Result<TFetched, Refusal> {
+        let encoded = match self.fetch(context, args, &Hurry::default()).await? {
+            Messages::Local(found) => found.encode(Protocol::Binary).map_err(Refusal::failed)?.concat().into(),
+            Messages::Relayed(encoded) => encoded,
+        };
+        rpc::Fetch::decode_result(Protocol::Binary, &encoded)
+            .map_err(Refusal::failed)?
+            .map_err(|error| Refusal::new(error.code.map_or(TErrorCode::FAILED, TErrorCode), error.message.unwrap_or_default()))
+    }
+
     /// Marks everything before `next_id` as consumed. Returns once the checkpoint is stored.
     pub async fn commit(&self, context: RequestContext, args: rpc::CommitArgs) -> Result<(), Refusal> {
         let (queue, partition) = (self.registry.find(&args.queue_name).await?, args.partition);
@@ -107,26 +137,57 @@ impl Reader {
         if let Some(owner) = self.router.owner(context.origin, &queue, partition, Access::Write).await? {
             return Ok(owner.call::<rpc::Commit>(&args).await?);
         }
+        self.commit_local(&queue, &args.subscriber, partition, next, MessageId::MIN).await.map(drop)
+    }
+
+    /// Like [`commit`](Self::commit), but changes nothing and returns false if the subscriber was moved back since the fetch.
+    pub async fn commit_fetched(&self, context: RequestContext, args: rpc::CommitFetchedArgs) -> Result<bool, Refusal> {
+        let (queue, partition) = (self.registry.find(&args.queue_name).await?, args.partition);
+        let (next, committed) = (read_id(&args.next_id)?, read_id(&args.committed_id)?);
+        let Some(owner) = self.router.owner(context.origin, &queue, partition, Access::Write).await? else {
+            return self.commit_local(&queue, &args.subscriber, partition, next, committed).await;
+        };
+        if let Some(is_applied) = owner.call_if_supported::<rpc::CommitFetched>(&args).await? {
+            return Ok(is_applied);
+        }
+        let rpc::CommitFetchedArgs { queue_name, subscriber, next_id, .. } = args;
+        owner.call::<rpc::Commit>(&rpc::CommitArgs { queue_name, subscriber, partition, next_id }).await?;
+        Ok(true)
+    }
+
+    async fn commit_local(
+        &self,
+        queue: &Queue,
+        subscriber: &[u8],
+        partition: i16,
+        next: MessageId,
+        committed: MessageId,
+    ) -> Result<bool, Refusal> {
         let id = queue.checkpoint_at(partition, &Position::Id(next))?;
         for _ in 0..COMMIT_ATTEMPTS {
-            let worker = self.worker(&queue, &args.subscriber, partition).await?;
-            let commit = worker.commit(id);
+            let worker = self.worker(queue, subscriber, partition).await?;
+            let commit = {
+                let _exclusive = queue.checkpoint_moves.lock();
+                if worker.checkpoint().id.successor() < committed {
+                    return Ok(false);
+                }
+                worker.commit(id)
+            };
             if !worker.is_stored(commit) {
                 worker.note_number(commit, queue.number_after(partition, commit.id).await?);
                 self.checkpoints.write_now(&worker).await;
             }
             if worker.is_stored(commit) {
-                return Ok(());
+                return Ok(true);
             }
         }
-        let name = &queue.name;
-        Err(Refusal::busy(format!(
-            "the commit in partition {partition} of queue {name} could not be stored: see the broker's log"
-        )))
+        let what = format!("the commit in partition {partition} of queue {} could not be stored", queue.name);
+        Err(self.checkpoints.disk_full(&what).unwrap_or_else(|| Refusal::busy(format!("{what}: see the broker's log"))))
     }
 
     async fn read(
         &self,
+        tenant: Tenant,
         queue: &Queue,
         args: &FetchArgs,
         count: u32,
@@ -139,16 +200,14 @@ impl Reader {
             None => None,
         };
         let filter = match (what.topics.clone().unwrap_or_default(), &worker) {
-            (topics, Some(worker)) if topics.is_empty() => worker.shared().filter(),
+            (topics, Some(worker)) if topics.is_empty() => worker.filter(),
             (topics, _) => queue.filter(topics),
         };
-        let checkpoint = worker.as_ref().filter(|_| what.position.is_none()).map(|worker| worker.checkpoint());
-        let from = match (what.position.as_deref().map(str::parse).transpose().map_err(Refusal::invalid)?, checkpoint) {
-            (Some(Position::Earliest), _) => MessageId::MIN,
-            (Some(position), _) => queue.checkpoint_at(partition, &position)?.successor(),
-            (None, Some(checkpoint)) => checkpoint.id.successor(),
-            (None, None) => return Err(Refusal::invalid("a fetch requires a position or a subscriber name")),
-        };
+        let follows_checkpoint = what.position.is_none() || what.committed_i_d.is_some();
+        let checkpoint = worker.as_ref().filter(|_| follows_checkpoint).map(|worker| worker.checkpoint());
+        let committed = checkpoint.map(|checkpoint| checkpoint.id.successor());
+        let from = start(queue, partition, what, committed)?;
+        let checkpoint = checkpoint.filter(|_| committed == Some(from));
         let topics = Arc::clone(filter.topics());
         let mut scanner = MessageScanner::new(Arc::clone(&queue.store), partition, filter, from, MessageId::MAX);
         if let Some(checkpoint) = checkpoint {
@@ -158,8 +217,8 @@ impl Reader {
         // cooperative yield from looking like a lack of memory.
         let reservation = tokio::select! {
             biased;
-            reservation = tokio::task::unconstrained(self.budget.reserve()) => reservation?,
-            () = interrupt.told() => return Ok(Fetched { slices: Vec::new(), next: from }),
+            reservation = tokio::task::unconstrained(self.budget.reserve(tenant)) => reservation?,
+            () = interrupt.told() => return Ok(Fetched { slices: Vec::new(), next: from, committed, damaged: 0 }),
         };
         let max_bytes = self.budget.reply_bytes();
         let deadline = deadline.max(Instant::now() + SEARCH_TIME);
@@ -170,59 +229,63 @@ impl Reader {
                 break;
             }
         }
+        let mut slices = scanner.take(count, max_bytes)?;
+        reservation.attach(&mut slices);
+        let next = scanner.position_after(&slices);
+        let damaged = scanner.damage_before(next).map(|(_, messages)| messages).sum();
         if let (Some(worker), Some(checkpoint)) = (&worker, checkpoint) {
             worker.count_unread(checkpoint, scanner.take_missing());
         }
-        let mut slices = scanner.take(count, max_bytes)?;
-        reservation.attach(&mut slices);
-        let next = match slices.last() {
-            Some(last) if !scanner.is_hand_empty() => last.last.successor(),
-            _ => scanner.scanned_to(),
-        };
-        Ok(Fetched { slices, next })
+        worker.inspect(|worker| worker.note_fetch(&slices));
+        Ok(Fetched { slices, next, committed, damaged })
     }
 
-    /// The worker that holds a subscriber's position in a local partition.
+    /// The worker that holds a pull subscriber's position in a local partition.
     async fn worker(&self, queue: &Queue, subscriber: &[u8], partition: i16) -> Result<Arc<SubscriptionWorker>, Refusal> {
         let name = String::from_utf8_lossy(subscriber);
-        if let Some(worker) = queue.worker(&name, partition) {
+        let worker = match queue.worker(&name, partition) {
+            Some(worker) => worker,
+            None => self.starting_worker(queue, &name, partition).await?,
+        };
+        let subscription = queue.subscription(&name)?;
+        if subscription.record().addresses.is_empty() && subscription.endpoint_addresses().is_empty() {
             return Ok(worker);
         }
         let who = format!("subscriber {name} of queue {}", queue.name);
-        let path = paths::checkpoint(queue.name.as_str(), partition, &name);
-        if !paths::is_subscriber(&name) || self.metadata.coordinator().get(&path).await?.is_none() {
-            queue.subscription(&name)?;
+        let advice = "use another name, or scan to read without consuming";
+        Err(Refusal::new(TErrorCode::WRONG_STATE, format!("{who} pushes to an endpoint and cannot be pulled from: {advice}")))
+    }
+
+    async fn starting_worker(&self, queue: &Queue, name: &str, partition: i16) -> Result<Arc<SubscriptionWorker>, Refusal> {
+        let who = format!("subscriber {name} of queue {}", queue.name);
+        let path = paths::checkpoint(queue.name.as_str(), partition, name);
+        if !paths::is_subscriber(name) || self.metadata.coordinator().get(&path).await?.is_none() {
+            queue.subscription(name)?;
             let why = "it does not read the partition, or its checkpoint was deleted";
             return Err(Refusal::not_found(format!("{who} has no position in partition {partition}: {why}")));
         }
-        let started = self.registry.wait_for(START_TIMEOUT, || queue.worker(&name, partition)).await;
+        let started = self.registry.wait_for(START_TIMEOUT, || queue.worker(name, partition)).await;
         started.ok_or_else(|| {
             Refusal::offline(format!("the checkpoint of {who} in partition {partition} is unusable: see the status"))
         })
     }
 }
 
-/// Asks the owner for what is available over the shared connection, and long-polls over a dedicated one only if that is nothing.
-async fn forward(owner: &Peer, mut args: FetchArgs, deadline: Instant, interrupt: &Hurry) -> Result<Bytes, Refusal> {
-    args.what.wait_ms = Some(0);
-    let available = owner.relay::<rpc::Fetch>(&args).await?;
-    let wait = deadline.saturating_duration_since(Instant::now());
-    let Some(next) = next_if_empty(&available).filter(|_| !wait.is_zero() && !interrupt.is_told()) else { return Ok(available) };
-    (args.what.position, args.what.wait_ms) = (Some(next.to_string()), Some(to_i64(wait.as_millis())));
-    let owner = owner.dedicated(wait + FORWARD_MARGIN);
-    tokio::select! {
-        result = owner.relay::<rpc::Fetch>(&args) => Ok(result?),
-        () = interrupt.told() => Ok(available),
-    }
+/// The first id of a fetch. `committed` is the subscriber's committed position, if the fetch follows it.
+fn start(queue: &Queue, partition: i16, what: &TFetch, committed: Option<MessageId>) -> Result<MessageId, Refusal> {
+    let position = match what.position.as_deref().map(str::parse).transpose().map_err(Refusal::invalid)? {
+        Some(Position::Earliest) => Some(MessageId::MIN),
+        Some(position) => Some(queue.checkpoint_at(partition, &position)?.successor()),
+        None => None,
+    };
+    let earlier = what.committed_i_d.as_ref().map(read_id).transpose()?;
+    let from = if committed.is_some() && committed < earlier { committed } else { position.max(committed) };
+    from.ok_or_else(|| Refusal::invalid("a fetch requires a position or a subscriber name"))
 }
 
-fn next_if_empty(result: &[u8]) -> Option<MessageId> {
-    let fetched = (result.len() < EMPTY_RESULT_BYTES).then(|| rpc::Fetch::decode_result(Protocol::Binary, result))?.ok()?.ok()?;
-    read_id(&fetched.next_i_d?).ok().filter(|_| fetched.messages.is_none_or(|messages| messages.is_empty()))
-}
-
-/// Validates the message count and the wait of a fetch.
-fn limits(what: &TFetch) -> Result<(u32, Duration), Refusal> {
+/// Validates the filter, the message count and the wait of a fetch.
+pub(super) fn limits(what: &TFetch) -> Result<(u32, Duration), Refusal> {
+    limit::check_filter(what.topics.as_deref())?;
     let messages = what.max_messages.unwrap_or_default();
     let wait = what.wait_ms.unwrap_or_default();
     let messages = u32::try_from(messages)

@@ -1,29 +1,25 @@
 //! Endpoints that register through `subscribe`. Their znodes belong to this broker's session, and their leases are kept in memory.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_metadata::{
-    AddressRecord, MetadataStore, RegistrationWriter, SubscriptionConfig, SubscriptionRecord, TopicsRecord, check_topics,
-};
+use hqueue_metadata::{AddressRecord, EndpointRecord, MetadataStore, RegistrationWriter, TopicsRecord};
 use hqueue_protocol::generated::{TErrorCode, TRegistered};
-use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
 use super::access::{AccessControl, Holder};
+use super::enrollment::{Enrollment, Wanted};
 use super::leases::Leases;
-use super::positions::{Positions, check_name, check_partitions, parse_position};
 use super::registration_calls::{ForwardedRenew, ForwardedUnsubscribe, RegistrationArgs};
-use super::subscriber_records::SubscriberRecords;
 use super::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::{Queue, QueueRegistry};
-use crate::cluster::Lease;
+use crate::cluster::{Feature, Lease};
+use crate::memory::Grant;
 use crate::refusal::Refusal;
 use crate::routing::Router;
-use crate::subscription::CheckpointUpdater;
+use crate::subscription::{AttachedConsumers, CheckpointUpdater};
 use crate::tasks::TaskScope;
 use crate::wire::to_i64;
 
@@ -33,7 +29,6 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 const REPAIR_TIMEOUT: Duration = Duration::from_secs(1);
 const RENEW_TIMEOUT: Duration = Duration::from_secs(5);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-const MAX_REGISTRATIONS: usize = 100_000;
 
 #[derive(Debug)]
 struct Registration {
@@ -47,6 +42,7 @@ struct Registration {
     partitions: Mutex<Vec<i16>>,
     wants_all: bool,
     writer: RegistrationWriter,
+    _memory: Grant,
 }
 
 impl Registration {
@@ -67,8 +63,8 @@ pub struct Registrations {
     metadata: MetadataStore,
     registry: Arc<QueueRegistry>,
     router: Arc<Router>,
-    records: Arc<SubscriberRecords>,
-    positions: Arc<Positions>,
+    enrollment: Enrollment,
+    attached: Arc<AttachedConsumers>,
     checkpoints: Arc<CheckpointUpdater>,
     leases: Arc<Leases<i64, Arc<Registration>>>,
 }
@@ -80,8 +76,8 @@ impl Registrations {
         metadata: MetadataStore,
         registry: Arc<QueueRegistry>,
         router: Arc<Router>,
-        records: Arc<SubscriberRecords>,
-        positions: Arc<Positions>,
+        enrollment: Enrollment,
+        attached: Arc<AttachedConsumers>,
         checkpoints: Arc<CheckpointUpdater>,
         scope: &TaskScope,
     ) -> Arc<Self> {
@@ -90,7 +86,7 @@ impl Registrations {
             tracing::warn!(%queue, subscriber, address, "the registration was not renewed and has expired");
             expired.remove_nodes().await;
         });
-        let registrations = Arc::new(Self { access, metadata, registry, router, records, positions, checkpoints, leases });
+        let registrations = Arc::new(Self { access, metadata, registry, router, enrollment, attached, checkpoints, leases });
         scope.spawn_until_stop(Arc::clone(&registrations).rewrite_in_new_sessions());
         registrations
     }
@@ -98,43 +94,38 @@ impl Registrations {
     /// Registers an endpoint, and creates the subscriber if the name is new.
     pub async fn subscribe(&self, context: RequestContext, args: rpc::SubscribeArgs) -> Result<TRegistered, Refusal> {
         let (queue, request, id) = (self.registry.find(&args.queue_name).await?, args.registration, fastrand::i64(1..));
-        let name = check_name(request.subscriber.as_deref().unwrap_or_default())?;
         let address = AddressRecord::from_registration(&request, id).map_err(Refusal::invalid)?;
-        self.records.check_endpoint(&address.address)?;
-        let from = parse_position(request.start_position.as_deref())?;
-        let mut overrides = BTreeMap::new();
-        for (partition, text) in request.partition_start_positions.unwrap_or_default() {
-            queue.check_partition(partition)?;
-            overrides.insert(partition, parse_position(Some(&text))?);
-        }
-        let topics = check_topics(request.topics.unwrap_or_default()).map_err(Refusal::invalid)?;
-        let wanted = SubscriptionRecord {
-            topics,
-            partitions: check_partitions(&queue, request.partitions)?,
-            options: SubscriptionConfig::for_new_subscription(),
-            ..Default::default()
-        };
-        if self.leases.count() >= MAX_REGISTRATIONS {
-            return Err(Refusal::new(TErrorCode::TOO_LARGE, format!("a broker has at most {MAX_REGISTRATIONS} registrations")));
-        }
-        let _lock = self.records.lock(&queue, &name).await?;
+        let endpoint = EndpointRecord::listening(address.clone(), request.accepts_stream == Some(true));
+        let wanted = Wanted::parse(&queue, request)?;
+        let name = wanted.name.clone();
+        self.enrollment.records.check_endpoint(&address.address)?;
+        self.router.placement().require(&Feature::of_registration(&address)).await?;
+        let _lock = self.enrollment.records.lock(&queue, &name).await?;
         // A second registration of the same address comes from a restarted process.
         for replaced in self.leases.remove_if(|r| r.belongs_to(&queue, &name) && r.address == address.address) {
             replaced.remove_nodes().await;
         }
-        let partitions = queue.partitions_or_all(&wanted.partitions);
+        let partitions = queue.partitions_or_all(&wanted.record.partitions);
         self.metadata.check_registration_fits(queue.name.as_str(), &name, &partitions)?;
-        self.create_or_extend(&queue, &name, &wanted, |p| overrides.get(&p).copied().unwrap_or(from)).await?;
+        let tenant = context.tenant(&args.queue_name);
+        let memory = self.enrollment.retained.registration(tenant, partitions.len(), &wanted.record.topics)?;
+        self.enrollment.create_or_extend(&queue, &wanted).await?;
         let registration = Arc::new(Registration {
             id,
+            _memory: memory,
             holder: Holder::new(context, &args.queue_name, Some(name.as_bytes())),
             queue: queue.name.to_string(),
             queue_uid: queue.uid,
             subscriber: name.clone(),
-            writer: self.metadata.registration(queue.name.as_str(), &name, &address, &TopicsRecord(wanted.topics)),
+            writer: self.metadata.endpoint_registration(
+                queue.name.as_str(),
+                &name,
+                &endpoint,
+                &TopicsRecord(wanted.record.topics),
+            ),
             address: address.address,
             partitions: Mutex::new(partitions.clone()),
-            wants_all: wanted.partitions.is_empty(),
+            wants_all: wanted.record.partitions.is_empty(),
         });
         self.write_nodes(&registration).await?;
         self.leases.insert(id, Arc::clone(&registration));
@@ -165,7 +156,10 @@ impl Registrations {
 
     pub async fn renew_local(&self, _: RequestContext, args: RegistrationArgs) -> Result<(), Refusal> {
         let id = self.check_holder(args)?;
-        if let Some(registration) = self.leases.renew(id).filter(|registration| self.has_queue(registration)) {
+        // The lease is extended in any case, so that a client with no other broker is still registered when the session is back.
+        let renewed = self.leases.renew(id);
+        self.router.require_session()?;
+        if let Some(registration) = renewed.filter(|registration| self.has_queue(registration)) {
             // Deleting a checkpoint deletes the nodes under it. What is not restored now is retried at the next renewal.
             let missing = registration.writer.missing();
             let repair = async { tokio::join!(registration.writer.write(&missing, |_| false), self.extend(&registration)) };
@@ -215,47 +209,16 @@ impl Registrations {
         result
     }
 
-    /// Drops the leases of a subscriber that is being deleted.
+    /// Drops the leases and streams of a subscriber that is being deleted.
     pub(super) fn forget(&self, queue: &Queue, subscriber: &str) {
         self.leases.remove_if(|registration| registration.belongs_to(queue, subscriber));
+        self.attached.close(queue.name.as_str(), subscriber);
     }
 
     /// Returns the id unless the principal may not use it. A revoked holder cannot renew, so its registration expires.
     fn check_holder(&self, RegistrationArgs { id, principal }: RegistrationArgs) -> Result<i64, Refusal> {
         self.leases.get(id).map_or(Ok(()), |registration| self.access.check_holder(principal, &registration.holder))?;
         Ok(id)
-    }
-
-    /// Creates the subscriber, or adds the wanted partitions to it and stores the wanted topics.
-    async fn create_or_extend(
-        &self,
-        queue: &Queue,
-        name: &str,
-        wanted: &SubscriptionRecord,
-        position_of: impl Fn(i16) -> Position,
-    ) -> Result<(), Refusal> {
-        let mut added = queue.partitions_or_all(&wanted.partitions);
-        let Some(stored) = self.records.stored(queue, name).await? else {
-            self.positions.initialize(queue, name, &added, position_of).await?;
-            return self.records.create(queue, name, wanted).await;
-        };
-        if !stored.addresses.is_empty() {
-            let (queue, addresses) = (&queue.name, stored.addresses.join(", "));
-            let message = format!(
-                "subscriber {name} of queue {queue} has fixed endpoints ({addresses}): remove them with set_subscriber --no-address"
-            );
-            return Err(Refusal::new(TErrorCode::EXISTS, message));
-        }
-        added.retain(|p| !stored.reads(*p));
-        self.positions.initialize(queue, name, &added, position_of).await?;
-        let all: BTreeSet<i16> = added.into_iter().chain(stored.partitions).collect();
-        let extend = |record: &mut SubscriptionRecord| {
-            let reads_all = all.iter().copied().eq(0..queue.partitions());
-            record.partitions = if reads_all { Vec::new() } else { all.iter().copied().collect() };
-            record.topics.clone_from(&wanted.topics);
-            Ok(())
-        };
-        self.records.update(queue, name, extend).await.map(drop)
     }
 
     /// Registers in the partitions that were added to the queue. Progress is kept if this is cancelled.

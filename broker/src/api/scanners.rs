@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_protocol::generated::{TErrorCode, TScanReport};
+use hqueue_protocol::generated::TScanReport;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc;
 use hqueue_protocol::stored::StoredSlice;
@@ -12,7 +12,8 @@ use super::access::{AccessControl, Holder};
 use super::leases::Leases;
 use super::{Messages, RequestContext};
 use crate::catalog::QueueRegistry;
-use crate::memory::{ReplyBudget, Reservation};
+use crate::limit;
+use crate::memory::{Grant, ReadAhead, ReplyBudget, Retained, Tenant};
 use crate::partition::MessageScanner;
 use crate::refusal::Refusal;
 use crate::routing::{Access, Peer, Router};
@@ -20,7 +21,6 @@ use crate::tasks::TaskScope;
 use crate::wire::{read_id, to_i64};
 
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-const MAX_SCANNERS: usize = 10_000;
 const MIN_READ_BYTES: usize = 64 << 10;
 
 #[derive(Clone, Debug)]
@@ -30,13 +30,16 @@ enum Scanner {
     Remote(Peer, i32),
 }
 
+type Entry = (Scanner, Arc<(Holder, Grant)>);
+
 #[derive(Debug)]
 pub struct Scanners {
     access: Arc<AccessControl>,
     registry: Arc<QueueRegistry>,
     router: Arc<Router>,
     budget: Arc<ReplyBudget>,
-    open: Arc<Leases<i32, (Scanner, Arc<Holder>)>>,
+    retained: Arc<Retained>,
+    open: Arc<Leases<i32, Entry>>,
 }
 
 impl Scanners {
@@ -45,13 +48,17 @@ impl Scanners {
         registry: Arc<QueueRegistry>,
         router: Arc<Router>,
         budget: Arc<ReplyBudget>,
+        retained: Arc<Retained>,
         scope: &TaskScope,
     ) -> Self {
-        Self { access, registry, router, budget, open: Leases::start(IDLE_TIMEOUT, scope, |_| async {}) }
+        Self { access, registry, router, budget, retained, open: Leases::start(IDLE_TIMEOUT, scope, |_| async {}) }
     }
 
     pub async fn open(&self, context: RequestContext, args: rpc::MessageScannerOpenArgs) -> Result<i32, Refusal> {
         let queue = self.registry.find(&args.queue_name).await?;
+        let tenant = context.tenant(&args.queue_name);
+        limit::check_filter(args.scan.topics.as_deref())?;
+        let memory = self.retained.scanner(tenant, args.scan.topics.as_deref().unwrap_or_default())?;
         let scanner = if let Some(owner) = self.router.owner(context.origin, &queue, args.partition, Access::Read).await? {
             let id = owner.call::<rpc::MessageScannerOpen>(&args).await?;
             Scanner::Remote(owner, id)
@@ -60,15 +67,11 @@ impl Scanners {
             let from = args.scan.start_i_d.map_or(Ok(MessageId::MIN), |id| read_id(&id))?;
             let stop = args.scan.stop_i_d.map_or(Ok(MessageId::MAX), |id| read_id(&id))?;
             let scanner = MessageScanner::new(Arc::clone(&queue.store), args.partition, filter, from, stop);
-            Scanner::Local(Arc::new(LocalScanner { scanner, read_bytes: self.budget.reply_bytes(), read_ahead: None }.into()))
+            let scanner =
+                LocalScanner { scanner, tenant, position: from, read_bytes: self.budget.reply_bytes(), read_ahead: None };
+            Scanner::Local(Arc::new(scanner.into()))
         };
-        if self.open.count() >= MAX_SCANNERS {
-            return Err(Refusal::new(
-                TErrorCode::TOO_LARGE,
-                format!("the broker has reached its limit of {MAX_SCANNERS} open scanners"),
-            ));
-        }
-        let entry = (scanner, Arc::new(Holder::new(context, &args.queue_name, None)));
+        let entry = (scanner, Arc::new((Holder::new(context, &args.queue_name, None), memory)));
         loop {
             let id = fastrand::i32(1..);
             if self.open.insert(id, entry.clone()) {
@@ -106,8 +109,9 @@ impl Scanners {
     pub async fn report(&self, context: RequestContext, args: rpc::MessageScannerReportArgs) -> Result<TScanReport, Refusal> {
         Ok(match self.get(context, args.id)? {
             Scanner::Local(scanner) => {
-                let missing = scanner.lock().await.scanner.missing();
-                TScanReport { expired: Some(to_i64(missing.expired)), damaged: Some(to_i64(missing.damaged)) }
+                let LocalScanner { scanner, position, .. } = &*scanner.lock().await;
+                let damaged: u64 = scanner.damage_before(*position).map(|(_, messages)| messages).sum();
+                TScanReport { expired: Some(to_i64(scanner.missing().expired)), damaged: Some(to_i64(damaged)) }
             }
             Scanner::Remote(owner, id) => owner.call::<rpc::MessageScannerReport>(&rpc::MessageScannerReportArgs { id }).await?,
         })
@@ -124,7 +128,7 @@ impl Scanners {
 
     fn get(&self, context: RequestContext, id: i32) -> Result<Scanner, Refusal> {
         let (scanner, holder) = self.open.get(id).ok_or_else(|| no_scanner(id))?;
-        self.access.check_holder(context.principal(), &holder)?;
+        self.access.check_holder(context.principal(), &holder.0)?;
         self.open.renew(id);
         Ok(scanner)
     }
@@ -133,9 +137,12 @@ impl Scanners {
 #[derive(Debug)]
 struct LocalScanner {
     scanner: MessageScanner,
+    tenant: Tenant,
+    /// Everything before this id was returned or skipped.
+    position: MessageId,
     /// Shrinks while there is no memory for read-ahead, so that little is read twice.
     read_bytes: usize,
-    read_ahead: Option<Reservation>,
+    read_ahead: Option<ReadAhead>,
 }
 
 impl LocalScanner {
@@ -143,7 +150,7 @@ impl LocalScanner {
         if count < 1 {
             return Err(Refusal::invalid(format!("cannot read {count} messages: expected 1 or more")));
         }
-        let reservation = budget.reserve().await?;
+        let reservation = budget.reserve(self.tenant).await?;
         self.scanner.fill_cold(count.unsigned_abs(), self.read_bytes).await?;
         let mut reply = self.scanner.take(count.unsigned_abs(), self.read_bytes)?;
         drop(self.read_ahead.take());
@@ -154,6 +161,7 @@ impl LocalScanner {
             self.read_bytes = MIN_READ_BYTES;
         }
         self.read_bytes = self.read_bytes.max(2 * size).min(budget.reply_bytes());
+        self.position = self.scanner.position_after(&reply);
         reservation.attach(&mut reply);
         Ok(reply)
     }

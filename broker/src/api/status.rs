@@ -26,11 +26,12 @@ use crate::wire::{to_i32, to_i64};
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
 const CUT_OFF: &str = "this broker is cut off from ZooKeeper: it accepts no puts, and its view of other brokers may be stale";
 
-/// This broker's name and advertised address.
+/// This broker's name, advertised address and data directory.
 #[derive(Debug)]
 pub struct BrokerIdentity {
     pub name: String,
     pub address: String,
+    pub data: std::path::PathBuf,
 }
 
 #[derive(Debug)]
@@ -129,9 +130,11 @@ impl Status {
                 record.state
             }
         };
+        warnings.extend(self.outage_warning());
         warnings.extend(probe.warning(&self.identity.name));
         Ok(TQueueStatus {
             dead_letters: Some(summary::dead_letters(&self.registry, &args.queue_name)),
+            oldest_dead_letters: Some(summary::oldest_dead_letters(&self.registry, &args.queue_name)),
             name: Some(args.queue_name),
             state: Some(state.name().to_owned()),
             partitions: Some(partitions),
@@ -174,11 +177,11 @@ impl Status {
             warnings.push(self.warning(&queue));
         }
         for queue in self.registry.queues() {
-            let failed = queue.store.write_failure().map_or(0, |_| (0..queue.partitions()).filter(|p| queue.owns(*p)).count());
-            let offline = self.unrouted(&queue) + to_i32(failed);
+            let offline = self.unrouted(&queue);
             queues.insert(queue.name.to_string(), summary::open(&self.registry, &queue, offline, &mut probe).await);
             warnings.extend(self.open_queue_warnings(&queue).await);
         }
+        warnings.extend(self.outage_warning());
         warnings.extend(probe.warning(&self.identity.name));
         Ok(TClusterStatus {
             brokers: Some(self.brokers()),
@@ -190,6 +193,7 @@ impl Status {
 
     /// The address of the broker that serves each partition. It is empty for an offline partition.
     pub async fn locations(&self, _: RequestContext, args: rpc::GetQueueLocationsArgs) -> Result<Vec<Vec<u8>>, Refusal> {
+        self.router.require_session()?;
         // `create` polls this to show its progress.
         let queue = match self.registry.get_opening(&args.queue_name) {
             Some(queue) => queue,
@@ -201,6 +205,10 @@ impl Status {
             Route::Pending(_) | Route::Offline(_) => Vec::new(),
         };
         Ok((0..queue.partitions()).map(location).collect())
+    }
+
+    pub fn ping(&self, _: RequestContext, _: rpc::PingArgs) -> impl Future<Output = Result<(), Refusal>> + use<> {
+        std::future::ready(self.router.require_session())
     }
 
     /// The host that stores each partition's messages.
@@ -225,6 +233,10 @@ impl Status {
         [warnings, self.store.warnings(queue.name.as_str())].concat()
     }
 
+    fn outage_warning(&self) -> Option<String> {
+        self.store.outage().map(|reason| format!("{} cannot reach the message store: {reason}", self.identity.name))
+    }
+
     fn down_warning(&self, broker: &str) -> Option<String> {
         let Placement::Pinned(cluster) = self.router.placement() else { return None };
         (self.router.has_session() && !broker.is_empty() && !cluster.members.brokers().contains_key(broker)).then(|| {
@@ -234,7 +246,7 @@ impl Status {
 
     async fn ask_peers<M: rpc::Method>(&self, args: &M::Args) -> Vec<(String, Result<M::Success, Refusal>)> {
         // A peer may first have to wait for its own call to a remote store to time out.
-        self.router.broadcast::<M>(args, if self.store.is_remote() { 2 * PEER_TIMEOUT } else { PEER_TIMEOUT }).await
+        self.router.broadcast::<M>(args, if self.store.capabilities().may_hang { 2 * PEER_TIMEOUT } else { PEER_TIMEOUT }).await
     }
 
     /// The number of partitions that have no broker.
@@ -261,11 +273,11 @@ impl Status {
             Route::Local => (self.identity.name.clone(), probe.read(statistics).await.unwrap_or_default()),
             _ => (queue.assigned_broker(partition).unwrap_or_default().to_string(), PartitionStatistics::default()),
         };
-        let route = match self.router.route(queue, partition, Access::Write) {
-            Route::Local => queue.store.write_failure().map_or(Route::Local, Route::Offline),
-            other => other,
-        };
-        partition_status(partition, owner, route == Route::Local, route.offline_reason(), statistics)
+        let route = self.router.route(queue, partition, Access::Write);
+        let is_online = route == Route::Local;
+        // A partition that cannot be written is still read and delivered.
+        let rejection = queue.store.write_failure().filter(|_| is_online).map(|failure| format!("rejects puts: {failure}"));
+        partition_status(partition, owner, is_online, rejection.or_else(|| route.offline_cause()), statistics)
     }
 
     /// The live brokers, and those that are down but still have partitions assigned.
@@ -277,8 +289,9 @@ impl Status {
             session: None,
             partitions: None,
             balancer: None,
+            version: Some(env!("CARGO_PKG_VERSION").to_owned()),
         };
-        let BrokerIdentity { name: our_name, address } = &self.identity;
+        let BrokerIdentity { name: our_name, address, .. } = &self.identity;
         let Some(cluster) = self.router.placement().cluster() else { return vec![status(our_name, Some(address))] };
         let live = cluster.members.brokers();
         let mut counts: BTreeMap<String, usize> = live.keys().map(|name| (name.clone(), 0)).collect();
@@ -289,6 +302,7 @@ impl Status {
             session: live.get(name).and_then(|info| info.session).map(hex),
             partitions: Some(to_i32(*count)),
             balancer: (name == our_name).then(|| cluster.balancer.is_elected()),
+            version: live.get(name).map(|info| info.version.clone()).filter(|version| !version.is_empty()),
             ..status(name, live.get(name).map(|info| &info.address))
         };
         counts.iter().map(describe).collect()

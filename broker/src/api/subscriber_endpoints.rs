@@ -3,12 +3,14 @@
 use std::sync::Arc;
 
 use hqueue_metadata::{
-    MAX_SIGNING_SECRETS, MetadataError, MetadataStore, SecretsRecord, SigningSecret, SubscriptionRecord, is_webhook, paths,
+    MAX_SIGNING_SECRETS, MetadataError, MetadataStore, SecretsRecord, SigningSecret, SubscriptionRecord, WebhookUrl, is_webhook,
+    paths,
 };
 use uuid::Uuid;
 
 use super::subscriber_records::SubscriberRecords;
 use crate::refusal::Refusal;
+use crate::webhook::{FixedHeaders, Secrets};
 
 /// Every method requires the subscriber's lock.
 #[derive(Debug)]
@@ -30,28 +32,40 @@ impl SubscriberEndpoints {
         record: &mut SubscriptionRecord,
         addresses: Option<Vec<String>>,
         signing: Option<Vec<String>>,
+        headers: Option<FixedHeaders>,
     ) -> Result<(), Refusal> {
-        if addresses.is_none() && signing.is_none() {
+        if addresses.is_none() && signing.is_none() && headers.is_none() {
             return Ok(());
         }
         let old = self.read(queue, name, record.secrets).await?;
-        let (addresses, urls) = self.redact(addresses.as_ref().unwrap_or(&record.addresses), &old.clone().unwrap_or_default())?;
+        let mut secrets = old.clone().unwrap_or_default();
+        let (addresses, urls) = self.redact(addresses.as_ref().unwrap_or(&record.addresses), &secrets.record)?;
         let has_webhook = addresses.iter().any(|address| is_webhook(address));
-        let signing = match (signing, old) {
+        record.addresses = addresses;
+        // Signing secrets outlive their addresses, so that a webhook which is added again is not sent unsigned requests.
+        let signing = match (signing, &old) {
             (Some(texts), _) => parse_secrets(texts, has_webhook)?,
-            (None, _) if !has_webhook => Vec::new(),
-            (None, Some(old)) => old.signing,
+            (None, Some(old)) => old.record.signing.clone(),
+            (None, None) if !has_webhook => return Ok(()),
             (None, None) => {
                 return Err(Refusal::invalid("the subscriber's signing secrets are lost: give them again, or remove them"));
             }
         };
-        let secrets = SecretsRecord { signing, urls };
-        (record.addresses, record.secrets) = (addresses, (secrets != SecretsRecord::default()).then(Uuid::new_v4));
+        secrets.record = SecretsRecord { signing, urls };
+        let webhooks: Vec<_> = record.addresses.iter().filter_map(|address| WebhookUrl::parse(address).ok()).collect();
+        if let Some(headers) = headers {
+            secrets.set_headers(headers, &webhooks).map_err(Refusal::invalid)?;
+        }
+        webhooks.iter().try_for_each(|url| secrets.headers_for(url).map(drop)).map_err(Refusal::invalid)?;
+        if old.as_ref() == Some(&secrets) {
+            return Ok(());
+        }
+        record.secrets = (secrets != Secrets::default()).then(Uuid::new_v4);
         let Some(id) = record.secrets else { return Ok(()) };
         if !self.metadata.coordinator().is_private() {
             return Err(Refusal::invalid(
-                "signing secrets, and URLs with credentials or a query, would be readable by every ZooKeeper client: start the \
-                 brokers with --zookeeper-auth, and without --allow-plaintext",
+                "signing secrets, webhook headers and URLs with credentials or a query would be readable by every ZooKeeper client: \
+                 start the brokers with --zookeeper-auth, and without --allow-plaintext",
             ));
         }
         self.metadata.create(&paths::subscriber_secrets(queue, name, id), &secrets).await?;
@@ -76,8 +90,8 @@ impl SubscriberEndpoints {
     }
 
     /// `None` if they are lost.
-    async fn read(&self, queue: &str, name: &str, id: Option<Uuid>) -> Result<Option<SecretsRecord>, MetadataError> {
-        let Some(id) = id else { return Ok(Some(SecretsRecord::default())) };
+    async fn read(&self, queue: &str, name: &str, id: Option<Uuid>) -> Result<Option<Secrets>, MetadataError> {
+        let Some(id) = id else { return Ok(Some(Secrets::default())) };
         match self.metadata.get(&paths::subscriber_secrets(queue, name, id)).await {
             Err(MetadataError::Unreadable { .. }) => Ok(None),
             found => Ok(found?.map(|found| found.record)),

@@ -22,8 +22,6 @@ pub(super) struct Lag {
     exact: bool,
     /// When the oldest unfinished message arrived.
     oldest: Option<Moment>,
-    /// Messages that expired unread and that no worker has counted yet.
-    expired: u64,
 }
 
 impl Lag {
@@ -38,19 +36,19 @@ pub async fn subscription_status(queue: &Queue, subscription: &Subscription) -> 
 }
 
 pub(super) fn with_lag(subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus {
-    let shared = subscription.shared();
-    let counters = &shared.counters;
+    let reporter = subscription.reporter();
+    let counters = &reporter.counters;
     let read = |counter: &std::sync::atomic::AtomicU64| Some(to_i64(counter.load(Ordering::Relaxed)));
     let workers = subscription.workers();
     let checkpoints =
         workers.iter().map(|w| TCheckpoint { partition: Some(w.partition()), id: Some(w.checkpoint().id.to_string()) }).collect();
     let latency = Duration::from_micros(counters.recent_call_micros.load(Ordering::Relaxed));
-    let last_error = shared.last_error();
+    let last_error = reporter.last_error();
     TSubscriptionStatus {
-        name: Some(shared.name.as_bytes().to_vec()),
+        name: Some(reporter.name.as_bytes().to_vec()),
         state: Some(subscription.state().name().to_owned()),
         endpoints: Some(subscription.endpoint_addresses()),
-        topics: Some(shared.filter().topics().to_vec()),
+        topics: Some(subscription.filter().topics().to_vec()),
         lag_messages: Some(to_i64(lag.messages)),
         lag_exact: Some(lag.exact),
         lag_seconds: Some(lag.seconds().into()),
@@ -58,7 +56,7 @@ pub(super) fn with_lag(subscription: &Subscription, lag: &Lag) -> TSubscriptionS
         attempts: Some(workers.iter().map(|w| to_i32(w.checkpoint().attempts)).max().unwrap_or(0)),
         delivered: read(&counters.delivered),
         failed: read(&counters.failed),
-        expired_messages: Some(to_i64(counters.expired.load(Ordering::Relaxed) + lag.expired)),
+        expired_messages: read(&counters.expired),
         dead_lettered: Some(to_i64(counters.dead_lettered.load(Ordering::Relaxed))),
         last_error: last_error.as_ref().map(|e| e.text.clone()),
         last_error_time: last_error.map(|e| e.at.to_string()),
@@ -66,27 +64,28 @@ pub(super) fn with_lag(subscription: &Subscription, lag: &Lag) -> TSubscriptionS
         warnings: Some(subscription.warnings()),
         blocked_keys: Some(subscription.blocked_keys()),
         connections: subscription.connections().try_into().ok(),
-        options: Some(shared.options.texts()),
+        options: Some(subscription.options().texts()),
         call_latency_ms: (!latency.is_zero()).then(|| (latency.as_secs_f64() * 1000.0).into()),
         addresses: Some(subscription.record().addresses),
     }
 }
 
+/// Also brings the count of expired messages up to date.
 pub(super) async fn lag(queue: &Queue, subscription: &Subscription) -> Result<Lag, Refusal> {
-    let mut total = Lag { messages: 0, exact: true, oldest: None, expired: 0 };
+    let mut total = Lag { messages: 0, exact: true, oldest: None };
     for worker in subscription.workers() {
         let checkpoint = worker.checkpoint();
         if or_default_if_unowned(queue.store.committed(worker.partition()))?.last <= Some(checkpoint.id) {
             continue;
         }
-        if let Some(number) = checkpoint.number
+        if checkpoint.number.is_some()
             && let Some(first) = queue.number_after(worker.partition(), checkpoint.id).await?
         {
-            total.expired += first.saturating_sub(number.max(queue.store.truncated_below(worker.partition())));
+            worker.count_expired(checkpoint.id, first);
         }
-        let inspected = if subscription.shared().filter().is_all() { 0 } else { total.messages };
+        let inspected = if subscription.filter().is_all() { 0 } else { total.messages };
         let backlog = queue.backlog(&worker, MAX_INSPECTED.saturating_sub(inspected)).await?;
-        total.messages += backlog.count.messages;
+        total.messages += worker.unfinished_among(backlog.count.messages);
         total.exact &= backlog.count.exact || backlog.count.messages == 0;
         total.oldest = total.oldest.into_iter().chain(backlog.oldest.map(|id| Moment(id.timestamp))).min();
     }

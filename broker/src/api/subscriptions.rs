@@ -14,10 +14,13 @@ use super::registrations::Registrations;
 use super::subscriber_endpoints::SubscriberEndpoints;
 use super::subscriber_records::{SubscriberRecords, already_exists};
 use crate::catalog::{Queue, QueueRegistry};
+use crate::cluster::Feature;
+use crate::limit;
 use crate::reconcile::drain;
 use crate::refusal::Refusal;
 use crate::routing::Router;
 use crate::subscription::CheckpointUpdater;
+use crate::webhook::{FixedHeaders, HEADERS_OPTION};
 
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const RESUME_TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,35 +55,27 @@ impl SubscriptionAdmin {
     pub async fn add(&self, _: RequestContext, args: rpc::AddSubscriberArgs) -> Result<(), Refusal> {
         let (queue, spec) = (self.registry.find(&args.queue_name).await?, args.spec);
         let (name, from) = (check_name(&spec.name.unwrap_or_default())?, parse_position(spec.start_position.as_deref())?);
+        limit::check_filter(spec.topics.as_deref())?;
         let mut record = SubscriptionRecord {
             topics: check_topics(spec.topics.unwrap_or_default()).map_err(Refusal::invalid)?,
             partitions: check_partitions(&queue, spec.partitions)?,
             options: SubscriptionConfig::for_new_subscription(),
             ..Default::default()
         };
-        apply_options(&mut record, &spec.options.unwrap_or_default()).map_err(Refusal::invalid)?;
+        let mut options = spec.options.unwrap_or_default();
+        let headers = take_headers(&mut options)?;
+        apply_options(&mut record, &options).map_err(Refusal::invalid)?;
+        let mut features = Feature::of_options(&SubscriptionConfig::for_new_subscription(), &record.options);
+        features.extend(spec.addresses.iter().flatten().filter_map(|address| Feature::of_address(address)));
+        features.extend(headers.iter().filter(|headers| !headers.is_empty()).map(|_| Feature::WEBHOOK_HEADERS));
+        self.router.placement().require(&features).await?;
         let _lock = self.records.lock(&queue, &name).await?;
         let is_fixed = spec.addresses.as_ref().is_some_and(|addresses| !addresses.is_empty());
-        let is_unused = is_fixed && self.records.find(&queue, &name).await?.is_none();
-        if self.records.stored(&queue, &name).await?.is_some()
-            || (is_fixed && !is_unused && self.records.is_registered(&queue, &name).await?)
-        {
+        if self.records.stored(&queue, &name).await?.is_some() || (is_fixed && self.records.is_registered(&queue, &name).await?) {
             return Err(already_exists(&queue, &name));
         }
-        self.endpoints.prepare(queue.name.as_str(), &name, &mut record, spec.addresses, spec.secrets).await?;
-        let partitions = queue.partitions_or_all(&record.partitions);
-        let mut added = self.positions.initialize(&queue, &name, &partitions, |_| from).await;
-        if added.is_ok() {
-            added = self.records.create(&queue, &name, &record).await;
-        }
-        // The name was unused, so a failed attempt leaves no checkpoints behind.
-        if is_unused
-            && added.is_err()
-            && self.records.stored(&queue, &name).await == Ok(None)
-            && let Err(refusal) = self.positions.delete(&queue, &name, partitions).await
-        {
-            tracing::warn!(queue = %queue.name, subscriber = name, "not added, but some of its checkpoints remain: {refusal}");
-        }
+        self.endpoints.prepare(queue.name.as_str(), &name, &mut record, spec.addresses, spec.secrets, headers).await?;
+        let added = self.positions.create_subscriber(&queue, &name, &record, |_| from).await;
         if record.secrets.is_some() {
             self.endpoints.prune(queue.name.as_str(), &name).await;
         }
@@ -127,10 +122,13 @@ impl SubscriptionAdmin {
         let queue = self.registry.find(&args.queue_name).await?;
         let name = &*String::from_utf8_lossy(&args.subscriber);
         let TSubscriberChanges { addresses, topics, options, secrets } = std::mem::take(&mut args.changes);
-        let (options, only_options) = (options.unwrap_or_default(), addresses.is_none() && topics.is_none() && secrets.is_none());
+        let mut options = options.unwrap_or_default();
+        let headers = take_headers(&mut options)?;
+        let only_options = addresses.is_none() && topics.is_none() && secrets.is_none() && headers.is_none();
         if only_options && options.is_empty() {
             return Err(Refusal::invalid(format!("no option was given; the options are {}", OPTION_NAMES.join(", "))));
         }
+        limit::check_filter(topics.as_deref())?;
         let topics = topics.map(check_topics).transpose().map_err(Refusal::invalid)?;
         let _lock = self.records.lock(&queue, name).await?;
         let mut next = self.records.require(&queue, name).await?;
@@ -143,13 +141,20 @@ impl SubscriptionAdmin {
                 format!("subscriber {name} of queue {} has registered processes, {why}", queue.name),
             ));
         }
-        self.endpoints.prepare(queue.name.as_str(), name, &mut next, addresses, secrets).await?;
+        let unchanged = |error| Refusal::invalid(format!("nothing is changed: {error}"));
+        let old_options = next.options.clone();
+        apply_options(&mut next, &options).map_err(unchanged)?;
+        let mut features = Feature::of_options(&old_options, &next.options);
+        features.extend((!only_options).then_some(Feature::ENDPOINT_CHANGES));
+        features.extend(headers.iter().filter(|headers| !headers.is_empty()).map(|_| Feature::WEBHOOK_HEADERS));
+        self.router.placement().require(&features).await?;
+        self.endpoints.prepare(queue.name.as_str(), name, &mut next, addresses, secrets, headers).await?;
         let change = |record: &mut SubscriptionRecord| {
             (record.addresses, record.secrets) = (next.addresses.clone(), next.secrets);
             if let Some(topics) = &topics {
                 (record.topics, record.retained_topics) = (topics.clone(), None);
             }
-            apply_options(record, &options).map_err(|error| Refusal::invalid(format!("nothing is changed: {error}")))
+            apply_options(record, &options).map_err(unchanged)
         };
         let updated = self.records.update(&queue, name, change).await;
         let mut applied = Ok(());
@@ -217,6 +222,11 @@ impl SubscriptionAdmin {
         drain(subscription).await;
         Ok(true)
     }
+}
+
+/// Removes the webhook headers from the options, which are logged and stored in the open.
+fn take_headers(options: &mut BTreeMap<String, String>) -> Result<Option<FixedHeaders>, Refusal> {
+    options.remove(HEADERS_OPTION).as_deref().map(FixedHeaders::parse).transpose().map_err(Refusal::invalid)
 }
 
 /// Sets the named options and validates them together with the others.

@@ -8,7 +8,7 @@ use hqueue_protocol::generated::{TQueueSummary, TSubscriptionStatus};
 use super::diagnostics::StoreProbe;
 use super::subscription_status::{Lag, lag, with_lag};
 use crate::catalog::letter_format::dead_letter_queue;
-use crate::catalog::{Queue, QueueRegistry, Unavailable};
+use crate::catalog::{LetterSummary, Queue, QueueRegistry, Unavailable};
 use crate::subscription::{Subscription, SubscriptionState};
 use crate::wire::{to_i32, to_i64};
 
@@ -28,7 +28,7 @@ pub(super) async fn open(registry: &QueueRegistry, queue: &Queue, offline: i32, 
         let lag = probe.read(lag(queue, subscription)).await.unwrap_or_default();
         lag_messages += lag.messages;
         lag_seconds = lag.seconds().max(lag_seconds);
-        delivered += subscription.shared().counters.delivered.load(Relaxed);
+        delivered += subscription.reporter().counters.delivered.load(Relaxed);
         if unhealthy.len() < MAX_UNHEALTHY && needs_attention(subscription, &lag) {
             unhealthy.push(TSubscriptionStatus { checkpoints: Some(Vec::new()), options: None, ..with_lag(subscription, &lag) });
         }
@@ -50,9 +50,21 @@ pub(super) async fn open(registry: &QueueRegistry, queue: &Queue, offline: i32, 
 
 /// Stored dead letters by subscriber. Empty unless this broker owns the dead-letter queue.
 pub(super) fn dead_letters(registry: &QueueRegistry, queue: &[u8]) -> BTreeMap<String, i64> {
+    letter_summaries(registry, queue).into_iter().map(|summary| (summary.subscriber, to_i64(summary.stored))).collect()
+}
+
+/// When the oldest of them was stored.
+pub(super) fn oldest_dead_letters(registry: &QueueRegistry, queue: &[u8]) -> BTreeMap<String, i64> {
+    letter_summaries(registry, queue)
+        .into_iter()
+        .filter_map(|summary| Some((summary.subscriber, summary.oldest?.timestamp)))
+        .collect()
+}
+
+fn letter_summaries(registry: &QueueRegistry, queue: &[u8]) -> Vec<LetterSummary> {
     let letters = registry.get(dead_letter_queue(&String::from_utf8_lossy(queue)).as_bytes()).filter(|letters| letters.owns(0));
     let summaries = letters.iter().flat_map(|letters| &letters.letters).flat_map(|index| index.summaries());
-    summaries.filter(|summary| summary.stored > 0).map(|summary| (summary.subscriber, to_i64(summary.stored))).collect()
+    summaries.filter(|summary| summary.stored > 0).collect()
 }
 
 fn needs_attention(subscription: &Subscription, lag: &Lag) -> bool {

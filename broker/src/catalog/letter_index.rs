@@ -1,6 +1,6 @@
 //! The in-memory index of a dead-letter queue: which letters exist, and which messages readers must not see.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
@@ -8,6 +8,7 @@ use hqueue_protocol::names::SubscriberName;
 use hqueue_protocol::stored::StoredMessage;
 use hqueue_storage::store::{QueueStore, StoreError};
 use parking_lot::Mutex;
+use tokio::sync::{Notify, RwLock};
 
 use super::letter_format::{self, Key};
 use crate::partition::{HiddenMessages, MessageScanner, TopicFilter};
@@ -21,8 +22,22 @@ type Origin = (i16, MessageId);
 #[derive(Debug, Default)]
 pub struct LetterIndex {
     state: Mutex<State>,
-    /// Held while letters are written, so that none is written twice.
-    pub writing: tokio::sync::Mutex<()>,
+    /// Shared while letters are added. Exclusive for whatever depends on the index being complete.
+    pub writing: RwLock<()>,
+    /// The letters that are being added.
+    claims: Mutex<HashSet<Key>>,
+    claim_ended: Notify,
+}
+
+/// The exclusive right to add one letter.
+#[derive(Debug)]
+struct Claim<'a>(&'a LetterIndex, &'a Key);
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        self.0.claims.lock().remove(self.1);
+        self.0.claim_ended.notify_waiters();
+    }
 }
 
 #[derive(Debug, Default)]
@@ -32,6 +47,10 @@ struct State {
     removed: BTreeSet<MessageId>,
     /// Every letter up to this id has a tombstone, without being listed in `removed`.
     drained_at: Option<MessageId>,
+    /// No earlier message is indexed.
+    start: Option<MessageId>,
+    /// Earlier letters may be hidden by a wrong clock, and may reappear.
+    may_be_partial: bool,
 }
 
 /// One subscriber's letters. Ids are those in the dead-letter queue.
@@ -58,6 +77,7 @@ impl LetterIndex {
             *self.state.lock() = State { drained_at: Some(id), ..State::default() };
             return Ok(());
         }
+        let (start, may_be_partial) = visible_start(store).await?;
         let mut found: BTreeMap<Vec<u8>, Vec<(MessageId, Origin)>> = BTreeMap::new();
         let mut removed = Vec::new();
         let mut scanner = MessageScanner::new(Arc::clone(store), 0, TopicFilter::default(), MessageId::MIN, MessageId::MAX);
@@ -81,8 +101,20 @@ impl LetterIndex {
             let by_origin = letters.iter().map(|&(id, origin)| (origin, id)).collect();
             (subscriber, Letters { by_origin, by_id: letters.into_iter().collect(), expired: 0 })
         });
-        *self.state.lock() = State { subscribers: subscribers.collect(), removed, drained_at: None };
+        *self.state.lock() =
+            State { subscribers: subscribers.collect(), removed, drained_at: None, start: Some(start), may_be_partial };
         Ok(())
+    }
+
+    /// Waits until nobody else is adding this letter, and keeps others from doing so until the result is dropped.
+    pub async fn claim<'a>(&'a self, key: &'a Key) -> impl Sized + 'a {
+        loop {
+            let ended = self.claim_ended.notified();
+            if self.claims.lock().insert(key.clone()) {
+                return Claim(self, key);
+            }
+            ended.await;
+        }
     }
 
     pub fn id_of(&self, key: &Key) -> Option<MessageId> {
@@ -92,7 +124,8 @@ impl LetterIndex {
     /// Whether removing these letters would leave none.
     pub fn has_only(&self, keys: &[Key]) -> bool {
         let ids: BTreeSet<MessageId> = keys.iter().filter_map(|key| self.id_of(key)).collect();
-        self.state.lock().subscribers.values().map(|letters| letters.by_id.len()).sum::<usize>() == ids.len()
+        let state = self.state.lock();
+        !state.may_be_partial && state.subscribers.values().map(|letters| letters.by_id.len()).sum::<usize>() == ids.len()
     }
 
     /// The letters of one message, sorted by subscriber.
@@ -100,6 +133,13 @@ impl LetterIndex {
         let state = self.state.lock();
         let subscribers = state.subscribers.iter();
         subscribers.filter_map(|(name, letters)| letters.by_origin.get(&(partition, id)).map(|id| (name.clone(), *id))).collect()
+    }
+
+    /// The origins with one of these ids, among a subscriber's letters from `start` on.
+    pub fn origins(&self, subscriber: &[u8], ids: &BTreeSet<MessageId>, start: MessageId) -> Vec<Origin> {
+        let state = self.state.lock();
+        let letters = state.subscribers.get(subscriber).into_iter().flat_map(|letters| &letters.by_origin);
+        letters.filter(|((_, id), at)| **at >= start && ids.contains(id)).map(|(origin, _)| *origin).collect()
     }
 
     pub fn oldest(&self, subscriber: &str) -> Option<MessageId> {
@@ -136,12 +176,17 @@ impl LetterIndex {
         }
     }
 
-    /// Drops the entries of messages that the store no longer has, and counts the letters among them as expired.
+    /// Drops the entries of messages that the store no longer has, and counts the letters among them as expired. Reloads the index if
+    /// messages have reappeared because the clock was corrected.
     pub async fn forget_expired(&self, store: &Arc<dyn QueueStore>) -> Result<(), StoreError> {
-        // Read first, so that a letter added in between is after `end`.
-        let end = store.committed(0)?.last.map_or(MessageId::MIN, MessageId::successor);
-        let first = store.statistics(0).await?.first.unwrap_or(end);
+        let indexed = self.state.lock().start;
+        let (first, may_be_partial) = visible_start(store).await?;
+        if Some(first) < indexed {
+            let _writing = self.writing.write().await;
+            return self.reload(store).await;
+        }
         let state = &mut *self.state.lock();
+        (state.start, state.may_be_partial) = (Some(first), may_be_partial);
         state.removed = state.removed.split_off(&first);
         for letters in state.subscribers.values_mut() {
             while let Some(oldest) = letters.by_id.first_entry().filter(|oldest| *oldest.key() < first) {
@@ -161,6 +206,15 @@ impl LetterIndex {
     pub fn clear(&self) {
         *self.state.lock() = State::default();
     }
+}
+
+/// No visible message is before the returned id. The flag says whether earlier ones may only be hidden.
+async fn visible_start(store: &Arc<dyn QueueStore>) -> Result<(MessageId, bool), StoreError> {
+    // Read first, so that a letter added in between is after the end.
+    let (committed, is_final) = (store.committed(0)?, store.may_delete_expired());
+    let visible = store.statistics(0).await?;
+    let end = committed.last.map_or(MessageId::MIN, MessageId::successor);
+    Ok((visible.first.unwrap_or(end), !is_final && visible.messages < committed.next_number))
 }
 
 /// The id of the newest message, if it is a tombstone that left no letter.
@@ -186,6 +240,7 @@ mod tests {
     use std::time::Duration;
 
     use hqueue_protocol::stored::PutBatch;
+    use hqueue_storage::conformance::{ManualClock, START_MS};
     use hqueue_storage::memory::MemoryStore;
     use hqueue_storage::store::{CommitListener, MessageStore, QueueSpec};
 
@@ -208,6 +263,24 @@ mod tests {
         let append = store.append(0, batch).unwrap();
         append.done.await.unwrap().unwrap();
         append.ids.iter().next().unwrap()
+    }
+
+    #[tokio::test]
+    async fn letters_that_a_wrong_clock_hides_are_not_drained_and_come_back() {
+        let clock = Arc::new(ManualClock::at(START_MS));
+        let spec = QueueSpec { name: "q.dlq".to_owned(), uid: uuid::Uuid::nil(), partitions: 1, ttl_ms: 3_600_000, limit: None };
+        let memory = MemoryStore::new(Arc::clone(&clock) as _);
+        let id = put(&memory.open_queue(spec.clone(), Arc::new(Nobody)).await.unwrap()).await;
+        clock.set_wall(START_MS + 2 * spec.ttl_ms);
+        let memory = memory.restarted();
+        let (store, index) = (memory.open_queue(spec, Arc::new(Nobody)).await.unwrap(), LetterIndex::default());
+        index.reload(&store).await.unwrap();
+        assert!(!index.has_only(&[]));
+        index.add(key(1), put(&store).await);
+        clock.set_wall(START_MS);
+        index.forget_expired(&store).await.unwrap();
+        let start = index.state.lock().start;
+        assert_eq!((start, index.id_of(&key(1))), (Some(id), None), "it is rebuilt from the messages");
     }
 
     #[tokio::test]

@@ -9,6 +9,6 @@ mod registry;
 
 pub use create::{check_ownership_quota, create_queue, queue_exists, wait_for_owners, wait_until_served};
 pub use inbox::{Change, Inbox, StopRequest};
-pub use letter_index::LetterIndex;
+pub use letter_index::{LetterIndex, LetterSummary};
 pub use queue::{Queue, store_spec};
 pub use registry::{QueueRegistry, Unavailable};

@@ -16,7 +16,7 @@ use uuid::Uuid;
 use super::letter_format::is_dead_letter_queue;
 use super::{Inbox, LetterIndex};
 use crate::cluster::{Lease, Ownership};
-use crate::delayed::Scheduler;
+use crate::delayed::{ReleaseBudget, Scheduler};
 use crate::partition::{CommitWaiters, MessageScanner, TopicFilter};
 use crate::refusal::Refusal;
 use crate::subscription::{Subscription, SubscriptionWorker, Unread};
@@ -45,8 +45,12 @@ pub struct Queue {
     pub ownership: Arc<Ownership>,
     pub delayed: Arc<Scheduler>,
     pub inbox: Arc<Inbox>,
+    /// The brokers that still own partitions which are assigned to others.
+    pub former_owners: RwLock<BTreeMap<i16, String>>,
     /// Serializes this broker's commands on the queue.
     pub commands: tokio::sync::Mutex<()>,
+    /// Keeps a seek from coming between a commit and the check that precedes it.
+    pub checkpoint_moves: Mutex<()>,
     partitions: AtomicI16,
     subscriptions: RwLock<BTreeMap<String, Arc<Subscription>>>,
     assignment: RwLock<Option<Arc<Assignment>>>,
@@ -60,6 +64,8 @@ pub struct PutCounters {
     pub bytes: AtomicU64,
     pub refused: AtomicU64,
     pub duplicates: AtomicU64,
+    /// Puts without a partition whose messages have different keys.
+    pub mixed_keys: AtomicU64,
 }
 
 impl Queue {
@@ -72,6 +78,7 @@ impl Queue {
         waiters: Arc<CommitWaiters>,
         lease: Lease,
         inbox: Arc<Inbox>,
+        releases: Arc<ReleaseBudget>,
         scope: TaskScope,
     ) -> Self {
         let ownership = Arc::new(Ownership::new(lease, record.partitions));
@@ -84,6 +91,7 @@ impl Queue {
                 Arc::clone(&store),
                 Arc::clone(&ownership),
                 Arc::clone(&disabled),
+                releases,
                 scope,
             )),
             ownership,
@@ -92,7 +100,9 @@ impl Queue {
             partitions: record.partitions.into(),
             record: Mutex::new((record, version)),
             commands: tokio::sync::Mutex::default(),
+            checkpoint_moves: Mutex::default(),
             assignment: RwLock::default(),
+            former_owners: RwLock::default(),
             subscriptions: RwLock::default(),
             puts: PutCounters::default(),
             name,
@@ -151,7 +161,8 @@ impl Queue {
     /// The earlier partition counts under which unexpired idempotency keys may have been stored.
     pub fn former_partitions(&self) -> Vec<i16> {
         let record = &self.record.lock().0;
-        record.former_partitions.iter().filter(|former| former.until_ms > Moment::now().0).map(|former| former.count).collect()
+        let is_current = |until_ms| until_ms > self.store.now().earliest_ms;
+        record.former_partitions.iter().filter(|former| is_current(former.until_ms)).map(|former| former.count).collect()
     }
 
     /// The record and the version of its znode.
@@ -171,6 +182,10 @@ impl Queue {
 
     pub fn subscriptions(&self) -> Vec<Arc<Subscription>> {
         self.subscriptions.read().values().cloned().collect()
+    }
+
+    pub fn subscription_count(&self) -> usize {
+        self.subscriptions.read().len()
     }
 
     pub fn subscription(&self, name: &str) -> Result<Arc<Subscription>, Refusal> {
@@ -245,7 +260,7 @@ impl Queue {
     /// The messages that a worker has not finished. Only a store without the metadata for this reads messages: the oldest one, and up
     /// to `max_inspected` for the count.
     pub async fn backlog(&self, worker: &SubscriptionWorker, max_inspected: u64) -> Result<Backlog, StoreError> {
-        let (partition, from, filter) = (worker.partition(), worker.checkpoint().id.successor(), worker.shared().filter());
+        let (partition, from, filter) = (worker.partition(), worker.checkpoint().id.successor(), worker.filter());
         if self.store.committed(partition)?.last < Some(from) {
             return Ok(Backlog::new(Count { messages: 0, exact: true }, None));
         }

@@ -1,7 +1,7 @@
 //! The elected broker assigns partitions.
 //!
-//! With a shared store it reassigns them when brokers join or leave. With local logs a partition stays with its broker until that
-//! broker is decommissioned, and the balancer also deletes the nodes of dropped queues.
+//! With a shared store it reassigns them when brokers join, leave, lose the store or are overloaded. With local logs a partition stays
+//! with its broker until that broker is decommissioned, and the balancer also deletes the nodes of dropped queues.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,14 +9,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{Node, SharedCoordinator, Watched};
-use hqueue_metadata::{Assignment, MetadataError, MetadataStore, QueueRecord, QueueState, Record, is_balancer_on, paths};
+use hqueue_metadata::{
+    Assignment, LoadRecord, MetadataError, MetadataStore, QueueRecord, QueueState, Record, is_balancer_on, paths,
+};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::election::Election;
 use super::grace::Grace;
 use super::lease::Lease;
-use super::members::Members;
+use super::load::{Relief, Reports};
+use super::members::{Brokers, Members};
+use super::outages::Outages;
 use super::pace::Pace;
 use super::spreading::{Policy, Spread, spread};
 use crate::data_folder::SessionBook;
@@ -25,6 +29,14 @@ const CONCURRENT_WRITES: usize = 32;
 
 /// The record and the assignment node that each queue had when a plan was made.
 type Snapshot = BTreeMap<String, (QueueRecord, Option<Node>)>;
+
+/// What the elected broker has seen over time.
+#[derive(Debug, Default)]
+struct History {
+    grace: Grace,
+    outages: Outages,
+    relief: Relief,
+}
 
 #[derive(Debug)]
 pub struct Balancer {
@@ -53,12 +65,12 @@ impl Balancer {
         let mut watched = Watched::until(Arc::clone(self.store.coordinator()), stop.clone());
         let mut pace = Pace::new("the balancer");
         let mut brokers = self.members.watch();
-        let mut grace = Grace::default();
+        let mut history = History::default();
         loop {
             watched.begin();
             let session = self.lease.last_session();
             brokers.mark_unchanged();
-            let result = self.pass(&mut watched, session, &mut grace).await;
+            let result = self.pass(&mut watched, session, &mut history).await;
             watched.end();
             let due = result.as_ref().ok().copied().flatten();
             let due = pace.after(&result.map(drop)).map(|wait| Instant::now() + wait).or(due);
@@ -82,7 +94,7 @@ impl Balancer {
         &self,
         watched: &mut Watched,
         session: Option<i64>,
-        grace: &mut Grace,
+        history: &mut History,
     ) -> Result<Option<Instant>, MetadataError> {
         let Some(session) = session else { return Ok(None) };
         let elected = self.election.campaign(watched, session).await?;
@@ -90,24 +102,17 @@ impl Balancer {
             tracing::info!("this broker is the balancer now");
         }
         if !elected {
-            *grace = Grace::default();
+            *history = History::default();
             return Ok(None);
         }
         let (queues, snapshot) = self.read_queues(watched).await?;
-        let live: BTreeMap<_, _> = self.members.brokers().iter().map(|(name, info)| (name.clone(), info.presence)).collect();
-        let mut due = None;
-        let plan = if self.is_shared {
-            let holders = queues.iter().flat_map(|queue| queue.counts().into_keys()).collect();
-            due = grace.seen(&live, &holders, Instant::now());
-            if queues.iter().any(|queue| queue.assignment.is_none()) {
-                grace.all_come();
-            }
-            let is_on = is_balancer_on(watched.node(paths::BALANCER).await?.as_ref());
-            spread(&queues, grace.counted(), if is_on { Policy::Rebalance } else { Policy::Failover })
+        let brokers = self.members.brokers();
+        let (plan, due) = if self.is_shared {
+            plan_shared(watched, &queues, &brokers, history).await?
         } else {
             let decommissioned: BTreeSet<_> = watched.children(paths::DECOMMISSIONED).await?.into_iter().flatten().collect();
-            let live = live.into_keys().filter(|broker| !decommissioned.contains(broker)).collect();
-            spread(&queues, &live, Policy::Pinned { decommissioned: &decommissioned })
+            let live = brokers.keys().filter(|broker| !decommissioned.contains(*broker)).cloned().collect();
+            (spread(&queues, &live, Policy::Pinned { decommissioned: &decommissioned }), None)
         };
         let writes: Vec<_> = plan.into_iter().map(|(queue, assignment)| self.assign(queue, assignment, &snapshot)).collect();
         let results: Vec<_> = stream::iter(writes).buffer_unordered(CONCURRENT_WRITES).collect().await;
@@ -174,6 +179,38 @@ impl Balancer {
         }
         Ok(())
     }
+}
+
+/// Returns the assignments that change, and when to plan again. Load counts only once every queue is spread over the usable brokers.
+async fn plan_shared(
+    watched: &mut Watched,
+    queues: &[Spread],
+    brokers: &Brokers,
+    History { grace, outages, relief }: &mut History,
+) -> Result<(Vec<(String, Assignment)>, Option<Instant>), MetadataError> {
+    let now = Instant::now();
+    let mut holders: BTreeSet<String> = queues.iter().flat_map(|queue| queue.counts().into_keys()).collect();
+    let grace_due = grace.seen(&brokers.iter().map(|(name, info)| (name.clone(), info.presence)).collect(), &holders, now);
+    if queues.iter().any(|queue| queue.assignment.is_none()) {
+        grace.all_come();
+    }
+    let health: BTreeMap<&str, bool> =
+        grace.counted().iter().filter_map(|name| Some((name.as_str(), brokers.get(name)?.reaches_store?))).collect();
+    holders.extend(queues.iter().filter_map(|queue| queue.assignment.as_ref()).flat_map(Assignment::over).cloned());
+    let (excluded, outage_due) = outages.seen(&health, &holders, now);
+    let usable = grace.counted() - &excluded;
+    let is_on = is_balancer_on(watched.node(paths::BALANCER).await?.as_ref());
+    let plan = spread(queues, &usable, if is_on { Policy::Rebalance } else { Policy::Failover });
+    let mut reports = Reports::new();
+    // Traffic says little while a broker cannot reach the store.
+    if is_on && plan.is_empty() && health.iter().all(|(name, reaches)| *reaches || excluded.contains(*name)) {
+        for name in health.into_keys().filter(|name| usable.contains(*name)) {
+            let node = watched.node(&paths::load(name)).await?;
+            reports.insert(name, node.and_then(|node| LoadRecord::from_payload(&node.payload).ok()).unwrap_or_default());
+        }
+    }
+    let (moves, relief_due) = relief.plan(queues, &reports, now);
+    Ok((plan.into_iter().chain(moves).collect(), [grace_due, outage_due, relief_due].into_iter().flatten().min()))
 }
 
 /// Partitions are released in ascending order. Watches them from the end, so that not every release causes a pass.

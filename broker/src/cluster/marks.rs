@@ -7,9 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue_coordination::{BoxFuture, SharedCoordinator};
-use hqueue_metadata::{MarkRecord, MetadataError, MetadataStore, paths};
+use hqueue_metadata::{MarkRecord, MetadataError, MetadataStore, Record, paths};
 use hqueue_storage::marks::{Mark, MarkError, Marks};
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
 use super::lease::Lease;
 use super::members::hex;
@@ -36,8 +37,20 @@ pub struct BrokerMarks {
 struct Highest {
     /// Its number.
     look: u64,
-    found_ms: i64,
+    /// The highest mark, and the highest unconfirmed one.
+    found_ms: (i64, i64),
 }
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+struct StoredMark {
+    #[serde(flatten)]
+    mark: MarkRecord,
+    /// Equals the mark's session if its broker confirms. An older release may preserve this field, but writes another session.
+    #[serde(default)]
+    confirms_in: Option<String>,
+}
+
+impl Record for StoredMark {}
 
 impl BrokerMarks {
     #[must_use]
@@ -80,24 +93,28 @@ impl BrokerMarks {
     /// Moves the node up; returns where it is then.
     async fn write(&self, below_ms: i64, session: i64) -> Result<i64, MetadataError> {
         let path = paths::mark(&self.broker);
-        let raise = |mark: &mut MarkRecord| {
-            *mark = MarkRecord { below: mark.below.max(below_ms), session: hex(session) };
+        let raise = |stored: &mut StoredMark| {
+            let mark = MarkRecord { below: stored.mark.below.max(below_ms), session: hex(session) };
+            *stored = StoredMark { mark, confirms_in: Some(hex(session)) };
             Ok::<_, MetadataError>(())
         };
         loop {
             match self.store.update(&path, raise).await? {
-                Some(mark) => return Ok(mark.record.below),
+                Some(stored) => return Ok(stored.record.mark.below),
                 None => self.store.create(&path, &MarkRecord::default()).await?,
             };
         }
     }
 
-    async fn look(&self) -> Result<i64, MetadataError> {
+    async fn look(&self) -> Result<(i64, i64), MetadataError> {
         let names = self.store.coordinator().children(paths::MARKS).await?.unwrap_or_default();
         let marks = stream::iter(names).map(|name| async move {
-            Ok(self.store.get::<MarkRecord>(&paths::mark(&name)).await?.map_or(0, |mark| mark.record.below))
+            let stored = self.store.get::<StoredMark>(&paths::mark(&name)).await?;
+            let StoredMark { mark, confirms_in } = stored.map(|stored| stored.record).unwrap_or_default();
+            Ok((mark.below, if confirms_in == Some(mark.session) { 0 } else { mark.below }))
         });
-        marks.buffer_unordered(CONCURRENT_READS).try_fold(0, |highest: i64, mark| async move { Ok(highest.max(mark)) }).await
+        let max = |a: (i64, i64), b: (i64, i64)| async move { Ok((a.0.max(b.0), a.1.max(b.1))) };
+        marks.buffer_unordered(CONCURRENT_READS).try_fold((0, 0), max).await
     }
 }
 
@@ -115,6 +132,10 @@ impl Marks for BrokerMarks {
     }
 
     fn highest(&self) -> BoxFuture<'_, Result<i64, MarkError>> {
+        Box::pin(async { Ok(self.highest_and_unconfirmed().await?.0) })
+    }
+
+    fn highest_and_unconfirmed(&self) -> BoxFuture<'_, Result<(i64, i64), MarkError>> {
         Box::pin(async move {
             // A look that is under way may have passed what we have to see; the one behind it serves all who wait by then.
             let before = self.looks.load(Ordering::SeqCst);
@@ -171,7 +192,11 @@ mod tests {
         of(&second, "b").reserve(7_000).await.unwrap();
         second.close().await;
         marks.reserve(5_000).await.unwrap();
-        assert_eq!(marks.highest().await, Ok(7_000));
+        assert_eq!(marks.highest_and_unconfirmed().await, Ok((7_000, 0)));
+        for older in [r#"{"below": 4000, "session": "0x2"}"#, r#"{"below": 4000, "session": "0x2", "confirms_in": "0x1"}"#] {
+            first.set(&paths::mark("b"), older.as_bytes(), None).await.unwrap();
+            assert_eq!(marks.highest_and_unconfirmed().await, Ok((5_000, 4_000)));
+        }
         first.set(&paths::mark("b"), b"{", None).await.unwrap();
         assert!(marks.highest().await.unwrap_err().reason.contains("/marks/b"), "a damaged one stops whoever has to know it");
     }

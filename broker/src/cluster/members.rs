@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_coordination::{Claim, CoordinationError, SharedCoordinator, Watched, claim, create_all};
-use hqueue_metadata::{BrokerRecord, Record, paths};
+use hqueue_metadata::{BrokerRecord, MemberRecord, Record, paths};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -23,6 +23,9 @@ pub struct BrokerInfo {
     pub session: Option<i64>,
     pub presence: Presence,
     pub tls: bool,
+    pub version: String,
+    /// `None` if it does not say.
+    pub reaches_store: Option<bool>,
 }
 
 /// The brokers that are there, by name.
@@ -35,7 +38,7 @@ pub struct Members {
     lease: Lease,
     book: Arc<SessionBook>,
     name: String,
-    record: Mutex<BrokerRecord>,
+    record: Mutex<MemberRecord>,
     /// Has our node looked at although nothing has changed in coordination.
     nudge: Notify,
     brokers: watch::Sender<Arc<Brokers>>,
@@ -45,20 +48,26 @@ pub struct Members {
 
 impl Members {
     #[must_use]
-    pub fn new(coordinator: SharedCoordinator, book: Arc<SessionBook>, name: String, record: BrokerRecord) -> Self {
+    pub fn new(coordinator: SharedCoordinator, book: Arc<SessionBook>, name: String, record: MemberRecord) -> Self {
         let lease = Lease::new(&*coordinator);
         let record = Mutex::new(record);
         let (brokers, registered) = (watch::Sender::new(Arc::default()), watch::Sender::new(None));
         Self { coordinator, lease, book, name, record, nudge: Notify::new(), brokers, registered }
     }
 
-    fn record(&self) -> BrokerRecord {
+    fn record(&self) -> MemberRecord {
         self.record.lock().clone()
     }
 
     /// Our door is open.
     pub fn serve(&self) {
-        self.record.lock().starting = false;
+        self.record.lock().broker.starting = false;
+        self.nudge.notify_one();
+    }
+
+    /// Tells the balancer whether this broker can reach the shared store.
+    pub fn set_reaches_store(&self, reaches: bool) {
+        self.record.lock().reaches_store = Some(reaches);
         self.nudge.notify_one();
     }
 
@@ -137,18 +146,20 @@ impl Members {
         for name in names {
             let node = watched.node(&paths::broker(&name)).await.map_err(|_| CoordinationError::Closed)?;
             let Some(node) = node else { continue };
-            match BrokerRecord::from_payload(&node.payload) {
-                Ok(record) => {
+            match MemberRecord::from_payload(&node.payload) {
+                Ok(MemberRecord { broker: record, reaches_store, .. }) => {
                     let presence = if record.starting { Presence::Starting } else { Presence::Serving };
-                    let info = BrokerInfo { address: record.address, session: node.owner_session, presence, tls: record.tls };
-                    brokers.insert(name, info);
+                    let BrokerRecord { address, tls, version, .. } = record;
+                    let session = node.owner_session;
+                    brokers.insert(name, BrokerInfo { address, session, presence, tls, version, reaches_store });
                 }
                 Err(error) => tracing::warn!(broker = name, "the broker's znode cannot be read: {error}"),
             }
         }
         let record = self.record();
-        let presence = if record.starting { Presence::Starting } else { Presence::Serving };
-        let is_it = |b: &BrokerInfo| b.session == Some(session) && b.address == record.address && b.presence == presence;
+        let presence = if record.broker.starting { Presence::Starting } else { Presence::Serving };
+        let expected = (Some(session), &record.broker.address, presence, record.reaches_store);
+        let is_it = |b: &BrokerInfo| (b.session, &b.address, b.presence, b.reaches_store) == expected;
         let ours = brokers.get(&self.name).is_some_and(is_it);
         self.brokers.send_if_modified(|known| {
             let is_new = **known != brokers;
@@ -180,7 +191,7 @@ impl Members {
         }
     }
 
-    async fn register(&self, session: i64, record: &BrokerRecord) -> Result<(), CoordinationError> {
+    async fn register(&self, session: i64, record: &MemberRecord) -> Result<(), CoordinationError> {
         // First what tells a later start that the session was ours.
         if let Err(error) = self.book.note(session) {
             tracing::warn!("a restart will have to wait for the end of this session: {error}");
@@ -190,7 +201,7 @@ impl Members {
         let is_left = |node: &hqueue_coordination::Node| node.owner_session.is_none_or(|s| s != session && self.book.contains(s));
         match claim(&*self.coordinator, &path, &payload, is_left).await? {
             Claim::Held { .. } => {
-                tracing::info!(broker = self.name, session = %hex(session), address = record.address, "registered");
+                tracing::info!(broker = self.name, session = %hex(session), address = record.broker.address, "registered");
                 Ok(())
             }
             Claim::Taken(node) if node.owner_session == Some(session) => {

@@ -2,7 +2,9 @@
 //!
 //! ```text
 //! Members     registers this broker and tracks the others
+//! Versions    rejects a Feature until every broker supports it
 //! Balancer    assigns partitions while this broker wins the Election; `spreading` plans, `grace` debounces membership changes
+//!             `outages` leaves out brokers that cannot reach the store, `load` moves partitions off overloaded ones
 //! Claims      creates the owner nodes of our partitions
 //! BrokerMarks reserves message ids in a shared store
 //! Ownership   the partitions of a queue that we own now; checked before every put, push and checkpoint
@@ -12,27 +14,36 @@
 mod balancer;
 mod claims;
 mod election;
+mod features;
 mod grace;
 mod lease;
+mod lines;
+mod load;
 mod marks;
 mod members;
+mod outages;
 mod ownership;
 mod pace;
 mod peers;
 #[cfg(test)]
 mod simulation;
 mod spreading;
+mod versions;
 
 use std::sync::Arc;
 
 pub use balancer::Balancer;
 pub use claims::{Claimed, Claims, release};
+pub use features::Feature;
 pub use lease::Lease;
+pub use lines::Lines;
+pub use load::{Traffic, report_load};
 pub use marks::BrokerMarks;
 pub use members::{Members, hex};
 pub use ownership::{Ownership, Stay};
 pub use pace::{Pace, retry_startup};
 pub use peers::Peers;
+pub use versions::Versions;
 
 /// What a broker among others works with.
 #[derive(Debug)]
@@ -41,4 +52,5 @@ pub struct Cluster {
     pub balancer: Arc<Balancer>,
     pub claims: Claims,
     pub peers: Peers,
+    pub versions: Versions,
 }

@@ -1,7 +1,8 @@
 //! Which partitions of a queue are ours.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicI64, AtomicU32, AtomicU64, Ordering};
+use std::task::Waker;
 
 use hqueue_coordination::Reservation;
 use hqueue_storage::per_partition::PerPartition;
@@ -9,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::lease::Lease;
+use super::load::weight;
 
 /// No session.
 const NONE: i64 = 0;
@@ -34,6 +36,14 @@ struct Slot {
     leaving: AtomicBool,
     /// Puts and pushes under way.
     inside: AtomicU32,
+    /// No call to a subscriber begins in it. Puts go on.
+    draining: AtomicBool,
+    /// The pushes among `inside`.
+    calls: AtomicU32,
+    /// Woken when the last call of a draining partition ends.
+    on_drained: Mutex<Option<Waker>>,
+    /// The weight of the puts and deliveries since it was last taken.
+    traffic: AtomicU64,
 }
 
 /// Proof that a partition was ours. What takes time checks it again before it is acknowledged.
@@ -46,6 +56,7 @@ pub struct Stay {
     ownership: Arc<Ownership>,
     partition: i16,
     held: Held,
+    is_call: bool,
 }
 
 impl Stay {
@@ -58,10 +69,11 @@ impl Stay {
 
 impl Drop for Stay {
     fn drop(&mut self) {
-        if let Some(slot) = self.ownership.of(self.partition)
-            && slot.inside.fetch_sub(1, Ordering::SeqCst) == 1
-            && slot.leaving.load(Ordering::SeqCst)
-        {
+        let Some(slot) = self.ownership.of(self.partition) else { return };
+        if self.is_call && slot.calls.fetch_sub(1, Ordering::SeqCst) == 1 && slot.draining.load(Ordering::SeqCst) {
+            slot.on_drained.lock().take().into_iter().for_each(Waker::wake);
+        }
+        if slot.inside.fetch_sub(1, Ordering::SeqCst) == 1 && slot.leaving.load(Ordering::SeqCst) {
             self.ownership.left.notify_waiters();
         }
     }
@@ -90,6 +102,7 @@ impl Ownership {
     pub fn claimed(&self, partition: i16, session: i64) {
         if let Some(slot) = self.of(partition) {
             slot.leaving.store(false, Ordering::SeqCst);
+            slot.draining.store(false, Ordering::SeqCst);
             slot.claimed.store(session, Ordering::Release);
         }
     }
@@ -159,9 +172,50 @@ impl Ownership {
         let slot = self.of(partition)?;
         // Counted first: whoever gives the partition up sees us, or we see that.
         slot.inside.fetch_add(1, Ordering::SeqCst);
-        let mut stay = Stay { ownership: Arc::clone(self), partition, held: Held(NONE) };
+        let mut stay = Stay { ownership: Arc::clone(self), partition, held: Held(NONE), is_call: false };
         stay.held = self.held(partition)?;
         Some(stay)
+    }
+
+    /// Like [`enter`](Self::enter), for a call to a subscriber.
+    #[must_use]
+    pub fn enter_call(self: &Arc<Self>, partition: i16) -> Option<Stay> {
+        let (slot, mut stay) = (self.of(partition)?, self.enter(partition)?);
+        slot.calls.fetch_add(1, Ordering::SeqCst);
+        stay.is_call = true;
+        (!slot.draining.load(Ordering::SeqCst)).then_some(stay)
+    }
+
+    /// Stops new calls to subscribers. Returns true if none is in flight, and otherwise wakes `on_drained` when the last one ends.
+    pub fn drain(&self, partition: i16, on_drained: Waker) -> bool {
+        self.of(partition).is_none_or(|slot| {
+            *slot.on_drained.lock() = Some(on_drained);
+            slot.draining.store(true, Ordering::SeqCst);
+            slot.calls.load(Ordering::SeqCst) == 0
+        })
+    }
+
+    /// Allows calls again. Returns true if the partition was draining.
+    pub fn resume(&self, partition: i16) -> bool {
+        self.of(partition).is_some_and(|slot| slot.draining.swap(false, Ordering::SeqCst))
+    }
+
+    #[must_use]
+    pub fn is_draining(&self, partition: i16) -> bool {
+        self.of(partition).is_some_and(|slot| slot.draining.load(Ordering::SeqCst))
+    }
+
+    /// Counts messages that were put or delivered, for the balancer.
+    pub fn add_traffic(&self, partition: i16, messages: u64, bytes: u64) {
+        if let Some(slot) = self.of(partition) {
+            slot.traffic.fetch_add(weight(messages, bytes), Ordering::Relaxed);
+        }
+    }
+
+    /// The partitions that have had traffic since the last call, and its weight.
+    pub fn take_traffic(&self) -> impl Iterator<Item = (i16, u64)> {
+        let take = |p| Some((p, self.of(p)?.traffic.swap(0, Ordering::Relaxed)));
+        (0..self.partitions()).filter_map(take).filter(|(_, traffic)| *traffic > 0)
     }
 
     /// Nothing new begins in the partition any more.

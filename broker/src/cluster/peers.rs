@@ -8,19 +8,27 @@ use hqueue_protocol::client::{ClientOptions, Credentials, RpcClient};
 use hqueue_protocol::tls::TlsConnector;
 use parking_lot::Mutex;
 
-use super::Members;
+use super::{Lines, Members};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a broker that has left the cluster may be silent before its calls fail.
+const DEPARTED_SILENCE: Duration = Duration::from_secs(1);
 
-/// One client per broker. It connects on its first call and keeps the connection.
+/// The clients for each broker. A client connects on its first call and keeps the connection.
 #[derive(Debug)]
 pub struct Peers {
     members: Arc<Members>,
     tls: Option<TlsConnector>,
     /// Whether a broker that does not announce TLS is called in plaintext.
     allow_plaintext: bool,
-    /// Each client, and whether it uses TLS.
-    by_address: Mutex<HashMap<String, (RpcClient, bool)>>,
+    by_address: Mutex<HashMap<String, Clients>>,
+}
+
+#[derive(Clone, Debug)]
+struct Clients {
+    common: RpcClient,
+    lines: Arc<Lines>,
+    uses_tls: bool,
 }
 
 impl Peers {
@@ -30,15 +38,25 @@ impl Peers {
 
     #[must_use]
     pub fn client(&self, address: &str) -> RpcClient {
+        self.clients(address).common
+    }
+
+    #[must_use]
+    pub fn lines(&self, address: &str) -> Arc<Lines> {
+        self.clients(address).lines
+    }
+
+    fn clients(&self, address: &str) -> Clients {
         let tls = self.connector(address);
         let mut known = self.by_address.lock();
-        if let Some((client, _)) = known.get(address).filter(|(_, uses_tls)| *uses_tls == tls.is_some()) {
-            return client.clone();
+        if let Some(clients) = known.get(address).filter(|clients| clients.uses_tls == tls.is_some()) {
+            return clients.clone();
         }
         let options = ClientOptions { connect_timeout: CONNECT_TIMEOUT, ..ClientOptions::new(vec![address.to_owned()]) };
-        let client = RpcClient::new(options).with_credentials(credentials(tls));
-        known.insert(address.to_owned(), (client.clone(), tls.is_some()));
-        client
+        let common = RpcClient::new(options).with_credentials(credentials(tls));
+        let clients = Clients { lines: Arc::new(Lines::new(common.clone(), credentials(tls))), common, uses_tls: tls.is_some() };
+        known.insert(address.to_owned(), clients.clone());
+        clients
     }
 
     #[must_use]
@@ -46,9 +64,12 @@ impl Peers {
         credentials(self.connector(address))
     }
 
-    /// Drops the clients of all other addresses.
+    /// Drops the clients of all other addresses. Their calls go on only while that broker responds.
     pub fn keep(&self, is_live: impl Fn(&str) -> bool) {
-        self.by_address.lock().retain(|address, _| is_live(address));
+        for (_, clients) in self.by_address.lock().extract_if(|address, _| !is_live(address)) {
+            // The lines share this setting.
+            clients.common.leave_silent_brokers(DEPARTED_SILENCE);
+        }
     }
 
     fn connector(&self, address: &str) -> Option<&TlsConnector> {

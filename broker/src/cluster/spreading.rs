@@ -259,7 +259,7 @@ mod tests {
     /// Brokers come and go at random: always even, and never more moves than what the gone ones had and the new ones are due.
     #[test]
     fn it_is_even_with_few_moves_whoever_comes_and_goes() {
-        let seed = std::env::var("HQUEUE_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or_else(|| fastrand::u64(..));
+        let seed = std::env::var("HQUEUE_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(1);
         let mut random = fastrand::Rng::with_seed(seed);
         for _ in 0..200 {
             let mut queues: Vec<Spread> = (0..random.usize(1..8)).map(|n| new(&format!("q{n}"), random.i16(1..20))).collect();

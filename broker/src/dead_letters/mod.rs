@@ -4,6 +4,7 @@
 //! with `q`. A dead letter's topic is the subscriber's name, and its headers describe the failure ([`letter_format`]).
 
 mod redrive;
+mod selection;
 mod store;
 
 use std::sync::Arc;
@@ -13,8 +14,9 @@ use hqueue_metadata::{MetadataStore, QueueState};
 use hqueue_protocol::generated::{TErrorCode, TKeptLetter, TMessage};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{AddDeadLetter, AddDeadLetterArgs, FindDeadLetters, FindDeadLettersArgs};
-pub use redrive::{drop_local, redeliver_local, redrive};
-pub use store::find_local;
+pub use redrive::{RedriveSlots, redeliver_local, redrive};
+pub use selection::Selection;
+pub use store::{find_local, locate_local};
 
 use crate::catalog::letter_format::{self, dead_letter_queue, is_dead_letter_queue};
 use crate::catalog::{Queue, QueueRegistry, create_queue};
@@ -100,6 +102,7 @@ impl DeadLetterBox for DeadLetters {
     fn keep(&self, letter: DeadLetter) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             let message = letter_format::letter(&letter)?;
+            drop(letter.message);
             let letters = self.find_or_create(&letter.queue).await.map_err(|refusal| refusal.message)?;
             self.add(Origin::Client, &letters, message).await.map_err(|refusal| refusal.message)
         })

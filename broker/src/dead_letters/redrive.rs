@@ -1,78 +1,84 @@
-//! Dead letters that get another chance, or are dropped.
+//! Pushes dead letters to their subscriber again.
+//!
+//! A redrive tries every dead letter once, in calls of a few seconds that each say where the next one resumes. A dead letter is only
+//! given up when it is the oldest untried one, so one id separates those that were tried from the rest.
 
-use std::collections::HashSet;
-use std::sync::Arc;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
-use hqueue_protocol::generated::{TDeadLetterID, TErrorCode, TMessage, TRedriven};
+use hqueue_protocol::generated::{TErrorCode, TMessage, TRedriven};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{Redeliver, RedeliverArgs};
 use hqueue_protocol::stored::PutBatch;
+use tokio::time::timeout;
 
+use super::selection::{Letter, Selection};
 use super::store;
 use crate::catalog::Queue;
 use crate::catalog::letter_format::{self, Key};
-use crate::partition::MessageScanner;
+use crate::memory::{Pool, Tenant};
 use crate::refusal::Refusal;
 use crate::routing::{Access, Origin, Router};
 use crate::subscription::Unaccepted;
+use crate::wire::{to_i32, wire_id};
 
-/// A redrive returns after this time, or so many letters, to be called again.
 const TIME_LIMIT: Duration = Duration::from_secs(5);
-/// So many letters of one partition are pushed in a call, and so many bytes, unless a single one is larger.
-const BATCH: usize = 100;
+const BATCH_MESSAGES: usize = 100;
+/// A single dead letter may be larger.
 const BATCH_BYTES: usize = 1 << 20;
-/// After so many in a row that fail alone a redrive ends: it is not the messages' fault.
-const MAX_FAILED_IN_A_ROW: u32 = 10;
-/// How many letters are read and grouped by partition at a time.
-const READ_MESSAGES: u32 = 5_000;
-const READ_BYTES: usize = 4 << 20;
+/// One redrive may run for each so many bytes of the memory limit. It holds a few copies of one page of dead letters.
+const LIMIT_PER_SLOT: usize = 64 << 20;
 
-type Letter = (Key, TMessage);
+/// Bounds the redrives that run at once. One queue may use half of the slots. Nothing else waits for a slot.
+#[derive(Debug)]
+pub struct RedriveSlots(Pool);
 
-/// Pushes letters of a dead-letter queue that is ours to their subscriber, oldest first within each partition, and removes those that it accepts.
+impl RedriveSlots {
+    pub fn new(memory_limit: usize) -> Self {
+        let slots = (memory_limit / LIMIT_PER_SLOT).max(2);
+        Self(Pool::new(slots, slots / 2))
+    }
+}
+
+/// Pushes the selected dead letters, oldest first within each partition, and removes those that the subscriber accepts.
 pub async fn redrive(
     router: &Router,
-    letters: &Queue,
+    slots: &RedriveSlots,
     queue: &Queue,
-    subscriber: &str,
-    ids: &[TDeadLetterID],
+    mut selection: Selection<'_>,
 ) -> Result<TRedriven, Refusal> {
-    let began = Instant::now();
-    let wanted = wanted(ids)?;
     let mut run = Run::default();
-    let mut scanner = letters_of(letters, subscriber);
+    let slot = slots.0.take(Tenant::anonymous(None, queue.name.as_str().as_bytes()), 1, || ());
+    let Ok(_slot) = timeout(TIME_LIMIT, slot).await else { return Ok(run.result(Some(selection.start))) };
+    // The previous call may have spent all its time on one failing batch.
+    run.suspects.extend(selection.resumed_at());
+    let mut deadline = None;
     loop {
-        let mut found = next_letters(&mut scanner, subscriber, wanted.as_ref()).await?;
-        if found.is_empty() {
-            return Ok(run.end(false));
+        if run.untried.is_empty() {
+            run.untried = selection.next().await?.into();
         }
-        // A call carries one partition, but partitions are interleaved in the dead-letter queue. The sort is stable.
-        found.sort_by_key(|(key, _)| key.partition);
-        let mut rest = found.as_slice();
-        while !rest.is_empty() {
-            if began.elapsed() > TIME_LIMIT {
-                return Ok(run.end(true));
-            }
-            let batch = run.next_batch(rest);
-            let done = redeliver(router, queue, subscriber, batch).await;
-            let k = done.as_ref().map_or(0, |k| *k);
-            let gone: Vec<Key> = batch.iter().take(k).map(|(key, _)| key.clone()).collect();
-            store::remove(letters, &gone).await?;
-            match run.after(batch.len(), done) {
-                Some(passed) => rest = rest.get(passed..).unwrap_or_default(),
-                None => return Ok(run.end(false)),
-            }
+        let Some(oldest) = run.untried.front() else { return Ok(run.result(None)) };
+        if *deadline.get_or_insert_with(|| Instant::now() + TIME_LIMIT) < Instant::now() {
+            return Ok(run.result(Some(oldest.stored_id)));
+        }
+        let batch = run.next_batch();
+        let outcome = redeliver(router, queue, selection.subscriber, &batch).await;
+        let accepted: Vec<Key> = batch.iter().take(*outcome.as_ref().unwrap_or(&0)).map(|letter| letter.key.clone()).collect();
+        store::remove(selection.letters, &accepted).await?;
+        let sent: Vec<MessageId> = batch.iter().map(|letter| letter.stored_id).collect();
+        if !run.apply(&sent, outcome) {
+            return Ok(run.result(None));
         }
     }
 }
 
-/// Pushes letters of one partition through its owner, and returns how many were accepted.
-async fn redeliver(router: &Router, queue: &Queue, subscriber: &str, letters: &[Letter]) -> Result<usize, Refusal> {
-    let Some(partition) = letters.first().map(|(key, _)| key.partition) else { return Ok(0) };
-    let messages: Vec<TMessage> = letters.iter().map(|(key, letter)| letter_format::original(letter.clone(), key)).collect();
+/// Pushes dead letters of one partition through its owner, and returns how many were accepted.
+async fn redeliver(router: &Router, queue: &Queue, subscriber: &str, letters: &[&Letter]) -> Result<usize, Refusal> {
+    let Some(partition) = letters.first().map(|letter| letter.key.partition) else { return Ok(0) };
+    let messages: Vec<TMessage> =
+        letters.iter().map(|letter| letter_format::original(letter.message.clone(), &letter.key)).collect();
     let accepted = match router.owner(Origin::Client, queue, partition, Access::Write).await? {
-        None => redeliver_local(queue, subscriber, partition, &messages).await?,
+        None => redeliver_local(queue, subscriber, partition, messages).await?,
         Some(owner) => {
             let args = RedeliverArgs { queue_name: queue.wire_name(), subscriber: subscriber.into(), partition, messages };
             owner.call::<Redeliver>(&args).await?
@@ -81,8 +87,8 @@ async fn redeliver(router: &Router, queue: &Queue, subscriber: &str, letters: &[
     Ok(usize::try_from(accepted).unwrap_or_default().min(letters.len()))
 }
 
-/// Pushes messages to a subscriber of a partition that is ours, once. Returns how many it accepted.
-pub async fn redeliver_local(queue: &Queue, subscriber: &str, partition: i16, messages: &[TMessage]) -> Result<i32, Refusal> {
+/// Pushes messages of a local partition to a subscriber, once. Returns how many it accepted.
+pub async fn redeliver_local(queue: &Queue, subscriber: &str, partition: i16, messages: Vec<TMessage>) -> Result<i32, Refusal> {
     let subscription = queue.subscription(subscriber)?;
     let Some(worker) = subscription.worker(partition) else {
         return Err(Refusal::not_found(format!("subscriber {subscriber} does not read partition {partition}")));
@@ -92,7 +98,7 @@ pub async fn redeliver_local(queue: &Queue, subscriber: &str, partition: i16, me
     for message in messages {
         let id = message.id.as_ref().and_then(|id| Some(MessageId::new(id.timestamp?, id.sequence_i_d?)));
         ids.push(id.ok_or_else(|| Refusal::invalid("a message without an id cannot be redelivered"))?);
-        letter_format::encode(message, &mut batch).map_err(Refusal::invalid)?;
+        letter_format::encode(&message, &mut batch).map_err(Refusal::invalid)?;
     }
     let mut ids = ids.into_iter();
     let Some(slice) = batch.seal(partition, || ids.next().unwrap_or(MessageId::MAX)) else { return Ok(0) };
@@ -103,88 +109,64 @@ pub async fn redeliver_local(queue: &Queue, subscriber: &str, partition: i16, me
     Ok(i32::try_from(accepted).unwrap_or(i32::MAX))
 }
 
-/// Removes letters of a dead-letter queue that is ours; returns how many.
-pub async fn drop_local(letters: &Queue, subscriber: &str, ids: &[TDeadLetterID]) -> Result<i32, Refusal> {
-    let wanted = wanted(ids)?;
-    let mut scanner = letters_of(letters, subscriber);
-    let mut dropped = 0;
-    loop {
-        let found = next_letters(&mut scanner, subscriber, wanted.as_ref()).await?;
-        if found.is_empty() {
-            return Ok(dropped);
-        }
-        let keys: Vec<Key> = found.into_iter().map(|(key, _)| key).collect();
-        store::remove(letters, &keys).await?;
-        dropped = dropped.saturating_add(i32::try_from(keys.len()).unwrap_or(i32::MAX));
-    }
-}
-
-fn letters_of(letters: &Queue, subscriber: &str) -> MessageScanner {
-    let filter = letters.filter(vec![subscriber.as_bytes().to_vec()]);
-    // What is dead-lettered meanwhile has its own turn later.
-    let end = letters.store.committed(0).ok().and_then(|c| c.last).map_or(MessageId::MIN, MessageId::successor);
-    // Skips what earlier calls of a long redrive have removed.
-    let start = letters.letters.as_ref().and_then(|index| index.oldest(subscriber)).unwrap_or(end);
-    MessageScanner::new(Arc::clone(&letters.store), 0, filter, start, end)
-}
-
-/// A redrive under way. Letters go in batches; when one fails its letters go one by one, so that one that is still poison is not in the
-/// way of the others.
+/// The state of one call of a redrive.
 #[derive(Debug, Default)]
 struct Run {
-    accepted: i32,
-    /// So many go one by one.
-    single: usize,
-    failed_in_a_row: u32,
+    /// The dead letters that were read, oldest first.
+    untried: VecDeque<Letter>,
+    /// Those that were in a failed batch, and are sent alone.
+    suspects: BTreeSet<MessageId>,
+    accepted: usize,
+    failed: usize,
     error: Option<String>,
 }
 
 impl Run {
-    /// The next letters of one partition.
-    fn next_batch<'a>(&self, rest: &'a [Letter]) -> &'a [Letter] {
-        let first = rest.first().map(|(key, _)| key.partition);
+    /// The oldest untried dead letter and, unless it is a suspect, later ones of its partition.
+    fn next_batch(&self) -> Vec<&Letter> {
+        let Some(oldest) = self.untried.front() else { return Vec::new() };
+        let limit = if self.suspects.contains(&oldest.stored_id) { 1 } else { BATCH_MESSAGES };
         let mut bytes = 0;
-        let fits = |(key, letter): &&Letter| {
-            bytes += size(letter);
-            Some(key.partition) == first && bytes <= BATCH_BYTES
+        let fits = |letter: &&Letter| {
+            bytes += size(&letter.message);
+            bytes <= BATCH_BYTES || letter.stored_id == oldest.stored_id
         };
-        let most = if self.single > 0 { 1 } else { BATCH };
-        let count = rest.iter().take(most).take_while(fits).count().max(1);
-        rest.get(..count).unwrap_or(rest)
+        self.untried.iter().filter(|letter| letter.key.partition == oldest.key.partition).take(limit).take_while(fits).collect()
     }
 
-    /// What a batch came to. Returns how many letters are done with; `None`: it is no use to go on.
-    fn after(&mut self, sent: usize, done: Result<usize, Refusal>) -> Option<usize> {
-        match done {
-            Ok(k) => {
-                self.accepted = self.accepted.saturating_add(i32::try_from(k).unwrap_or(i32::MAX));
-                self.single = self.single.saturating_sub(k);
-                self.failed_in_a_row = 0;
-                Some(k)
+    /// Applies the outcome of a batch. Returns false if no dead letter can be delivered at the moment.
+    fn apply(&mut self, sent: &[MessageId], outcome: Result<usize, Refusal>) -> bool {
+        match outcome {
+            Ok(count) => {
+                let accepted = sent.get(..count).unwrap_or(sent);
+                self.untried.retain(|letter| accepted.binary_search(&letter.stored_id).is_err());
+                self.accepted += count;
             }
-            Err(refusal) if refusal.code == TErrorCode::FAILED && sent > 1 => {
-                self.single = sent;
-                Some(0)
-            }
-            // Its broker is away: letters of other partitions may go.
-            Err(refusal) if refusal.code == TErrorCode::OFFLINE => {
+            Err(refusal) if refusal.code == TErrorCode::FAILED && sent.len() > 1 => self.suspects.extend(sent),
+            // Other dead letters, or those of other partitions, may still be accepted.
+            Err(refusal) if [TErrorCode::FAILED, TErrorCode::OFFLINE].contains(&refusal.code) => {
+                let count = self.untried.iter().zip(sent).take_while(|(letter, id)| letter.stored_id == **id).count();
+                self.untried.drain(..count).for_each(|letter| _ = self.suspects.remove(&letter.stored_id));
+                self.failed += count;
                 self.error.get_or_insert(refusal.message);
-                self.single = self.single.saturating_sub(sent);
-                Some(sent)
             }
             Err(refusal) => {
-                let may_go_on = refusal.code == TErrorCode::FAILED;
-                self.error.get_or_insert(refusal.message);
-                self.single = self.single.saturating_sub(1);
-                self.failed_in_a_row += 1;
-                (may_go_on && self.failed_in_a_row < MAX_FAILED_IN_A_ROW).then_some(1)
+                self.error = Some(refusal.message);
+                return false;
             }
         }
+        true
     }
 
-    /// `more`: there are some that had no turn. They are asked for again unless something failed: it would come first again.
-    fn end(self, more: bool) -> TRedriven {
-        TRedriven { accepted: Some(self.accepted), more: Some(more && self.error.is_none()), error: self.error }
+    fn result(&self, resume_at: Option<MessageId>) -> TRedriven {
+        TRedriven {
+            accepted: Some(to_i32(self.accepted)),
+            // A client that starts over instead of resuming would only repeat the failures.
+            more: Some(resume_at.is_some() && self.error.is_none()),
+            error: self.error.clone(),
+            failed: Some(to_i32(self.failed)),
+            resume_i_d: resume_at.map(wire_id),
+        }
     }
 }
 
@@ -193,107 +175,64 @@ fn size(letter: &TMessage) -> usize {
     letter.value.as_ref().map_or(0, Vec::len) + headers
 }
 
-/// `None`: all.
-fn wanted(ids: &[TDeadLetterID]) -> Result<Option<HashSet<(i16, MessageId)>>, Refusal> {
-    if ids.is_empty() {
-        return Ok(None);
-    }
-    let read = |id: &TDeadLetterID| {
-        let at = id.id.as_ref()?;
-        Some((id.partition?, MessageId::new(at.timestamp?, at.sequence_i_d?)))
-    };
-    let all: Option<HashSet<_>> = ids.iter().map(read).collect();
-    all.map(Some).ok_or_else(|| Refusal::invalid("a dead letter is identified by its partition and its id"))
-}
-
-/// The next letters that are wanted; empty at the end.
-async fn next_letters(
-    scanner: &mut MessageScanner,
-    subscriber: &str,
-    wanted: Option<&HashSet<(i16, MessageId)>>,
-) -> Result<Vec<Letter>, Refusal> {
-    loop {
-        scanner.fill_cold(READ_MESSAGES, READ_BYTES).await?;
-        let slices = scanner.take(READ_MESSAGES, READ_BYTES)?;
-        if slices.is_empty() {
-            return Ok(Vec::new());
-        }
-        let messages = slices.iter().flat_map(|slice| slice.messages()).flatten();
-        let letters: Vec<Letter> = messages
-            .filter_map(|message| {
-                let decoded = letter_format::decode(&message).ok()?;
-                letter_format::key(&decoded).filter(|key| key.subscriber == subscriber.as_bytes()).map(|key| (key, decoded))
-            })
-            .filter(|(key, _)| wanted.is_none_or(|wanted| wanted.contains(&(key.partition, key.id))))
-            .collect();
-        if !letters.is_empty() {
-            return Ok(letters);
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn letters(partitions: &[i16], bytes: usize) -> Vec<Letter> {
-        let letter = |(n, partition): (usize, &i16)| {
-            let id = MessageId::new(i64::try_from(n).unwrap(), 0);
-            let message = TMessage { value: Some(vec![0; bytes]), ..Default::default() };
-            (Key { subscriber: b"s".to_vec(), partition: *partition, id }, message)
+    fn run(partitions: &[i16], bytes: usize) -> Run {
+        let letter = |(n, &partition): (i64, &i16)| {
+            let (id, message) = (MessageId::new(n, 0), TMessage::new(None, None, None, vec![0; bytes], None));
+            Letter { stored_id: id, key: Key { subscriber: b"s".to_vec(), partition, id }, message }
         };
-        partitions.iter().enumerate().map(letter).collect()
+        Run { untried: (0..).zip(partitions).map(letter).collect(), ..Run::default() }
     }
 
-    fn failed() -> Refusal {
-        Refusal::new(TErrorCode::FAILED, "no")
+    fn batch(run: &Run) -> Vec<MessageId> {
+        run.next_batch().iter().map(|letter| letter.stored_id).collect()
     }
 
     #[test]
     fn a_batch_is_of_one_partition_and_small() {
-        let run = Run::default();
-        assert_eq!(run.next_batch(&letters(&[1, 1, 2], 10)).len(), 2);
-        assert_eq!(run.next_batch(&letters(&[1; 500], 10)).len(), BATCH);
-        assert_eq!(run.next_batch(&letters(&[1; 5], 400_000)).len(), 2);
-        assert_eq!(run.next_batch(&letters(&[1; 5], 4 << 20)).len(), 1, "one that is larger goes alone");
+        assert_eq!(batch(&run(&[1, 2, 1], 10)).len(), 2);
+        assert_eq!(batch(&run(&[1; 500], 10)).len(), BATCH_MESSAGES);
+        assert_eq!(batch(&run(&[1; 5], 400_000)).len(), 2);
+        assert_eq!(batch(&run(&[1; 5], 4 << 20)).len(), 1, "a larger one is sent alone");
     }
 
-    /// Consumers that take all or nothing: what is not poison is accepted, in order, whatever else there is.
+    /// The consumer fails a whole batch for one poison message, partition 2 is offline, and calls end at random.
     #[test]
-    fn poison_is_in_nobodys_way() {
-        let seed = fastrand::u64(..);
-        let mut random = fastrand::Rng::with_seed(seed);
-        for _ in 0..300 {
-            let all = letters(&(0..random.usize(1..300)).map(|_| random.i16(0..2)).collect::<Vec<_>>(), random.usize(0..50_000));
-            let poison: HashSet<MessageId> = all.iter().map(|(key, _)| key.id).filter(|_| random.u8(0..30) == 0).collect();
-            let (mut run, mut rest, mut accepted) = (Run::default(), all.as_slice(), Vec::new());
-            while !rest.is_empty() {
-                let batch = run.next_batch(rest);
-                let done = if batch.iter().any(|(key, _)| poison.contains(&key.id)) { Err(failed()) } else { Ok(batch.len()) };
-                if done.is_ok() {
-                    accepted.extend(batch.iter().map(|(key, _)| key.id));
+    fn every_dead_letter_is_accepted_in_order_or_given_up_once() {
+        for seed in 0..200 {
+            let mut random = fastrand::Rng::with_seed(seed);
+            let partitions: Vec<i16> = (0..random.usize(1..300)).map(|_| random.i16(0..3)).collect();
+            let (mut run, share) = (run(&partitions, 1), random.u8(..));
+            let poison: Vec<bool> = partitions.iter().map(|_| random.u8(..) < share).collect();
+            let mut accepted = Vec::new();
+            while !run.untried.is_empty() {
+                let sent = batch(&run);
+                let numbers: Vec<usize> = sent.iter().map(|id| id.timestamp as usize).collect();
+                let outcome = match partitions[numbers[0]] {
+                    2 => Err(Refusal::offline("down")),
+                    _ if numbers.iter().any(|n| poison[*n]) => Err(Refusal::failed("poison")),
+                    _ => Ok(random.usize(1..=sent.len())),
+                };
+                accepted.extend_from_slice(&numbers[..*outcome.as_ref().unwrap_or(&0)]);
+                assert!(run.apply(&sent, outcome), "seed {seed}");
+                if random.bool() {
+                    run.suspects = run.untried.front().map(|letter| letter.stored_id).into_iter().collect();
                 }
-                let Some(passed) = run.after(batch.len(), done) else { break };
-                rest = &rest[passed..];
             }
-            let wanted: Vec<MessageId> = all.iter().map(|(key, _)| key.id).filter(|id| !poison.contains(id)).collect();
-            assert!(rest.is_empty() && accepted == wanted, "seed {seed}");
-            let end = run.end(false);
-            assert_eq!((end.accepted, end.error.is_some()), (Some(i32::try_from(wanted.len()).unwrap()), !poison.is_empty()));
+            let mut expected: Vec<usize> = (0..partitions.len()).filter(|n| partitions[*n] != 2 && !poison[*n]).collect();
+            [&mut accepted, &mut expected].into_iter().for_each(|numbers| numbers.sort_by_key(|n| partitions[*n]));
+            assert_eq!(accepted, expected, "seed {seed}");
+            assert_eq!((run.accepted, run.failed), (expected.len(), partitions.len() - expected.len()), "seed {seed}");
         }
     }
 
     #[test]
-    fn one_that_fails_at_everything_is_left_alone() {
-        let all = letters(&[0; 100], 1);
-        let (mut run, mut rest, mut calls) = (Run::default(), all.as_slice(), 0);
-        while let Some(passed) = run.after(run.next_batch(rest).len(), Err(failed())) {
-            rest = &rest[passed..];
-            calls += 1;
-        }
-        assert_eq!(calls, MAX_FAILED_IN_A_ROW, "one batch and then so many alone");
-        let busy = || Err(Refusal::new(TErrorCode::WRONG_STATE, "busy"));
-        assert!(Run::default().after(5, busy()).is_none(), "nothing can be tried");
-        assert_eq!(Run::default().after(5, Err(Refusal::new(TErrorCode::OFFLINE, "away"))), Some(5), "others can");
+    fn a_subscriber_that_cannot_be_called_ends_the_redrive() {
+        let mut run = run(&[0; 5], 1);
+        assert!(!run.apply(&batch(&run), Err(Refusal::new(TErrorCode::WRONG_STATE, "paused"))));
+        assert_eq!(run.result(None), TRedriven::new(0, false, "paused".to_owned(), 0, None));
     }
 }

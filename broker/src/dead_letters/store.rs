@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use hqueue_protocol::generated::{TKeptLetter, TMessage};
+use hqueue_protocol::generated::{TDeadLetterID, TKeptLetter, TMessage, TMessageID};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::PutBatch;
 use hqueue_storage::store::StoreError;
@@ -11,19 +11,20 @@ use crate::catalog::letter_format::{self, Key};
 use crate::catalog::{LetterIndex, Queue};
 use crate::partition::{MessageScanner, TopicFilter};
 use crate::refusal::Refusal;
-use crate::wire::{to_i32, wire_id};
+use crate::wire::{read_id, to_i32, wire_id};
 
-/// Stores a dead letter durably, unless it is already there.
+/// Stores a dead letter durably, unless it is already there. Concurrent calls share a sync.
 pub async fn add_local(queue: &Queue, letter: TMessage) -> Result<(), Refusal> {
     let index = index_of(queue)?;
     let Some(key) = letter_format::key(&letter) else {
         return Err(Refusal::invalid("invalid dead letter: its headers do not name a partition and an id"));
     };
-    let _writing = index.writing.lock().await;
+    let _claim = index.claim(&key).await;
+    let _writing = index.writing.read().await;
     if index.id_of(&key).is_none()
-        && let Some(id) = append(queue, &[letter]).await?.pop()
+        && let Some(id) = append(queue, vec![letter]).await?.pop()
     {
-        index.add(key, id);
+        index.add(key.clone(), id);
     }
     Ok(())
 }
@@ -31,14 +32,14 @@ pub async fn add_local(queue: &Queue, letter: TMessage) -> Result<(), Refusal> {
 /// Removes dead letters durably, by appending a tombstone for each.
 pub(super) async fn remove(queue: &Queue, keys: &[Key]) -> Result<(), Refusal> {
     let index = index_of(queue)?;
-    let _writing = index.writing.lock().await;
+    let _writing = index.writing.write().await;
     let tombstone = |key: &Key| Some(letter_format::removal(&key.subscriber, index.id_of(key)?));
     let mut tombstones: Vec<TMessage> = keys.iter().filter_map(tombstone).collect();
     if let Some(last) = tombstones.last_mut() {
         if index.has_only(keys) {
             letter_format::mark_drained(last);
         }
-        append(queue, &tombstones).await?;
+        append(queue, tombstones).await?;
         index.remove(keys);
     }
     Ok(())
@@ -61,20 +62,30 @@ pub async fn find_local(queue: &Queue, partition: i16, id: MessageId) -> Result<
     Ok(found)
 }
 
+/// Returns a subscriber's dead letters that had one of these ids, in any partition.
+pub async fn locate_local(queue: &Queue, subscriber: &[u8], ids: &[TMessageID]) -> Result<Vec<TDeadLetterID>, Refusal> {
+    let ids = ids.iter().map(read_id).collect::<Result<_, _>>()?;
+    // The index still lists an expired letter for a while.
+    let Some(first) = queue.store.statistics(0).await?.first else { return Ok(Vec::new()) };
+    let found = index_of(queue)?.origins(subscriber, &ids, first);
+    Ok(found.into_iter().map(|(partition, id)| TDeadLetterID { partition: Some(partition), id: Some(wire_id(id)) }).collect())
+}
+
 fn index_of(queue: &Queue) -> Result<&Arc<LetterIndex>, Refusal> {
     queue.letters.as_ref().ok_or_else(|| Refusal::invalid(format!("queue {} is not a dead-letter queue", queue.name)))
 }
 
 /// Appends messages and returns their ids once they are durable.
-async fn append(queue: &Queue, messages: &[TMessage]) -> Result<Vec<MessageId>, Refusal> {
+async fn append(queue: &Queue, messages: Vec<TMessage>) -> Result<Vec<MessageId>, Refusal> {
     let Some(guard) = queue.ownership.enter(0) else {
         return Err(Refusal::offline(format!("queue {} is not owned by this broker", queue.name)));
     };
-    let mut batch = PutBatch::with_capacity(messages.len(), 0);
+    let count = messages.len();
+    let mut batch = PutBatch::with_capacity(count, 0);
     for message in messages {
-        letter_format::encode(message, &mut batch).map_err(Refusal::invalid)?;
+        letter_format::encode(&message, &mut batch).map_err(Refusal::invalid)?;
     }
-    if let Some(ready) = queue.store.ready(0, messages.len()) {
+    if let Some(ready) = queue.store.ready(0, count) {
         ready.await?;
     }
     let append = queue.store.append(0, batch)?;

@@ -8,6 +8,7 @@ use hqueue_storage::store::QueueStore;
 use tokio::sync::{RwLock, Semaphore};
 use tokio_util::sync::CancellationToken;
 
+use super::budget::ReleaseBudget;
 use crate::cluster::Ownership;
 
 #[derive(Debug)]
@@ -20,8 +21,9 @@ pub(super) struct Context {
     pub(super) stop: CancellationToken,
     /// Read-locked by each step of a worker, and write-locked to truncate.
     pub(super) steps: RwLock<()>,
-    /// Limits the releases that hold messages in memory.
+    /// Limits this queue's concurrent releases.
     pub(super) releases: Semaphore,
+    pub(super) memory: Arc<ReleaseBudget>,
     pub(super) ttl_ms: AtomicI64,
     /// Messages from before this time expired under an earlier, shorter TTL.
     pub(super) former_cutoff_ms: AtomicI64,

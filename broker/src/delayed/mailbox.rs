@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
 use hqueue_storage::delayed::{Cancellation, DelayedPut, GROUP_BYTES, GROUP_PUTS, Handle, NewPut, PutKey, Scheduled, Totals};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
@@ -16,6 +17,7 @@ pub(super) enum Request {
     Cancel(Handle, Reply<Cancellation>),
     Lookup(PutKey, Reply<Option<Scheduled>>),
     List(Option<Handle>, usize, Reply<Vec<DelayedPut>>),
+    Read(Handle, Reply<Option<Bytes>>),
 }
 
 impl Request {
@@ -29,6 +31,7 @@ impl Request {
             Self::Cancel(_, reply) => drop(reply.send(Err(refusal))),
             Self::Lookup(_, reply) => drop(reply.send(Err(refusal))),
             Self::List(_, _, reply) => drop(reply.send(Err(refusal))),
+            Self::Read(_, reply) => drop(reply.send(Err(refusal))),
         }
     }
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use futures_util::{StreamExt, stream};
 use hqueue_protocol::names::QueueName;
 use hqueue_protocol::stored::PutBatch;
 use hqueue_storage::delayed::{Cancellation, DelayTable, DelayedPut, Handle, NewPut, PutKey, Schedule, Scheduled};
@@ -14,7 +13,9 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio_util::sync::DropGuard;
 
+use super::budget::ReleaseBudget;
 use super::context::Context;
+use super::listing;
 use super::mailbox::{Mailbox, Reply, Request};
 use super::worker::Worker;
 use crate::cluster::Ownership;
@@ -68,6 +69,7 @@ impl Scheduler {
         store: Arc<dyn QueueStore>,
         ownership: Arc<Ownership>,
         disabled: Arc<AtomicBool>,
+        memory: Arc<ReleaseBudget>,
         scope: TaskScope,
     ) -> Self {
         let table = store.delay_table().filter(|_| queue.dead_letter_of().is_none());
@@ -79,6 +81,7 @@ impl Scheduler {
             stop: scope.stop.child_token(),
             steps: tokio::sync::RwLock::default(),
             releases: Semaphore::new(CONCURRENT_PARTITIONS),
+            memory,
             ttl_ms: i64::MAX.into(),
             former_cutoff_ms: i64::MIN.into(),
             max_bytes: u64::MAX.into(),
@@ -106,7 +109,7 @@ impl Scheduler {
         batch: PutBatch,
         key: Option<PutKey>,
     ) -> impl Future<Output = Result<Scheduled, Refusal>> + Send + use<> {
-        let is_allowed = due_ms.saturating_sub(Moment::now().0) <= MAX_DELAY_DAYS * 86_400_000;
+        let is_allowed = due_ms.saturating_sub(self.context.store.now().latest_ms) <= MAX_DELAY_DAYS * 86_400_000;
         let stored = is_allowed.then(|| self.request(partition, |reply| Request::Put(NewPut::new(due_ms, batch, key), reply)));
         let too_late =
             move || format!("a message can be delayed by at most a year ({MAX_DELAY_DAYS} days), not until {}", Moment(due_ms));
@@ -122,6 +125,11 @@ impl Scheduler {
         answer(self.request(handle.partition(), |reply| Request::Cancel(handle, reply))).await
     }
 
+    /// The stored messages of a pending put.
+    pub async fn read(&self, handle: Handle) -> Result<Option<bytes::Bytes>, Refusal> {
+        answer(self.request(handle.partition(), |reply| Request::Read(handle, reply))).await
+    }
+
     /// The partitions that may have delayed messages in this broker's store, whoever owns them.
     pub async fn partitions(&self) -> Result<Vec<i16>, Refusal> {
         let Some(table) = &self.table else { return Ok(Vec::new()) };
@@ -130,15 +138,8 @@ impl Scheduler {
 
     /// The first `limit` puts after `after` in owned partitions. Every partition is loaded, even if one fails.
     pub async fn list(&self, partitions: Vec<i16>, after: Option<Handle>, limit: usize) -> Result<Vec<DelayedPut>, Refusal> {
-        let page = |partition| answer(self.request(partition, |reply| Request::List(after, limit, reply)));
-        let mut pages = stream::iter(partitions).map(page).buffer_unordered(CONCURRENT_PARTITIONS);
-        let (mut puts, mut result) = (Vec::<DelayedPut>::new(), Ok(()));
-        while let Some(page) = pages.next().await {
-            result = result.and(page.map(|page| puts.extend(page)));
-            puts.sort_by_key(|put| put.handle);
-            puts.truncate(limit);
-        }
-        result.map(|()| puts)
+        let read = |partition, after, count| answer(self.request(partition, |reply| Request::List(after, count, reply)));
+        listing::page(partitions, after, limit, read).await
     }
 
     /// Deletes all pending puts. In a shared store, no partition may have an owner.
@@ -219,6 +220,10 @@ impl Scheduler {
     }
 
     async fn load_claimed(&self) -> Result<(), Refusal> {
+        // A broker that has lost its partitions because it cannot reach the store has nothing to report as stuck.
+        if !(0..self.context.ownership.partitions()).any(|partition| self.is_claimed(partition)) {
+            return Ok(());
+        }
         let mut partitions = self.partitions().await?;
         partitions.retain(|partition| self.is_claimed(*partition));
         self.list(partitions, None, 0).await.map(drop)

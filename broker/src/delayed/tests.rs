@@ -1,19 +1,20 @@
-//! Recovery of an interrupted release, on a real log.
+//! Interrupted releases and wrong clocks, on a real log.
 
 use std::ops::Range;
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hqueue_coordination::embedded::EmbeddedCoordinator;
 use hqueue_storage::conformance::{ManualClock, Queue, START_MS, batch};
-use hqueue_storage::delayed::{Change, DelayTable, NewPut, Row, Schedule, Value};
+use hqueue_storage::delayed::{Change, DelayTable, NewPut, PutKey, Row, Schedule, Value};
 use hqueue_storage::disk::RealDisk;
 use hqueue_storage::live_spec::FormerTtl;
 use hqueue_storage::log::{SegmentStore, StoreOptions};
-use hqueue_storage::store::{IdRuns, QueueSpec, StoreError};
+use hqueue_storage::store::{IdRuns, MessageStore, QueueSpec, StoreError};
 
-use super::Scheduler;
+use super::{ReleaseBudget, Scheduler};
 use crate::cluster::{Lease, Ownership};
 use crate::tasks::TaskScope;
 
@@ -50,6 +51,46 @@ impl DelayTable for FailingDeletes {
     }
 }
 
+fn start_scheduler(dir: &Path, queue: &Queue) -> (Scheduler, EmbeddedCoordinator) {
+    let coordinator = EmbeddedCoordinator::open(Arc::new(RealDisk), &dir.join("metadata")).unwrap();
+    let lease = Lease::new(&coordinator);
+    let ownership = Arc::new(Ownership::new(lease.clone(), 1));
+    ownership.claimed(0, lease.session().unwrap());
+    let store = Arc::clone(&queue.store);
+    (
+        Scheduler::new("q".parse().unwrap(), store, ownership, Arc::default(), ReleaseBudget::new(1 << 20), TaskScope::current()),
+        coordinator,
+    )
+}
+
+/// The number of pending puts after the worker has released what is due. It answers each request before it releases.
+async fn pending(scheduler: &Scheduler) -> usize {
+    scheduler.list(vec![0], None, 10).await.unwrap();
+    scheduler.list(vec![0], None, 10).await.unwrap().len()
+}
+
+#[tokio::test]
+async fn a_step_releases_nothing_and_a_late_start_releases_at_once_but_keeps_the_keys() {
+    const HOUR_MS: i64 = 3_600_000;
+    let (dir, clock) = (tempfile::tempdir().unwrap(), Arc::new(ManualClock::at(START_MS)));
+    let spec = QueueSpec { name: "q".to_owned(), uid: uuid::Uuid::new_v4(), partitions: 1, ttl_ms: HOUR_MS, limit: None };
+    let key = PutKey::new(1, 1, START_MS + HOUR_MS);
+    for (start_ms, left) in [(START_MS, 1), (START_MS + 2 * HOUR_MS, 0), (START_MS, 0)] {
+        clock.set_wall(start_ms);
+        let store = SegmentStore::open(StoreOptions::new(dir.path()), Arc::clone(&clock) as _, Arc::new(RealDisk)).unwrap();
+        let queue = Queue::open(&store, spec.clone()).await.unwrap();
+        let (scheduler, _session) = start_scheduler(dir.path(), &queue);
+        if start_ms == START_MS {
+            let put = scheduler.put(0, START_MS + HOUR_MS, batch("t", &["a"]), Some(key)).await.unwrap();
+            assert_eq!(put.duplicate, left == 0);
+        }
+        clock.set_wall(START_MS + 2 * HOUR_MS);
+        assert_eq!(pending(&scheduler).await, left);
+        scheduler.close().await;
+        store.close().await;
+    }
+}
+
 #[tokio::test]
 async fn a_release_that_expired_before_the_ttl_was_raised_is_not_repeated() {
     let (dir, clock) = (tempfile::tempdir().unwrap(), Arc::new(ManualClock::at(START_MS)));
@@ -68,12 +109,7 @@ async fn a_release_that_expired_before_the_ttl_was_raised_is_not_repeated() {
     queue.store.reconfigure(raised.clone(), Some(former)).await.unwrap();
     assert!(queue.all(0).await.messages.is_empty());
 
-    let coordinator = EmbeddedCoordinator::open(Arc::new(RealDisk), &dir.path().join("metadata")).unwrap();
-    let lease = Lease::new(&coordinator);
-    let ownership = Arc::new(Ownership::new(lease.clone(), 1));
-    ownership.claimed(0, lease.session().unwrap());
-    let scheduler =
-        Scheduler::new("q".parse().unwrap(), Arc::clone(&queue.store), ownership, Arc::default(), TaskScope::current());
+    let (scheduler, _session) = start_scheduler(dir.path(), &queue);
     scheduler.configure(&raised, Some(former.until_ms - former.ttl_ms), 1);
     // The worker answers after its recovery and before its next release.
     assert!(scheduler.list(vec![0], None, 1).await.unwrap().is_empty());

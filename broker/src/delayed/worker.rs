@@ -13,7 +13,6 @@ use super::context::Context;
 use super::mailbox::{Mailbox, Reply, Report, Request};
 use crate::backoff;
 use crate::refusal::Refusal;
-use crate::time::Moment;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
@@ -71,8 +70,13 @@ impl Worker {
         if let Some(failure) = &self.failure {
             return Some(failure.retry_at.saturating_duration_since(Instant::now()));
         }
-        let wait_ms = self.schedule.next_release_ms()?.saturating_sub(Moment::now().0);
+        let wait_ms = self.schedule.next_release_ms()?.saturating_sub(self.now_ms());
         Some(Duration::from_millis(wait_ms.try_into().unwrap_or(0)).min(MAX_SLEEP))
+    }
+
+    /// The time by which puts are due and keys expire.
+    fn now_ms(&self) -> i64 {
+        self.context.store.now().earliest_ms
     }
 
     fn may_release(&self) -> bool {
@@ -103,7 +107,11 @@ impl Worker {
         self.check_owned()?;
         self.schedule.load().await?;
         self.check_owned()?;
-        let cutoff = Moment::now().0.saturating_sub(self.context.ttl_ms.load(Relaxed));
+        let (store, ttl_ms) = (&self.context.store, self.context.ttl_ms.load(Relaxed));
+        let now = store.now();
+        self.schedule.keep_keys_until(if now.grace_ms() > 0 { now.earliest_ms.saturating_add(now.grace_ms()) } else { i64::MIN });
+        // While expiry is in doubt, an interrupted release is repeated rather than taken for expired.
+        let cutoff = if store.may_delete_expired() { now.earliest_ms.saturating_sub(ttl_ms) } else { i64::MIN };
         let recovered = self.schedule.recover(cutoff.max(self.context.former_cutoff_ms.load(Relaxed))).await;
         self.report();
         Ok(recovered?)
@@ -131,8 +139,9 @@ impl Worker {
                 Request::List(after, limit, reply) => {
                     drop(reply.send(self.schedule.list(after, limit).await.map_err(Refusal::from)))
                 }
+                Request::Read(handle, reply) => drop(reply.send(self.schedule.read(handle).await.map_err(Refusal::from))),
                 Request::Lookup(key, reply) => {
-                    let found = self.schedule.lookup(key, Moment::now().0).await.map_err(Refusal::from);
+                    let found = self.schedule.lookup(key, self.now_ms()).await.map_err(Refusal::from);
                     drop(reply.send(found.and_then(|found| found.transpose().map_err(Refusal::invalid))));
                 }
             }
@@ -159,13 +168,14 @@ impl Worker {
     }
 
     async fn put(&mut self, puts: Vec<NewPut>) -> Result<Vec<Result<Scheduled, Refusal>>, Refusal> {
+        let now_ms = self.now_ms();
         let Context { queue, pending_bytes, max_bytes, .. } = &*self.context;
         let (limit, counted) = (max_bytes.load(Relaxed), &mut self.counted_bytes);
         let admit = |bytes| {
             let reserved = pending_bytes.fetch_update(Relaxed, Relaxed, |used| Some(used + bytes).filter(|sum| *sum <= limit));
             reserved.map(|_| *counted += bytes).is_ok()
         };
-        let results = self.schedule.put(puts, Moment::now().0, admit).await?;
+        let results = self.schedule.put(puts, now_ms, admit).await?;
         let refusal = |rejection| match rejection {
             Rejection::Full(_) => {
                 let usage =
@@ -188,14 +198,15 @@ impl Worker {
 
     async fn release(&mut self) -> Result<(), Refusal> {
         self.prepare().await?;
-        if self.schedule.next_release_ms().is_none_or(|at_ms| at_ms > Moment::now().0) {
+        if self.schedule.next_release_ms().is_none_or(|at_ms| at_ms > self.now_ms()) {
             return Ok(());
         }
         let context = Arc::clone(&self.context);
         let _permit = context.releases.acquire().await;
         // After a failure a single put is tried, which may fit where a batch does not.
         let max_bytes = if self.failure.is_some() { 0 } else { context.max_bytes.load(Relaxed) / LIMIT_FRACTION };
-        let released = self.schedule.release(Moment::now().0, max_bytes.try_into().unwrap_or(usize::MAX)).await;
+        let max_bytes = max_bytes.try_into().unwrap_or(usize::MAX);
+        let released = self.schedule.release_with(self.now_ms(), max_bytes, |bytes| context.memory.reserve(bytes)).await;
         if released.is_err() {
             // Only this process knows that the append failed, so record that now if possible.
             drop(self.prepare().await);
@@ -213,7 +224,8 @@ impl Worker {
         let (queue, partition) = (self.context.queue.as_str(), self.partition);
         let count = self.failure.take().map_or(0, |failure| failure.count).saturating_add(1);
         let Err(Refusal { message, .. }) = result else { return };
-        if count == 1 {
+        // A former owner finds the rows gone that its successor has released.
+        if count == 1 && self.context.ownership.owned(partition).is_some() {
             tracing::warn!(queue, partition, "cannot release delayed messages: {message}");
         }
         let retry_at = Instant::now() + backoff::delay(MIN_BACKOFF, MAX_BACKOFF, count, fastrand::f64());

@@ -101,7 +101,7 @@ impl<'a> Explainer<'a> {
         let (mut letters, letters_away) = letters.map_or_else(|away| (Letters::new(), Some(away)), |letters| (letters, None));
         let mut standings = Vec::new();
         for (subscription, mut facts) in asked {
-            let name = subscription.shared().name.as_bytes();
+            let name = subscription.reporter().name.as_bytes();
             facts.gone = gone;
             facts.letter = letters.remove(name);
             facts.letters_away.clone_from(&letters_away);
@@ -130,14 +130,15 @@ impl<'a> Explainer<'a> {
 
 /// How things are now with a subscription.
 fn now(subscription: &Subscription, partition: i16, id: MessageId, message: Option<&StoredMessage<'_>>) -> Facts {
-    let shared = subscription.shared();
+    let reporter = subscription.reporter();
     let worker = subscription.worker(partition);
     // Where it is comes before what was noted: a call is noted before it shows in the checkpoint.
-    let standing = worker.as_ref().map(|worker| worker.standing(id));
-    let filter = shared.filter();
+    let standing = worker.as_ref().map(|worker| worker.standing(id, message));
+    let filter = subscription.filter();
     let topics = Arc::clone(filter.topics());
-    let (past, was_unwanted) = carried(shared.calls.of(partition, id), topics, message.map(|message| message.topic));
-    let (endpoint, endpoint_is_away) = shared.endpoint_of(partition).unzip();
+    let (past, was_unwanted) = carried(reporter.calls.of(partition, id), topics, message.map(|message| message.topic));
+    let (endpoint, endpoint_is_away) =
+        subscription.route(partition).map(|endpoint| (Arc::clone(&endpoint.address), endpoint.is_unreachable())).unzip();
     Facts {
         id,
         gone: None,
@@ -146,15 +147,15 @@ fn now(subscription: &Subscription, partition: i16, id: MessageId, message: Opti
         held: held(subscription, standing.is_some() && endpoint.is_some()),
         endpoint,
         endpoint_is_away: endpoint_is_away.unwrap_or_default(),
-        is_failing: shared.is_failing(),
-        window_is_full: shared.is_window_full(partition),
+        is_failing: subscription.is_failing(),
+        window_is_full: subscription.is_window_full(partition),
         standing,
         past,
         letter: None,
         letters_away: None,
         first: None,
         ahead: 0,
-        last_error: shared.last_error().map(|error| error.text),
+        last_error: reporter.last_error().map(|error| error.text),
     }
 }
 
@@ -169,9 +170,9 @@ pub fn state_of(subscription: &Subscription, partition: i16, id: MessageId, lett
 
 /// `is_served`: what cannot be read has to do with other partitions.
 fn held(subscription: &Subscription, is_served: bool) -> Option<Held> {
-    if subscription.shared().is_disabled() {
+    if subscription.gate().is_disabled() {
         Some(Held::Disabled)
-    } else if subscription.shared().is_paused() {
+    } else if subscription.gate().is_paused() {
         Some(Held::Paused)
     } else if !is_served && subscription.state() == SubscriptionState::Broken {
         Some(Held::Broken)
@@ -201,7 +202,7 @@ fn carried(events: Vec<Event>, now: Arc<[Vec<u8>]>, topic: Option<&[u8]>) -> (Ve
 /// The oldest message that the worker has not finished, and how many lie before `id`.
 async fn before(queue: &Queue, worker: &SubscriptionWorker, id: MessageId) -> Result<(Option<MessageId>, u64), StoreError> {
     let from = worker.checkpoint().id.successor();
-    let filter = worker.shared().filter();
+    let filter = worker.filter();
     let store = Arc::clone(&queue.store);
     let mut scanner = MessageScanner::new(store, worker.partition(), filter.clone(), from, id.successor());
     scanner.fill_cold(1, 1).await?;

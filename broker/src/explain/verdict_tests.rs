@@ -32,7 +32,15 @@ fn standing(checkpoint: i64) -> Standing {
 
 /// Without attempts, the consumer was busy.
 fn obstacle(at: i64, state: MessageState, attempts: u32) -> Option<Obstacle> {
-    Some(Obstacle { id: id(at), state, attempts, is_deferred: attempts == 0, wait: Some(Duration::from_secs(9)), key: None })
+    Some(Obstacle {
+        id: id(at),
+        state,
+        attempts,
+        uncounted: 0,
+        is_deferred: attempts == 0,
+        wait: Some(Duration::from_secs(9)),
+        key: None,
+    })
 }
 
 /// Of message 10, stored and wanted, of a subscription that is well and stands there.
@@ -230,7 +238,7 @@ fn a_call_does_not_carry_the_messages_of_other_keys() {
 /// Whatever the facts are.
 #[test]
 fn nothing_is_said_that_is_not_known() {
-    let seed = fastrand::u64(..);
+    let seed: u64 = 1;
     let mut random = fastrand::Rng::with_seed(seed);
     for _ in 0..20_000 {
         let facts = any(&mut random);

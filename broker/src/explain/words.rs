@@ -295,7 +295,7 @@ fn waiting(facts: &Facts, wait: &Wait) -> String {
             let since = wait.since.map(|since| format!(" since {since}")).unwrap_or_default();
             format!("waits behind a call to {endpoint}{since}")
         }
-        (Reason::Span, _) => "waits: delivery is too far ahead of the checkpoint (max-span)".to_owned(),
+        (Reason::Span, _) => "waits: too many earlier messages are unfinished (max-span)".to_owned(),
         (Reason::Window, _) => "waits: the subscription's in-flight window is full".to_owned(),
         (Reason::Messages, _) => "waits for its turn".to_owned(),
         (Reason::Next, _) => "comes next".to_owned(),

@@ -4,13 +4,16 @@ use std::future::ready;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
-use hqueue_protocol::generated::{TPublishResult, TPutResult};
+use hqueue_protocol::generated::{TErrorCode, TErrorReason, TPublishResult, TPutResult};
 use hqueue_protocol::rpc::{self, Method};
 use hqueue_protocol::server::{Call, Reply, ReplyFuture};
-use hqueue_protocol::stored::{PutError, PutShape, put_result, queue_of_put, read_publish, read_put};
+use hqueue_protocol::stored::{
+    PutError, PutShape, publish_many_result, put_result, queue_of_put, read_publish, read_publish_many, read_put,
+};
 use hqueue_protocol::wire::{Protocol, WireError};
 
-use crate::api::{Caller, EncodedPut, Messages, Producer, owner_too_old};
+use crate::api::{Caller, EncodedPut, Messages, Producer};
+use crate::limit::Limit;
 use crate::refusal::Refusal;
 
 /// The result of a successful void method in either protocol: an empty struct.
@@ -110,7 +113,23 @@ pub(super) fn publish(producer: &Producer, caller: &Caller, call: &Call, max_mes
     Box::pin(producer.publish(context, request, options, encoded).map(move |result| match result {
         Ok(result) => put_success(protocol, &result),
         // The producer falls back to plain puts, as it would if it had called that owner itself.
-        Err(refusal) if is_sequenced && refusal == owner_too_old() => Reply::UnknownMethod,
+        Err(refusal) if is_sequenced && refusal.reason == Some(TErrorReason::OWNER_TOO_OLD) => Reply::UnknownMethod,
+        Err(refusal) => failure(protocol, refusal),
+    }))
+}
+
+pub(super) fn publish_many(producer: &Producer, caller: &Caller, call: &Call, max_message_bytes: usize) -> ReplyFuture {
+    let protocol = call.protocol;
+    let (queue, parts) = match read_publish_many(protocol, &call.args, max_message_bytes) {
+        Ok(request) => request,
+        Err(error) => return reject_put(producer, caller, call, &error),
+    };
+    let context = match caller.authorize_put(queue) {
+        Ok(context) => context,
+        Err(refusal) => return Box::pin(ready(failure(protocol, refusal))),
+    };
+    Box::pin(producer.publish_many(context, queue, parts).map(move |result| match result {
+        Ok(outcomes) => Reply::Result(vec![publish_many_result(protocol, &outcomes).into()]),
         Err(refusal) => failure(protocol, refusal),
     }))
 }
@@ -125,7 +144,11 @@ fn reject_put(producer: &Producer, caller: &Caller, call: &Call, error: &PutErro
     }
     let queue = queue_of_put(call.protocol, &call.args).unwrap_or_default();
     let denial = caller.authorize_put(queue).map(|context| producer.count_rejected(context, queue)).err();
-    Box::pin(ready(failure(call.protocol, denial.unwrap_or_else(|| Refusal::new(error.code(), error)))))
+    let refusal = match denial.unwrap_or_else(|| Refusal::new(error.code(), error)) {
+        refusal if refusal.code == TErrorCode::TOO_LARGE => Limit::RequestSize.reject(Some(call.peer), refusal),
+        refusal => refusal,
+    };
+    Box::pin(ready(failure(call.protocol, refusal)))
 }
 
 pub(super) fn success<M: Method>(protocol: Protocol, value: M::Success) -> Reply {

@@ -1,13 +1,16 @@
 //! One client connection and its authentication.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use hqueue_protocol::rpc;
 use hqueue_protocol::server::{Call, ReplyFuture, Service, Session};
 
 use super::{ThriftGateway, codec, is, split_origin};
 use crate::api::Caller;
+use crate::limit::Limit;
+use crate::memory::Grant;
+use crate::refusal::Refusal;
 use crate::routing::Origin;
 
 /// A connection is closed after this many consecutive calls without valid credentials.
@@ -21,6 +24,7 @@ pub(super) struct Connection {
     broker: Caller,
     failures: AtomicU32,
     has_served: AtomicBool,
+    slot: OnceLock<Option<Grant>>,
 }
 
 impl Connection {
@@ -36,6 +40,7 @@ impl Connection {
             client,
             failures: AtomicU32::new(0),
             has_served: AtomicBool::new(false),
+            slot: OnceLock::new(),
         }
     }
 
@@ -47,6 +52,27 @@ impl Connection {
             result.inspect(|()| session.set_authenticated()).inspect_err(|_| session.close())
         };
         codec::handle::<rpc::Authenticate, _, _>(call, handler, codec::success::<rpc::Authenticate>)
+    }
+
+    /// Charges the connection to its principal, once it has one.
+    fn admit(&self) -> Result<(), Refusal> {
+        if self.slot.get().is_some() || !self.client.is_authenticated() {
+            return Ok(());
+        }
+        let (pool, tenant) = (&self.gateway.connections, self.client.tenant(b""));
+        let slot = self.client.name().map(|name| {
+            let message = format_args!("{name} has reached the limit of {} connections", pool.share());
+            pool.try_take(tenant, 1).ok_or_else(|| Limit::Connections.busy(tenant.peer, message))
+        });
+        drop(self.slot.set(slot.transpose()?));
+        Ok(())
+    }
+
+    fn attach(&self, call: &Call) -> ReplyFuture {
+        let (api, caller, session) = (Arc::clone(&self.gateway.api), self.client.clone(), self.session.clone());
+        let handler =
+            move |args| async move { caller.run(args, |_, args| api.attachments().attach(caller.clone(), &session, args)).await };
+        codec::handle::<rpc::Attach, _, _>(call, handler, codec::success::<rpc::Attach>)
     }
 }
 
@@ -69,8 +95,14 @@ impl Service for Connection {
         } else if self.failures.fetch_add(1, Ordering::Relaxed) + 1 >= MAX_FAILURES {
             self.session.close();
         }
+        if let Err(refusal) = self.admit() {
+            self.session.close();
+            return Box::pin(std::future::ready(codec::failure(call.protocol, refusal)));
+        }
         if is::<rpc::Authenticate>(&call.method) {
             return self.authenticate(&call);
+        } else if is::<rpc::Attach>(&call.method) {
+            return self.attach(&call);
         }
         match split_origin(&call.method) {
             (Origin::Client, method) => self.gateway.dispatch(&self.client, method, &call),

@@ -7,11 +7,14 @@ use std::future::ready;
 use std::sync::Arc;
 
 use hqueue_protocol::rpc::{self, Method};
-use hqueue_protocol::server::{Call, Reply, ReplyFuture, Service, Session};
+use hqueue_protocol::server::{Call, Reply, ReplyFuture, ServerOptions, Service, Session};
 use hqueue_protocol::stored::{self, PutShape};
 
 use self::connection::Connection;
 use crate::api::{Api, Caller, FindLeftover, ForwardedRenew, ForwardedUnsubscribe, RequestContext, SearchMessages};
+use crate::api::{AwaitMessages, JsonArgs, JsonCall, ReadDelayed, ReadHistory, ReadLag, ReadUsage};
+use crate::limit;
+use crate::memory::Pool;
 use crate::routing::Origin;
 
 /// Maps methods to `api` handlers. Returns from the enclosing function if one of them matches.
@@ -36,18 +39,27 @@ macro_rules! dispatch {
 pub struct ThriftGateway {
     api: Arc<Api>,
     max_message_bytes: usize,
+    /// The connections of authenticated principals.
+    connections: Pool,
 }
 
 impl ThriftGateway {
-    pub const fn new(api: Arc<Api>, max_message_bytes: usize) -> Self {
-        Self { api, max_message_bytes }
+    pub fn new(api: Arc<Api>, max_message_bytes: usize) -> Self {
+        let most = ServerOptions::default().max_connections;
+        Self { api, max_message_bytes, connections: Pool::new(most, most / 4 * 3) }
     }
 
     fn dispatch(&self, caller: &Caller, method: &[u8], call: &Call) -> ReplyFuture {
         match PutShape::of_method(method) {
             Some(shape) => codec::put(self.api.producer(), caller, method, call, shape, self.max_message_bytes),
             None if is::<rpc::Publish>(method) => codec::publish(self.api.producer(), caller, call, self.max_message_bytes),
-            None => routed_call(Arc::clone(&self.api), caller.clone(), method, call),
+            None if is::<rpc::PublishMany>(method) => {
+                codec::publish_many(self.api.producer(), caller, call, self.max_message_bytes)
+            }
+            None => match limit::check_command(if caller.origin() == Origin::Client { call.args.len() } else { 0 }) {
+                Ok(()) => routed_call(Arc::clone(&self.api), caller.clone(), method, call),
+                Err(refusal) => Box::pin(ready(codec::failure(call.protocol, refusal))),
+            },
         }
     }
 }
@@ -57,8 +69,10 @@ impl Service for ThriftGateway {
         let (_, method) = split_origin(method);
         PutShape::of_method(method).is_some()
             || is::<rpc::Publish>(method)
+            || is::<rpc::PublishMany>(method)
             || is::<rpc::Fetch>(method)
             || is::<rpc::Commit>(method)
+            || is::<rpc::CommitFetched>(method)
     }
 
     fn waits(&self, method: &[u8]) -> bool {
@@ -81,7 +95,7 @@ fn routed_call(api: Arc<Api>, caller: Caller, method: &[u8], call: &Call) -> Rep
         let interrupt = call.hurry.clone();
         let handler =
             move |args| async move { caller.run(args, |context, args| api.reader().fetch(context, args, &interrupt)).await };
-        return codec::messages::<rpc::Fetch, _, _>(call, handler, |p, found| stored::fetch_result(p, &found.slices, found.next));
+        return codec::messages::<rpc::Fetch, _, _>(call, handler, |protocol, found| found.encode(protocol));
     }
     if is::<rpc::MessageScannerGet>(method) {
         let handler = move |args| async move { caller.run(args, |context, args| api.scanners().next(context, args)).await };
@@ -93,12 +107,16 @@ fn routed_call(api: Arc<Api>, caller: Caller, method: &[u8], call: &Call) -> Rep
     }
     dispatch! { api, as caller, method, call;
         Commit => reader.commit,
+        CommitFetched => reader.commit_fetched,
         MessageScannerOpen => scanners.open,
         MessageScannerClose => scanners.close,
         MessageScannerReport => scanners.report,
         ExplainMessage => messages.explain,
         RedriveDeadLetters => messages.redrive,
+        ContinueRedrive => messages.continue_redrive,
+        SkipMessage => messages.skip,
         DropDeadLetters => messages.drop_dead_letters,
+        LocateDeadLetters => messages.locate_dead_letters,
         ListDelayed => delayed.list,
         CancelDelayed => delayed.cancel,
     }
@@ -128,14 +146,15 @@ fn client_call(api: Arc<Api>, caller: Caller, method: &[u8], call: &Call) -> Rep
         UpdateSubscriber => subscriptions.update,
         PauseSubscriber => subscriptions.pause,
         ResumeSubscriber => subscriptions.resume,
-        SeekSubscriber => positions.seek,
-        PreviewSeek => positions.preview_seek,
+        SeekSubscriber => seeks.seek,
+        PreviewSeek => seeks.preview_seek,
         Subscribe => registrations.subscribe,
         Renew => registrations.renew,
         Unsubscribe => registrations.unsubscribe,
         ListSubscribers => status.subscribers,
         QueueStatus => status.queue,
         ClusterStatus => status.cluster,
+        Ping => status.ping,
         GetQueueLocations => status.locations,
         GetDataLocations => status.data_locations,
         MovePartition => cluster.move_partition,
@@ -160,6 +179,23 @@ fn owner_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call
         let handler = move |args| async move { api.browser().search_local(context, args).await };
         return codec::handle::<SearchMessages, _, _>(call, handler, codec::success::<SearchMessages>);
     }
+    macro_rules! answer {
+        ($($question:ty => $service:ident.$handler:ident,)*) => { $(
+            if is::<JsonCall<$question>>(method) {
+                let handler = move |JsonArgs(question)| async move {
+                    JsonCall::<$question>::encode(&api.$service().$handler(context, question).await?)
+                };
+                return codec::handle::<JsonCall<$question>, _, _>(call, handler, codec::success::<JsonCall<$question>>);
+            }
+        )* };
+    }
+    answer! {
+        AwaitMessages => poller.await_local,
+        ReadDelayed => delayed.read,
+        ReadHistory => figures.history_local,
+        ReadLag => figures.lag_local,
+        ReadUsage => figures.usage_local,
+    }
     if is::<FindLeftover>(method) {
         let handler = move |args| async move { api.leftovers().find_local(context, args).await };
         return codec::handle::<FindLeftover, _, _>(call, handler, codec::success::<FindLeftover>);
@@ -168,8 +204,9 @@ fn owner_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call
         TruncateQueue => queues.truncate_local,
         AlterQueue => alter.alter_local,
         AddSubscriber => positions.initialize_local,
-        SeekSubscriber => positions.seek_local,
-        PreviewSeek => positions.preview_seek_local,
+        SeekSubscriber => seeks.seek_local,
+        SeekOwned => seeks.seek_owned,
+        PreviewSeek => seeks.preview_seek_local,
         DeleteSubscriber => subscriptions.delete_local,
         ResumeSubscriber => subscriptions.resume_local,
         UpdateSubscriber => subscriptions.update_local,

@@ -1,6 +1,9 @@
 //! Bounds the memory of request and response bodies over all connections.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
 use axum::body::{Body, HttpBody, to_bytes};
@@ -10,9 +13,11 @@ use bytes::Bytes;
 use hqueue_protocol::generated::TErrorCode;
 use http_body_util::BodyExt;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::problem::Problem;
+use crate::limit::Limit;
+use crate::memory::{Grant, Pool, Tenant};
 use crate::refusal::Refusal;
 
 /// Smaller bodies need no reservation, so commands get through while large puts wait.
@@ -21,52 +26,87 @@ const FREE_BYTES: usize = 16 << 10;
 const REQUEST_COPIES: usize = 2;
 /// For a request body to get its memory and arrive.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a peer may stall a large transfer while others need its memory.
+pub(super) const CONTENDED_STALL: Duration = Duration::from_secs(4);
 
-/// One permit is one byte. A body that is larger than the whole budget takes all of it.
+/// A request reserves memory for the bytes that have arrived. Partial bodies can use up a client's share by themselves, so one request
+/// at a time may go without, on the overdraft.
 #[derive(Debug)]
 pub(super) struct BodyBudget {
-    requests: Arc<Semaphore>,
-    responses: Arc<Semaphore>,
-    capacity: usize,
+    requests: Pool,
+    overdraft: Arc<Semaphore>,
+    /// How many requests are waiting for memory.
+    waiting: AtomicUsize,
+    responses: Pool,
+    /// Two slow readers of huge responses fill `responses`, so moderate ones may also use this.
+    spare: Pool,
+    pub responses_contended: Arc<AtomicBool>,
 }
 
-/// A body that returns its reservation when it is dropped.
+/// The memory of a request, returned on drop.
+#[derive(Debug, Default)]
+pub(super) struct Permit {
+    bytes: Option<Grant>,
+    overdraft: Option<OwnedSemaphorePermit>,
+}
+
 #[derive(Debug)]
 pub(super) struct Reserved {
     pub bytes: Bytes,
-    pub permit: Option<OwnedSemaphorePermit>,
+    pub permit: Permit,
 }
 
-impl AsRef<[u8]> for Reserved {
+struct ResponseBody {
+    bytes: Bytes,
+    _grant: Grant,
+}
+
+impl AsRef<[u8]> for ResponseBody {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
+    }
+}
+
+struct Waiting<'a>(&'a AtomicUsize);
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Relaxed);
     }
 }
 
 impl BodyBudget {
     /// Allows `capacity` bytes in each direction.
     pub(super) fn new(capacity: usize) -> Self {
-        Self { requests: Arc::new(Semaphore::new(capacity)), responses: Arc::new(Semaphore::new(capacity)), capacity }
+        Self {
+            requests: Pool::new(capacity, capacity / 2),
+            overdraft: Arc::new(Semaphore::new(1)),
+            waiting: 0.into(),
+            responses: Pool::new(capacity, capacity / 2),
+            spare: Pool::new(capacity / 2, capacity / 8),
+            responses_contended: Arc::default(),
+        }
     }
 
-    /// Reads a request body. All its memory is reserved at once, because bodies with partial reservations could deadlock.
-    pub(super) async fn read(&self, mut body: Body, limit: usize) -> Result<Reserved, Problem> {
-        let too_large = || Refusal::new(TErrorCode::TOO_LARGE, format!("the request body is larger than {limit} bytes")).into();
-        let too_slow = |_| Problem::new(StatusCode::REQUEST_TIMEOUT, "busy", "the request body did not arrive in time");
+    pub(super) async fn read(&self, tenant: Tenant, mut body: Body, limit: usize) -> Result<Reserved, Problem> {
+        let too_large = || {
+            let refusal = Refusal::new(TErrorCode::TOO_LARGE, format!("the request body is larger than {limit} bytes"));
+            Limit::RequestSize.reject(tenant.peer, refusal).into()
+        };
         let expected = body.size_hint().exact().map_or(limit, |length| length.try_into().unwrap_or(usize::MAX));
         if expected > limit {
             return Err(too_large());
         }
-        let (mut bytes, mut permit, deadline) = (Vec::new(), None, Instant::now() + READ_TIMEOUT);
-        while let Some(frame) = timeout_at(deadline, body.frame()).await.map_err(too_slow)? {
-            let data = frame.map_err(Problem::invalid)?.into_data().unwrap_or_default();
+        let (mut bytes, mut permit, deadline) = (Vec::new(), Permit::default(), Instant::now() + READ_TIMEOUT);
+        while let Some(data) = self.next(&mut body, bytes.len() > FREE_BYTES, deadline).await? {
             let length = bytes.len() + data.len();
             if length > limit {
                 return Err(too_large());
             }
-            if length > FREE_BYTES && permit.is_none() {
-                let reserve = Arc::clone(&self.requests).acquire_many_owned(self.permits(REQUEST_COPIES * expected));
-                permit = timeout_at(deadline, reserve).await.map_err(|_| busy())?.ok();
+            if length > FREE_BYTES {
+                timeout_at(deadline, self.grow(tenant, &mut permit, REQUEST_COPIES * length))
+                    .await
+                    .map_err(|_| busy(tenant.peer))?;
             }
             if bytes.is_empty() && body.is_end_stream() {
                 return Ok(Reserved { bytes: data, permit });
@@ -77,40 +117,81 @@ impl BodyBudget {
             }
             bytes.extend_from_slice(&data);
         }
-        // A body of unknown length has reserved enough for the limit.
-        if let Some(permit) = &mut permit {
-            let unused = permit.num_permits().saturating_sub(REQUEST_COPIES * bytes.len());
-            drop(permit.split(unused));
-        }
         Ok(Reserved { bytes: bytes.into(), permit })
     }
 
-    /// Reserves a response's memory until it has been written. Waiting would hold that memory too, so this fails instead.
-    pub(super) async fn reserve(&self, response: Response) -> Result<Response, Problem> {
-        let (head, body) = response.into_parts();
-        let bytes = to_bytes(body, usize::MAX).await.map_err(Refusal::failed)?;
-        let permits = self.permits(bytes.len().saturating_sub(FREE_BYTES));
-        let permit = Some(Arc::clone(&self.responses).try_acquire_many_owned(permits).map_err(|_| busy())?);
-        Ok(Response::from_parts(head, Bytes::from_owner(Reserved { bytes, permit }).into()))
+    /// The next part of a body.
+    async fn next(&self, body: &mut Body, holds_memory: bool, deadline: Instant) -> Result<Option<Bytes>, Problem> {
+        let (stalled, mut wait) = (Instant::now() + CONTENDED_STALL, CONTENDED_STALL);
+        let why = loop {
+            if let Ok(frame) = timeout(wait.min(deadline - Instant::now()), body.frame()).await {
+                return Ok(frame.transpose().map_err(Problem::invalid)?.map(|frame| frame.into_data().unwrap_or_default()));
+            } else if Instant::now() >= deadline {
+                break "the request body did not arrive in time";
+            } else if holds_memory && Instant::now() >= stalled && self.waiting.load(Relaxed) > 0 {
+                break "the request body has stalled, and other requests need its memory";
+            }
+            wait = CONTENDED_STALL / 16;
+        };
+        Err(Problem::new(StatusCode::REQUEST_TIMEOUT, "busy", &Limit::HttpBodies.busy(None, why).message))
     }
 
-    fn permits(&self, bytes: usize) -> u32 {
-        bytes.min(self.capacity).try_into().unwrap_or(u32::MAX)
+    async fn grow(&self, tenant: Tenant, permit: &mut Permit, bytes: usize) {
+        if permit.overdraft.is_some() {
+            return;
+        }
+        let (more, fits) = (bytes - permit.bytes.as_ref().map_or(0, Grant::units), bytes <= self.requests.share());
+        let mut grant = fits.then(|| self.requests.try_take(tenant, more)).flatten();
+        if grant.is_none() {
+            self.waiting.fetch_add(1, Relaxed);
+            let _waiting = Waiting(&self.waiting);
+            tokio::select! {
+                biased;
+                granted = self.requests.take(tenant, more, || ()), if fits => grant = granted,
+                overdraft = Arc::clone(&self.overdraft).acquire_owned() => *permit = Permit { bytes: None, overdraft: overdraft.ok() },
+            }
+        }
+        match (&mut permit.bytes, grant) {
+            (Some(held), Some(grant)) => held.merge(grant),
+            (held, grant) => *held = grant,
+        }
+    }
+
+    /// Reserves a response's memory until it has been written. Waiting would hold that memory too, so this fails instead.
+    pub(super) async fn reserve(&self, tenant: Tenant, response: Response) -> Result<Response, Problem> {
+        let (head, body) = response.into_parts();
+        let mut bytes = to_bytes(body, usize::MAX).await.map_err(Refusal::failed)?;
+        if bytes.len() > FREE_BYTES {
+            let size = bytes.len() - FREE_BYTES;
+            let spare = || (size <= self.spare.share()).then(|| self.spare.try_take(tenant, size)).flatten();
+            let Some(grant) = self.responses.try_take(tenant, size).or_else(spare) else {
+                self.responses_contended.store(true, Relaxed);
+                return Err(busy(tenant.peer));
+            };
+            bytes = Bytes::from_owner(ResponseBody { bytes, _grant: grant });
+        }
+        Ok(Response::from_parts(head, bytes.into()))
     }
 }
 
-fn busy() -> Problem {
-    Refusal::busy("other requests are using the memory for HTTP bodies: retry, or raise --memory-limit").into()
+fn busy(peer: Option<SocketAddr>) -> Problem {
+    Limit::HttpBodies
+        .busy(peer, "requests in progress are using the memory for HTTP bodies: retry, or raise --memory-limit")
+        .into()
 }
 
 #[cfg(test)]
 mod tests {
     use axum::response::IntoResponse;
-    use futures_util::{StreamExt, stream};
+    use futures_util::{FutureExt, StreamExt, stream};
 
     use super::*;
 
     const MIB: usize = 1 << 20;
+
+    fn tenant() -> Tenant {
+        Tenant::anonymous(None, b"q")
+    }
 
     fn status<T>(result: Result<T, Problem>) -> u16 {
         result.map(drop).into_response().status().as_u16()
@@ -119,13 +200,36 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn large_bodies_share_the_budget_and_small_ones_pass() {
         let budget = BodyBudget::new(MIB);
-        let read = |length| budget.read(vec![0_u8; length].into(), 4 * MIB);
-        let write = |length| budget.reserve(vec![0_u8; length].into_response());
+        let read = |length| budget.read(tenant(), vec![0_u8; length].into(), 4 * MIB);
+        let write = |length| budget.reserve(tenant(), vec![0_u8; length].into_response());
         let held = (read(2 * MIB).await.unwrap(), write(2 * MIB).await.unwrap());
         assert_eq!((status(read(MIB).await), status(write(MIB).await)), (503, 503));
-        assert_eq!((status(read(100).await), status(write(100).await)), (200, 200));
+        assert_eq!((status(read(100).await), status(write(100_000).await)), (200, 200));
         drop(held);
         assert_eq!((status(read(MIB).await), status(write(MIB).await)), (200, 200));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn large_bodies_of_one_client_leave_room_for_another() {
+        let budget = BodyBudget::new(MIB);
+        let read = |tenant, length| budget.read(tenant, vec![0_u8; length].into(), 4 * MIB);
+        let _held = (read(tenant(), 2 * MIB).await.unwrap(), read(tenant(), MIB / 4).await.unwrap());
+        assert_eq!(status(read(tenant(), 100_000).await), 503);
+        assert_eq!(status(read(Tenant::anonymous(None, b"other"), 100_000).await), 200);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stalled_body_holds_only_what_has_arrived_and_gives_way() {
+        let budget = BodyBudget::new(MIB);
+        let stalled = |length| {
+            let body = stream::iter([std::io::Result::Ok(vec![0_u8; length])]).chain(stream::pending());
+            budget.read(tenant(), Body::from_stream(body), 16 * MIB).map(status)
+        };
+        for (length, wait) in [(20_000, Duration::ZERO), (MIB, CONTENDED_STALL)] {
+            let start = Instant::now();
+            let other = budget.read(tenant(), vec![0_u8; MIB].into(), MIB).map(|result| (status(result), start.elapsed()));
+            assert_eq!(tokio::join!(biased; stalled(length), other), (408, (200, wait)));
+        }
     }
 
     #[tokio::test(start_paused = true)]
@@ -133,18 +237,18 @@ mod tests {
         let budget = BodyBudget::new(16 * MIB);
         let chunks = stream::repeat_with(|| std::io::Result::Ok(vec![0_u8; MIB / 4])).take(4);
         for body in [Body::from(vec![0_u8; MIB]), Body::from_stream(chunks)] {
-            let held = budget.read(body, 4 * MIB).await.unwrap();
-            assert_eq!((held.bytes.len(), budget.requests.available_permits()), (MIB, 14 * MIB));
+            let held = budget.read(tenant(), body, 4 * MIB).await.unwrap();
+            assert_eq!((held.bytes.len(), budget.requests.used()), (MIB, 2 * MIB));
         }
-        assert_eq!(budget.requests.available_permits(), 16 * MIB);
+        assert_eq!(budget.requests.used(), 0);
     }
 
     #[tokio::test(start_paused = true)]
     async fn endless_and_stalled_bodies_are_rejected() {
         let budget = BodyBudget::new(MIB);
         let endless = stream::repeat_with(|| std::io::Result::Ok(vec![0_u8; 1000]));
-        assert_eq!(status(budget.read(Body::from_stream(endless), MIB).await), 413);
-        assert_eq!(status(budget.read(Body::from_stream(stream::pending::<std::io::Result<Bytes>>()), MIB).await), 408);
-        assert_eq!(budget.requests.available_permits(), MIB);
+        assert_eq!(status(budget.read(tenant(), Body::from_stream(endless), MIB).await), 413);
+        assert_eq!(status(budget.read(tenant(), Body::from_stream(stream::pending::<std::io::Result<Bytes>>()), MIB).await), 408);
+        assert_eq!(budget.requests.used(), 0);
     }
 }

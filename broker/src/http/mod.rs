@@ -1,5 +1,6 @@
 //! The HTTP port: monitoring, the API and the console.
 
+mod admission;
 mod body;
 mod console;
 mod guard;
@@ -8,6 +9,7 @@ mod monitoring;
 mod problem;
 mod readiness;
 mod server;
+mod socket;
 mod v1;
 
 use std::sync::Arc;
@@ -18,10 +20,12 @@ use axum::response::Response;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
+use self::admission::Admission;
 use self::body::BodyBudget;
 pub use self::guard::Guard;
 pub use self::metrics::MetricsSource;
 use crate::api::Api;
+use crate::descriptors;
 
 /// Serves until `stop`, then finishes the requests in flight.
 pub async fn serve(
@@ -32,13 +36,21 @@ pub async fn serve(
     max_message_bytes: usize,
     stop: CancellationToken,
 ) {
-    let (bodies, tls) = (BodyBudget::new(metrics.memory.plan.http_bodies()), api.access().http_tls());
+    let plan = metrics.memory.plan;
+    let (bodies, tls) = (BodyBudget::new(plan.http_bodies()), api.access().http_tls());
+    let limits = server::Limits {
+        // Most descriptors are left for the store and the Thrift port.
+        connections: plan.http_connections().min((descriptors::limit() / 4).max(512)),
+        buffer_bytes: plan.http_buffers(),
+        responses_contended: Arc::clone(&bodies.responses_contended),
+    };
     let backend = v1::Backend { api: Arc::clone(&api), bodies, max_message_bytes, stop: stop.clone() };
     let guarded = v1::routes(backend)
         .merge(console::routes())
+        .layer(from_fn_with_state(Admission::new(limits.connections), admission::admit))
         .layer(from_fn_with_state(guard, guard::protect))
         .layer(map_response_with_state(Arc::clone(&metrics), count));
-    server::serve(listener, monitoring::routes(metrics, api).fallback_service(guarded), tls, stop).await;
+    server::serve(listener, monitoring::routes(metrics, api).fallback_service(guarded), tls, limits, stop).await;
 }
 
 async fn count(State(metrics): State<Arc<MetricsSource>>, response: Response) -> Response {

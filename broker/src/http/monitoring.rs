@@ -28,7 +28,7 @@ pub(super) fn routes(source: Arc<MetricsSource>, api: Arc<Api>) -> Router {
 }
 
 async fn readyz(State((source, api)): Sources, Extension(peer): Extension<Peer>, headers: HeaderMap) -> (StatusCode, String) {
-    let mut problems = readiness::problems(&source.registry, &source.router);
+    let mut problems = readiness::problems(&source.registry, &source.router, &*source.store);
     if !source.started.load(Ordering::Relaxed) {
         problems.push("the broker is opening its queues".to_owned());
     }

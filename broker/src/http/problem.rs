@@ -4,18 +4,17 @@ use std::fmt::Display;
 
 use axum::Json;
 use axum::body::to_bytes;
-use axum::http::header::{ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
+use axum::http::header::{ACCEPT_ENCODING, ALLOW, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use hqueue_protocol::generated::TErrorCode;
+use hqueue_protocol::generated::{TErrorCode, TErrorReason};
+use hqueue_protocol::text::{MAX_ERROR_BYTES, sanitized};
 use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::refusal::Refusal;
 
 pub(super) const MEDIA_TYPE: &str = "application/problem+json";
-/// A detail can quote its request.
-const MAX_DETAIL_CHARS: usize = 2000;
 
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Problem {
@@ -25,16 +24,24 @@ pub(super) struct Problem {
     detail: String,
     /// The IDL's `TErrorCode` in lower case.
     code: &'static str,
+    /// The IDL's `TErrorReason` in lower case, if one applies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<&'static str>,
 }
 
 impl Problem {
     pub(super) fn new(status: StatusCode, code: &'static str, detail: &str) -> Self {
-        let (title, detail) = (status.canonical_reason().unwrap_or_default(), detail.chars().take(MAX_DETAIL_CHARS).collect());
-        Self { r#type: "about:blank", title, status: status.as_u16(), detail, code }
+        let (title, detail) = (status.canonical_reason().unwrap_or_default(), sanitized(detail, MAX_ERROR_BYTES));
+        Self { r#type: "about:blank", title, status: status.as_u16(), detail, code, reason: None }
     }
 
     pub(super) fn invalid(detail: impl Display) -> Self {
         Refusal::invalid(detail).into()
+    }
+
+    /// Says which part of the request has the problem.
+    pub(super) fn within(self, part: impl Display) -> Self {
+        Self { detail: format!("{part}: {}", self.detail), ..self }
     }
 
     pub(super) fn forbidden(detail: &str) -> Self {
@@ -57,7 +64,14 @@ impl From<Refusal> for Problem {
             TErrorCode::NO_SPACE => (StatusCode::INSUFFICIENT_STORAGE, "no_space"),
             _ => (StatusCode::INTERNAL_SERVER_ERROR, "failed"),
         };
-        Self::new(status, code, &refusal.message)
+        let reason = match refusal.reason {
+            Some(TErrorReason::NOT_OWNER) => Some("not_owner"),
+            Some(TErrorReason::NO_SESSION) => Some("no_session"),
+            Some(TErrorReason::EARLIER_FAILED) => Some("earlier_failed"),
+            Some(TErrorReason::OWNER_TOO_OLD) => Some("owner_too_old"),
+            _ => None,
+        };
+        Self { reason, ..Self::new(status, code, &refusal.message) }
     }
 }
 
@@ -68,6 +82,7 @@ impl IntoResponse for Problem {
         response.headers_mut().extend(match status {
             StatusCode::UNAUTHORIZED => Some((WWW_AUTHENTICATE, HeaderValue::from_static("Bearer realm=\"hqueue\""))),
             StatusCode::SERVICE_UNAVAILABLE => Some((RETRY_AFTER, HeaderValue::from(1))),
+            StatusCode::UNSUPPORTED_MEDIA_TYPE => Some((ACCEPT_ENCODING, HeaderValue::from_static("identity"))),
             _ => None,
         });
         response

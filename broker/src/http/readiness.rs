@@ -1,14 +1,17 @@
 //! Decides whether this broker can serve all of its own partitions. Other brokers' failures do not count.
 
+use hqueue_storage::store::MessageStore;
+
 use crate::catalog::QueueRegistry;
 use crate::routing::Router;
 
 /// Why the broker is not ready. Empty if it is.
-pub(super) fn problems(registry: &QueueRegistry, router: &Router) -> Vec<String> {
+pub(super) fn problems(registry: &QueueRegistry, router: &Router, store: &dyn MessageStore) -> Vec<String> {
     let mut problems = Vec::new();
     if !router.has_session() {
         problems.push("no ZooKeeper session".to_owned());
     }
+    problems.extend(store.outage());
     // Queues that are still opening do not count, or creating one would take every broker out of service.
     let failed = registry.unavailable().into_iter().filter(|queue| registry.error(&queue.name).is_some());
     problems.extend(failed.map(|queue| format!("queue {} is not open: {}", queue.name, queue.reason)));

@@ -1,15 +1,19 @@
 //! Accepts HTTP/1.1 connections, with or without TLS, and limits their number and idle time.
 
 use std::collections::HashMap;
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::task::Poll;
 use std::time::Duration;
 
 use axum::Router;
-use axum::http::Request;
+use axum::http::{Method, Request};
 use futures_util::FutureExt;
 use hqueue_protocol::tls::{Stream, TlsAcceptor, starts_with_handshake};
 use hyper::body::Incoming;
@@ -23,9 +27,15 @@ use tokio::task::{AbortHandle, Id, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-const MAX_CONNECTIONS: usize = 512;
+use super::body::CONTENDED_STALL;
+use super::socket::{Blocked, Socket};
+use crate::limit::Limit;
+
 /// The read buffer, which also limits the request line and headers.
 const BUFFER_BYTES: usize = 128 << 10;
+const MIN_READ_BYTES: usize = 15 << 10;
+/// How long a `GET` goes on after its client has closed the connection, or only its sending side.
+const ABANDONED_TIMEOUT: Duration = Duration::from_secs(1);
 /// For the TLS handshake and the headers of the first request.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 /// For reading a response and sending the next request's headers. Longer than the 60 s for which proxies usually keep a connection.
@@ -42,34 +52,73 @@ pub(super) struct Peer {
     pub is_tls: bool,
 }
 
-/// From when a connection has been waiting for its peer, until when it may. `None` while a request is being handled.
-type Idle = Arc<Mutex<Option<Range<Instant>>>>;
+#[derive(Debug)]
+pub(super) struct Limits {
+    pub connections: usize,
+    /// For the read buffers of all connections.
+    pub buffer_bytes: usize,
+    /// Set when a response has found no memory.
+    pub responses_contended: Arc<AtomicBool>,
+}
+
+/// What the listener knows about a connection.
+#[derive(Debug)]
+struct Activity {
+    /// From when it has been waiting for its peer, until when it may. `None` while a request is being handled.
+    idle: Mutex<Option<Range<Instant>>>,
+    /// The request being handled changes nothing.
+    is_reading: AtomicBool,
+    blocked: Blocked,
+}
+
+impl Activity {
+    fn is_expired(&self, now: Instant, is_contended: bool) -> bool {
+        self.idle.lock().as_ref().is_some_and(|idle| idle.end <= now)
+            || (is_contended && self.blocked.lock().is_some_and(|since| since + CONTENDED_STALL <= now))
+    }
+}
+
+type Open = HashMap<Id, (AbortHandle, Arc<Activity>)>;
 
 fn idle_for(timeout: Duration) -> Option<Range<Instant>> {
     let now = Instant::now();
     Some(now..now + timeout)
 }
 
-pub(super) async fn serve(listener: TcpListener, routes: Router, tls: Option<TlsAcceptor>, stop: CancellationToken) {
-    let (mut tasks, mut open) = (JoinSet::new(), HashMap::<Id, (AbortHandle, Idle)>::new());
+pub(super) async fn serve(
+    listener: TcpListener,
+    routes: Router,
+    tls: Option<TlsAcceptor>,
+    limits: Limits,
+    stop: CancellationToken,
+) {
+    let (mut tasks, mut open) = (JoinSet::new(), Open::new());
+    let read_bytes = Arc::new(AtomicUsize::new(BUFFER_BYTES));
     let mut sweeps = interval(SWEEP_INTERVAL);
     sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
+        // A connection holds about two reads: one in hyper's buffer, and one on its way to the handler.
+        read_bytes.store((limits.buffer_bytes / 2 / open.len().max(1)).max(MIN_READ_BYTES), Relaxed);
         tokio::select! {
             biased;
             () = stop.cancelled() => break,
             Some(ended) = tasks.join_next_with_id() => drop(open.remove(&ended.map_or_else(|error| error.id(), |(id, _)| id))),
             now = sweeps.tick(), if !open.is_empty() => {
-                let expired = open.values().filter(|(_, idle)| idle.lock().as_ref().is_some_and(|idle| idle.end <= now));
+                let is_contended = limits.responses_contended.swap(false, Relaxed);
+                let expired = open.values().filter(|(_, activity)| activity.is_expired(now, is_contended));
                 expired.for_each(|(task, _)| task.abort());
             }
             accepted = listener.accept() => match accepted {
-                Ok((socket, _)) if open.len() < MAX_CONNECTIONS || evict(&mut open) => {
-                    let idle = Arc::new(Mutex::new(idle_for(HEADER_TIMEOUT)));
-                    let task = tasks.spawn(connection(socket, routes.clone(), tls.clone(), Arc::clone(&idle), stop.clone()));
-                    open.insert(task.id(), (task, idle));
+                Ok((socket, _)) if open.len() < limits.connections || evict(&mut open) => {
+                    let idle = Mutex::new(idle_for(HEADER_TIMEOUT));
+                    let activity = Arc::new(Activity { idle, is_reading: false.into(), blocked: Blocked::default() });
+                    let (routes, read_bytes) = (routes.clone(), Arc::clone(&read_bytes));
+                    let task = tasks.spawn(connection(socket, routes, tls.clone(), Arc::clone(&activity), read_bytes, stop.clone()));
+                    open.insert(task.id(), (task, activity));
                 }
-                Ok((_, peer)) => tracing::debug!(%peer, "HTTP connection rejected: {MAX_CONNECTIONS} are busy"),
+                Ok((_, peer)) => {
+                    Limit::HttpConnections.busy(Some(peer), format_args!("all {} HTTP connections are busy", limits.connections));
+                }
                 Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                 Err(error) => {
                     tracing::warn!("cannot accept an HTTP connection: {error}");
@@ -84,8 +133,8 @@ pub(super) async fn serve(listener: TcpListener, routes: Router, tls: Option<Tls
 }
 
 /// Closes the connection that has been idle longest, so that idle peers cannot lock out a health check.
-fn evict(open: &mut HashMap<Id, (AbortHandle, Idle)>) -> bool {
-    let idle = open.iter().filter_map(|(id, (_, idle))| Some((*id, idle.lock().as_ref()?.start)));
+fn evict(open: &mut Open) -> bool {
+    let idle = open.iter().filter_map(|(id, (_, activity))| Some((*id, activity.idle.lock().as_ref()?.start)));
     let first = idle.min_by_key(|(_, since)| *since);
     first.and_then(|(id, _)| open.remove(&id)).inspect(|(task, _)| task.abort()).is_some()
 }
@@ -94,31 +143,47 @@ async fn connection(
     socket: TcpStream,
     routes: Router,
     tls: Option<TlsAcceptor>,
-    idle: Idle,
+    activity: Arc<Activity>,
+    read_bytes: Arc<AtomicUsize>,
     stop: CancellationToken,
 ) -> io::Result<()> {
     let address = socket.peer_addr()?;
     let Some(stream) = stop.run_until_cancelled(handshake(socket, tls)).await else { return Ok(()) };
-    let mut stream = stream.inspect_err(|error| tracing::debug!(peer = %address, "HTTP connection failed: {error}"))?;
+    let stream = stream.inspect_err(|error| tracing::debug!(peer = %address, "HTTP connection failed: {error}"))?;
     let (peer, routes) = (Peer { address, is_tls: stream.is_tls() }, TowerToHyperService::new(routes));
-    let service = service_fn(move |mut request: Request<Incoming>| {
-        let idle = Arc::clone(&idle);
-        *idle.lock() = None;
+    let mut socket = Socket::new(stream, Arc::clone(&activity.blocked), read_bytes);
+    let service = service_fn(|mut request: Request<Incoming>| {
+        let activity = Arc::clone(&activity);
+        *activity.idle.lock() = None;
+        activity.is_reading.store(request.method() == Method::GET, Relaxed);
         request.extensions_mut().insert(peer);
-        routes.call(request).inspect(move |_| *idle.lock() = idle_for(IDLE_TIMEOUT))
+        routes.call(request).inspect(move |_| {
+            *activity.idle.lock() = idle_for(IDLE_TIMEOUT);
+            activity.is_reading.store(false, Relaxed);
+        })
     });
     let mut builder = http1::Builder::new();
     // `half_close` lets a command finish after its client has gone. `writev` keeps a body in the memory that is reserved for it.
     builder.half_close(true).writev(true).max_buf_size(BUFFER_BYTES);
     {
-        let mut serving = pin!(builder.serve_connection(TokioIo::new(&mut stream), service));
-        if stop.run_until_cancelled(serving.as_mut()).await.is_none() {
+        let mut serving = pin!(builder.serve_connection(TokioIo::new(socket.clone()), service));
+        let is_abandoned = poll_fn(|cx| match serving.as_mut().poll(cx) {
+            Poll::Ready(_) => Poll::Ready(false),
+            Poll::Pending if activity.is_reading.load(Relaxed) => socket.poll_closed(cx).map(|()| true),
+            Poll::Pending => Poll::Pending,
+        });
+        let is_abandoned = stop.run_until_cancelled(is_abandoned).await;
+        if is_abandoned != Some(false) {
             serving.as_mut().graceful_shutdown();
-            return serving.await.map_err(io::Error::other);
+            if is_abandoned.is_some() && timeout(ABANDONED_TIMEOUT, serving.as_mut()).await.is_ok() {
+                return Ok(());
+            }
+            let is_wanted = is_abandoned.is_none() || !activity.is_reading.load(Relaxed);
+            return if is_wanted { serving.await.map_err(io::Error::other) } else { Ok(()) };
         }
     }
     // Closing with unread input resets the connection, and the client would lose the response to a rejected upload.
-    stop.run_until_cancelled(timeout(LINGER_TIMEOUT, tokio::io::copy(&mut stream, &mut tokio::io::sink()))).await;
+    stop.run_until_cancelled(timeout(LINGER_TIMEOUT, tokio::io::copy(&mut socket, &mut tokio::io::sink()))).await;
     Ok(())
 }
 

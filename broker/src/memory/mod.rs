@@ -2,15 +2,19 @@
 
 mod plan;
 mod replies;
+mod retained;
 mod system;
 
 use std::sync::Arc;
 
 use hqueue_protocol::server::RequestThrottle;
+use hqueue_storage::dedup;
 
 pub use self::plan::{MIN_MEMORY_LIMIT, MemoryPlan};
-pub use self::replies::{ReplyBudget, Reservation};
+pub use self::replies::{ReadAhead, ReplyBudget};
+pub use self::retained::Retained;
 use crate::options::{Options, ProcessOptions};
+pub use crate::pool::{Grant, Pool, Tenant};
 use crate::subscription::DeliveryBudget;
 
 /// The memory limit, in bytes, of a broker that is started with these options.
@@ -25,6 +29,7 @@ pub struct MemoryBudgets {
     pub plan: MemoryPlan,
     pub requests: Arc<RequestThrottle>,
     pub replies: Arc<ReplyBudget>,
+    pub retained: Arc<Retained>,
     pub deliveries: Arc<DeliveryBudget>,
 }
 
@@ -36,20 +41,24 @@ impl MemoryBudgets {
         if available.is_some_and(|available| available < plan.limit) {
             tracing::warn!("the memory limit is higher than the memory available to this process");
         }
+        dedup::limit_memory(plan.idempotency_keys());
+        let requests = RequestThrottle::new(plan.requests);
         Self {
             plan,
-            requests: RequestThrottle::new(plan.requests),
-            replies: ReplyBudget::new(&plan, options.max_message_bytes),
+            replies: ReplyBudget::new(&plan, options.max_message_bytes, Arc::clone(&requests)),
+            requests,
+            retained: Arc::new(Retained::new(&plan)),
             deliveries: DeliveryBudget::new(plan.deliveries),
         }
     }
 
     /// The name, used bytes and size of each budget.
-    pub fn usage(&self) -> [(&'static str, usize, usize); 3] {
+    pub fn usage(&self) -> [(&'static str, usize, usize); 4] {
         [
             ("requests", self.requests.used(), self.plan.requests),
             ("replies", self.replies.used(), self.plan.replies + self.plan.read_ahead),
             ("deliveries", self.deliveries.used(), self.plan.deliveries),
+            ("deduplication", dedup::memory_used(), self.plan.idempotency_keys() / 4 * 5),
         ]
     }
 }

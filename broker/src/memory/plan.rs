@@ -55,6 +55,46 @@ impl MemoryPlan {
         self.limit / 32
     }
 
+    /// For hyper's read buffers together, unless that leaves a connection less than 16 KiB.
+    pub const fn http_buffers(&self) -> usize {
+        self.limit / 32
+    }
+
+    /// A connection that waits in a long poll takes about 32 KiB.
+    pub fn http_connections(&self) -> usize {
+        (self.limit / (256 << 10)).clamp(768, 8192)
+    }
+
+    /// How many fetches may wait for messages. Each takes about 4 KiB.
+    pub const fn polls(&self) -> usize {
+        self.limit / 8 / 4096
+    }
+
+    /// How many of them may wait on a connection to another broker, which takes about 16 KiB and counts toward that broker's limit.
+    pub fn poll_connections(&self) -> usize {
+        (self.limit / 32 / (16 << 10)).min(2048)
+    }
+
+    /// For idempotency keys. Producers' sequence numbers get a quarter as much again.
+    pub const fn idempotency_keys(&self) -> usize {
+        self.limit / 16
+    }
+
+    /// For the znodes of registered and attached consumers.
+    pub const fn registrations(&self) -> usize {
+        self.limit / 8
+    }
+
+    /// For delayed messages that are being released.
+    pub const fn delayed_releases(&self) -> usize {
+        self.limit / 32
+    }
+
+    /// How many requests of large `publishMany` calls may be in progress. Each takes up to 1 KiB, however small it was on the wire.
+    pub fn publish_requests(&self) -> usize {
+        (self.limit / 8 / 1024).max(hqueue_protocol::limits::MAX_PUBLISH_REQUESTS)
+    }
+
     /// The buffered bytes at which the server closes connections. This is the last resort for data that cannot be delayed, such as
     /// replies relayed from other brokers.
     pub fn connection_buffers(&self) -> usize {

@@ -4,40 +4,51 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hqueue_protocol::server::FREE_BYTES;
+use hqueue_protocol::server::{FREE_BYTES, RequestThrottle};
 use hqueue_protocol::stored::StoredSlice;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::MemoryPlan;
+use super::{Grant, MemoryPlan, Pool, Tenant};
+use crate::limit::Limit;
 use crate::refusal::Refusal;
 
 /// Shorter than the timeout of a forwarded call, so that the client learns the reason.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// One permit is one byte.
+/// Counts bytes. One client gets half of the replies' memory. If several stalled clients fill it, the server closes their connections.
 #[derive(Debug)]
 pub struct ReplyBudget {
-    replies: Arc<Semaphore>,
+    replies: Pool,
+    polls: Pool,
+    poll_connections: Pool,
+    server: Arc<RequestThrottle>,
     read_ahead: Arc<Semaphore>,
-    capacity: usize,
+    read_ahead_capacity: usize,
     reply_bytes: usize,
     /// Reserved before a read, which can overshoot by one message.
-    per_read: u32,
+    per_read: usize,
 }
 
 /// Memory that is returned to the budget on drop.
 #[derive(Debug)]
-pub struct Reservation(OwnedSemaphorePermit);
+pub struct Reservation(Grant);
+
+/// The memory of what a scanner keeps between calls.
+pub type ReadAhead = OwnedSemaphorePermit;
 
 impl ReplyBudget {
-    pub fn new(plan: &MemoryPlan, max_message_bytes: usize) -> Arc<Self> {
+    pub fn new(plan: &MemoryPlan, max_message_bytes: usize, server: Arc<RequestThrottle>) -> Arc<Self> {
         let reply_bytes = (plan.replies / 32).clamp(256 << 10, 8 << 20);
+        let per_read = reply_bytes + max_message_bytes;
         Arc::new(Self {
-            replies: Arc::new(Semaphore::new(plan.replies)),
+            replies: Pool::new(plan.replies, per_read.max(plan.replies / 2)),
+            polls: Pool::new(plan.polls(), plan.polls() / 4 * 3),
+            poll_connections: Pool::new(plan.poll_connections(), plan.poll_connections() / 2),
+            server,
             read_ahead: Arc::new(Semaphore::new(plan.read_ahead)),
-            capacity: plan.replies + plan.read_ahead,
+            read_ahead_capacity: plan.read_ahead,
             reply_bytes,
-            per_read: u32::try_from((reply_bytes + max_message_bytes).min(plan.replies)).unwrap_or(u32::MAX),
+            per_read,
         })
     }
 
@@ -47,39 +58,66 @@ impl ReplyBudget {
     }
 
     pub fn used(&self) -> usize {
-        self.capacity - self.replies.available_permits() - self.read_ahead.available_permits()
+        self.replies.used() + self.read_ahead_capacity - self.read_ahead.available_permits()
     }
 
     /// Waits for the memory to read one reply.
-    pub async fn reserve(&self) -> Result<Reservation, Refusal> {
-        match tokio::time::timeout(WAIT_TIMEOUT, Arc::clone(&self.replies).acquire_many_owned(self.per_read)).await {
-            Ok(Ok(permit)) => Ok(Reservation(permit)),
-            _ => Err(Refusal::busy("other scans and fetches are using the memory for replies: retry, or raise --memory-limit")),
+    pub async fn reserve(&self, tenant: Tenant) -> Result<Reservation, Refusal> {
+        let take = self.replies.take(tenant, self.per_read, || self.server.contend_for_replies());
+        let message = "unread replies and other reads are using the memory for replies: retry, or raise --memory-limit";
+        let grant = tokio::time::timeout(WAIT_TIMEOUT, take).await.ok().flatten();
+        grant.map(Reservation).ok_or_else(|| Limit::Replies.busy(tenant.peer, message))
+    }
+
+    /// Counts a reply that is already in memory, if there is room for it.
+    pub fn try_hold(&self, tenant: Tenant, reply: Bytes) -> Option<Bytes> {
+        if reply.len() <= FREE_BYTES {
+            Some(reply)
+        } else {
+            Some(Reservation(self.replies.try_take(tenant, reply.len())?).hold(reply))
         }
     }
 
+    /// Admits a fetch that is about to wait for messages.
+    pub fn poll(&self, tenant: Tenant) -> Result<Grant, Refusal> {
+        self.polls.try_take(tenant, 1).ok_or_else(|| {
+            let limit = format!("one client may have {}, or fewer while others wait too", self.polls.share());
+            Limit::Polls.busy(tenant.peer, format!("too many fetches are waiting: {limit}; retry, or raise --memory-limit"))
+        })
+    }
+
+    pub fn try_poll_connection(&self, tenant: Tenant) -> Option<Grant> {
+        self.poll_connections.try_take(tenant, 1)
+    }
+
     /// Reserves memory for what a scanner keeps until its next call, if there is room.
-    pub fn try_read_ahead(&self, bytes: usize) -> Option<Reservation> {
-        Arc::clone(&self.read_ahead).try_acquire_many_owned(bytes.try_into().ok()?).ok().map(Reservation)
+    pub fn try_read_ahead(&self, bytes: usize) -> Option<ReadAhead> {
+        Arc::clone(&self.read_ahead).try_acquire_many_owned(bytes.try_into().ok()?).ok()
     }
 }
 
 impl Reservation {
+    /// Like [`attach`](Self::attach), for an encoded reply.
+    pub fn hold(mut self, reply: Bytes) -> Bytes {
+        self.0.shrink_to(reply.len());
+        Bytes::from_owner(Reserved { bytes: reply, _grant: self.0 })
+    }
+
     /// Keeps the size of `reply` reserved until its last slice is dropped, and returns the rest now.
     pub fn attach(mut self, reply: &mut [StoredSlice]) {
         let size: usize = reply.iter().map(|slice| slice.bytes.len()).sum();
         if size > FREE_BYTES
             && let Some(last) = reply.last_mut()
-            && let Some(_permit) = self.0.split(size.min(self.0.num_permits()))
         {
-            last.bytes = Bytes::from_owner(Reserved { bytes: std::mem::take(&mut last.bytes), _permit });
+            self.0.shrink_to(size);
+            last.bytes = Bytes::from_owner(Reserved { bytes: std::mem::take(&mut last.bytes), _grant: self.0 });
         }
     }
 }
 
 struct Reserved {
     bytes: Bytes,
-    _permit: OwnedSemaphorePermit,
+    _grant: Grant,
 }
 
 impl AsRef<[u8]> for Reserved {
@@ -97,13 +135,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_unsent_reply_holds_its_size() {
-        let budget = ReplyBudget::new(&MemoryPlan::new(Some(64 << 20), None, 1 << 20), 16_000_000);
+        let budget = ReplyBudget::new(&MemoryPlan::new(Some(64 << 20), None, 1 << 20), 16_000_000, RequestThrottle::new(1));
+        let tenant = Tenant::anonymous(None, b"q");
         let mut reply = [StoredSlice { bytes: vec![7; 100_000].into(), count: 1, first: MessageId::MIN, last: MessageId::MIN }];
-        budget.reserve().await.unwrap().attach(&mut reply);
+        budget.reserve(tenant).await.unwrap().attach(&mut reply);
         assert!(budget.used() == 100_000 && reply[0].bytes == vec![7; 100_000]);
-        assert_eq!(budget.reserve().await.unwrap_err().code, TErrorCode::BUSY);
+        assert_eq!(budget.reserve(tenant).await.unwrap_err().code, TErrorCode::BUSY);
         drop(reply);
-        budget.reserve().await.unwrap();
+        budget.reserve(tenant).await.unwrap();
         assert_eq!(budget.used(), 0);
     }
 }

@@ -16,14 +16,16 @@ fn available_under(root: &Path) -> Option<usize> {
 /// The limit for one line of `/proc/self/cgroup`, which is `id:controllers:path`. Version 2 lists no controllers.
 fn cgroup_limit(root: &Path, line: &str) -> Option<usize> {
     let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
-    let (mount, file) = match controllers {
-        "" => ("sys/fs/cgroup", "memory.max"),
-        _ if controllers.split(',').any(|name| name == "memory") => ("sys/fs/cgroup/memory", "memory.limit_in_bytes"),
+    // Above `memory.high`, the kernel throttles the process almost to a stop.
+    let (mount, files): (_, &[&str]) = match controllers {
+        "" => ("sys/fs/cgroup", &["memory.max", "memory.high"]),
+        _ if controllers.split(',').any(|name| name == "memory") => ("sys/fs/cgroup/memory", &["memory.limit_in_bytes"]),
         _ => return None,
     };
     // Every ancestor's limit applies. A container may see the host's path while its own group is mounted at the top.
-    let limit = |group| fs::read_to_string(root.join(mount).join(group).join(file)).ok()?.trim().parse().ok();
-    Path::new(group).ancestors().filter_map(limit).min()
+    let paths =
+        Path::new(group).ancestors().flat_map(|group| files.iter().map(move |file| root.join(mount).join(group).join(file)));
+    paths.filter_map(|path| fs::read_to_string(path).ok()?.trim().parse().ok()).min()
 }
 
 fn physical(root: &Path) -> Option<usize> {
@@ -52,6 +54,7 @@ mod tests {
     #[test]
     fn the_tightest_cgroup_limit_applies() {
         assert_eq!(with("0::/", &[("memory.max", "500")]), Some(500));
+        assert_eq!(with("0::/a", &[("a/memory.max", "500"), ("a/memory.high", "400"), ("memory.high", "max")]), Some(400));
         assert_eq!(
             with("0::/a/b/c", &[("a/memory.max", "300"), ("a/b/memory.max", "400"), ("a/b/c/memory.max", "max")]),
             Some(300)

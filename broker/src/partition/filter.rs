@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use hqueue_protocol::key::key_hash;
 use hqueue_protocol::stored::{StoredMessage, TopicTable};
 
 /// A predicate for stored messages that readers must not see, such as removed dead letters.
@@ -67,6 +68,12 @@ impl TopicFilter {
     #[must_use]
     pub fn topics(&self) -> &Arc<[Vec<u8>]> {
         &self.topics
+    }
+
+    /// A hash of the topics that is the same in every release.
+    #[must_use]
+    pub fn fingerprint(&self) -> u64 {
+        self.topics.iter().fold(0, |hash, topic| hash.rotate_left(7) ^ key_hash(topic))
     }
 
     #[must_use]

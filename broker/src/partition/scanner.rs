@@ -25,17 +25,26 @@ pub struct MessageScanner {
     buffer: VecDeque<StoredSlice>,
     buffered_messages: u32,
     buffered_bytes: usize,
+    /// Fewer bytes than this are copied out of the buffered blocks, which they would otherwise keep in memory.
+    copy_below: usize,
     missing: MissingCounts,
     /// Missing messages that a read has reported, and that were not met yet as a gap in the running numbers.
     reported: u64,
     /// Where messages are missing.
     holes: Vec<Hole>,
+    /// Damaged messages by the id at which their gap starts, so that those in the read-ahead can be told apart.
+    damage: Vec<(MessageId, u64)>,
 }
 
 /// More holes than that are not reported one by one.
 const MAX_HOLES: usize = 1000;
 /// The most memory that returned messages may keep alive, as a multiple of their size.
 const MAX_PINNED_RATIO: usize = 4;
+/// The same for one batch. A block from the store is its reader's own, while one in the tail cache is shared and counted there.
+const COLD_BATCH_RATIO: usize = 2;
+const TAIL_BATCH_RATIO: usize = 16;
+/// Smaller blocks are not worth a copy.
+const MIN_PINNED_BYTES: usize = 32 << 10;
 
 /// Ids from the first on, up to the second and without it, among which messages are missing and none is there.
 pub type Hole = (MessageId, MessageId);
@@ -78,6 +87,8 @@ impl MessageScanner {
             missing: MissingCounts::default(),
             reported: 0,
             holes: Vec::new(),
+            damage: Vec::new(),
+            copy_below: 0,
         }
     }
 
@@ -115,7 +126,13 @@ impl MessageScanner {
     }
 
     pub fn take_missing(&mut self) -> MissingCounts {
+        self.damage.clear();
         std::mem::take(&mut self.missing)
+    }
+
+    /// The gaps of damaged messages that start before `end`: the first id of each, and its number of messages.
+    pub fn damage_before(&self, end: MessageId) -> impl Iterator<Item = (MessageId, u64)> {
+        self.damage.iter().copied().filter(move |(start, _)| *start < end.min(self.stop))
     }
 
     /// Where they are missing.
@@ -133,9 +150,16 @@ impl MessageScanner {
         }
     }
 
+    /// Where to continue after `taken`, the result of the last `take`.
+    #[must_use]
+    pub fn position_after(&self, taken: &[StoredSlice]) -> MessageId {
+        taken.last().filter(|_| !self.buffer.is_empty()).map_or(self.scanned_to(), |last| last.last.successor())
+    }
+
     /// Drops the buffer and continues at `from`, which has this running number, if it is known.
     pub fn reset(&mut self, from: MessageId, number: Option<u64>) {
         self.buffer.clear();
+        self.damage.retain(|(start, _)| *start < from);
         (self.buffered_messages, self.buffered_bytes) = (0, 0);
         self.cursor = Cursor::at(from);
         self.expected = number;
@@ -154,7 +178,7 @@ impl MessageScanner {
             match self.store.read_tail(self.partition, self.cursor.from, bytes - self.buffered_bytes)? {
                 TailRead::Blocks(blocks) => {
                     for block in blocks {
-                        self.add(&block)?;
+                        self.add(&block, TAIL_BATCH_RATIO)?;
                     }
                 }
                 TailRead::End => return Ok(Fill::End),
@@ -194,6 +218,7 @@ impl MessageScanner {
         let (expired, damaged, truncated) =
             (of(MissingReason::Expired) + of(MissingReason::Dropped), of(MissingReason::Damaged), of(MissingReason::Truncated));
         self.missing.damaged += damaged;
+        self.locate_damage(&read.blocks, damaged);
         self.missing.truncated += truncated;
         self.reported += damaged + truncated;
         if self.expected.is_none() {
@@ -206,7 +231,7 @@ impl MessageScanner {
         }
         // The numbers tell what has gone, also what nothing is left of; what was not reported otherwise has expired.
         for block in &read.blocks {
-            self.add(block)?;
+            self.add(block, COLD_BATCH_RATIO)?;
         }
         let from = std::mem::replace(&mut self.cursor, read.next).from;
         if read.at_end {
@@ -214,6 +239,16 @@ impl MessageScanner {
             self.reported = 0;
         }
         Ok(read.at_end)
+    }
+
+    /// A read only counts its damage. Running numbers show what lies between its blocks, and the rest is placed at its start.
+    fn locate_damage(&mut self, blocks: &[Arc<Block>], mut messages: u64) {
+        for (before, after) in blocks.iter().zip(blocks.iter().skip(1)) {
+            let gap = after.number.saturating_sub(before.number + u64::from(before.count)).min(messages);
+            self.damage.extend((gap > 0).then(|| (before.last.successor(), gap)));
+            messages -= gap;
+        }
+        self.damage.extend((messages > 0).then_some((self.cursor.from, messages)));
     }
 
     fn note_hole(&mut self, from: MessageId, to: MessageId) {
@@ -246,17 +281,20 @@ impl MessageScanner {
         }
     }
 
-    fn add(&mut self, block: &Arc<Block>) -> Result<(), StoreError> {
+    fn add(&mut self, block: &Arc<Block>, batch_ratio: usize) -> Result<(), StoreError> {
         let from = self.cursor.from;
         let wanted = self.filter.of_table(&block.topics);
         if wanted != Wanted::None {
             let (slices, bytes) = (self.buffer.len(), self.buffered_bytes);
+            self.copy_below *= usize::from(slices > 0);
             for part in &block.parts {
                 self.add_part(part, from, wanted)?;
             }
             // A slice keeps its whole block in memory, but limits count only the slice. So a small share of a block is copied.
             if (self.buffered_bytes - bytes) * MAX_PINNED_RATIO < block.byte_len() {
-                self.buffer.range_mut(slices..).for_each(|slice| slice.bytes = Bytes::copy_from_slice(&slice.bytes));
+                self.buffer.range_mut(slices..).for_each(detach);
+            } else if block.byte_len() >= MIN_PINNED_BYTES {
+                self.copy_below = self.copy_below.max(block.byte_len() / batch_ratio);
             }
         }
         self.note_gap(block.number, from, block.first);
@@ -315,6 +353,13 @@ impl MessageScanner {
                 break;
             }
         }
+        if taken.iter().map(|slice| slice.bytes.len()).sum::<usize>() < self.copy_below {
+            taken.iter_mut().for_each(detach);
+        }
+        if self.buffered_bytes < self.copy_below {
+            self.buffer.iter_mut().for_each(detach);
+            self.copy_below = if self.buffered_bytes < MIN_PINNED_BYTES { 0 } else { self.buffered_bytes / COLD_BATCH_RATIO };
+        }
         Ok(taken)
     }
 
@@ -323,6 +368,10 @@ impl MessageScanner {
         self.buffered_bytes += slice.bytes.len();
         self.buffer.push_front(slice);
     }
+}
+
+fn detach(slice: &mut StoredSlice) {
+    slice.bytes = Bytes::copy_from_slice(&slice.bytes);
 }
 
 /// The messages with ids in `from..stop`. Parses no further than the last boundary that falls inside the slice.

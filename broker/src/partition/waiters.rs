@@ -68,6 +68,13 @@ impl CommitWaiters {
         }
     }
 
+    /// Makes the partition's waiting fetches read again.
+    pub(crate) fn wake_fetches(&self, partition: i16) {
+        if let Some(fetches) = self.fetches.of(partition) {
+            fetches.notify_waiters();
+        }
+    }
+
     /// Where a fetch waits for a message.
     pub(crate) fn fetches(&self) -> Arc<WaitingFetches> {
         Arc::clone(&self.fetches)
@@ -81,9 +88,7 @@ impl CommitListener for CommitWaiters {
                 Arc::clone(worker).on_commit();
             }
         }
-        if let Some(fetches) = self.fetches.of(partition) {
-            fetches.notify_waiters();
-        }
+        self.wake_fetches(partition);
     }
 }
 

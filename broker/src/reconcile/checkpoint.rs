@@ -2,21 +2,24 @@
 
 use std::ops::Range;
 
+use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::Node;
-use hqueue_metadata::{Checkpoint, MetadataStore, paths};
+use hqueue_metadata::{Checkpoint, MetadataStore, Progress, paths};
+use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::Committed;
 
 use crate::catalog::Queue;
 use crate::placement::Placement;
 use crate::refusal::Refusal;
-use crate::subscription::Subscription;
+use crate::subscription::{Checkpointed, Subscription};
 use crate::time::Moment;
 
 /// New ids have to rise above a checkpoint, so it may be ahead of the clock and the last id only by a plausible clock skew.
 const MAX_AHEAD_MS: i64 = 10 * 60 * 1000;
 /// The years 2001 to 2286 in seconds, which are early 1970 in milliseconds.
 const SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
+const CONCURRENT_READS: usize = 16;
 
 /// The subscription that a checkpoint belongs to.
 pub(super) struct Target<'a> {
@@ -86,9 +89,10 @@ impl CheckpointSlot {
         }
         target.queue.store.raise_ids(self.partition, checkpoint.id)?;
         self.stored = Some(checkpoint);
-        match worker {
-            Some(worker) => drop(worker.seen(checkpoint)),
-            None => target.subscription.start(self.partition, checkpoint),
+        match worker.map(|worker| worker.seen(checkpoint)) {
+            Some(true) => target.queue.waiters.wake_fetches(self.partition),
+            Some(false) => {}
+            None => target.subscription.start(self.partition, checkpoint, Progress::from_payload(&node.payload, checkpoint.id)),
         }
         Ok(None)
     }
@@ -97,7 +101,7 @@ impl CheckpointSlot {
     /// or starts a new subscriber at the latest one.
     async fn initialize(&mut self, target: &Target<'_>, blank: Option<Node>) -> Result<Fault, Refusal> {
         let Target { metadata, queue, subscription, .. } = *target;
-        let (partition, name) = (self.partition, subscription.shared().name.as_str());
+        let (partition, name) = (self.partition, subscription.reporter().name.as_str());
         // `delete_subscriber` removes the record before the checkpoints.
         let record_path = paths::subscriber(queue.name.as_str(), name);
         let is_deleted = async || Ok::<_, Refusal>(blank.is_none() && metadata.coordinator().get(&record_path).await?.is_none());
@@ -130,13 +134,33 @@ impl CheckpointSlot {
             metadata.coordinator().delete(&self.path, Some(written.version)).await?;
         } else if written.id == checkpoint.id {
             self.stored = Some(written);
-            worker.map_or_else(|| subscription.start(partition, written), |worker| worker.moved(written));
+            worker.map_or_else(|| subscription.start(partition, written, Progress::default()), |worker| worker.moved(written));
         } else {
             // Someone else wrote a position first. The watch reports it, and it is validated like any other.
             subscription.end(partition);
         }
         Ok(None)
     }
+}
+
+/// Resolves the empty checkpoints of subscribers that were added while the partition had no owner. They mean `latest`, so this has to
+/// happen before the partition accepts a put or releases a delayed message.
+pub(super) async fn resolve_new(metadata: &MetadataStore, queue: &Queue, partition: i16) -> Result<(), Refusal> {
+    let (queue_name, coordinator) = (queue.name.as_str(), metadata.coordinator());
+    let mut names = coordinator.children(&paths::partition(queue_name, partition)).await?.unwrap_or_default();
+    names.retain(|name| paths::is_subscriber(name) && queue.worker(name, partition).is_none());
+    let resolve = |name: String| async move {
+        let path = paths::checkpoint(queue_name, partition, &name);
+        if coordinator.get(&path).await?.is_some_and(|node| node.version == 0 && Checkpoint::is_blank(&node.payload)) {
+            let last = queue.store.committed(partition)?.last.unwrap_or(MessageId::MIN);
+            // The version check fails if the subscriber was deleted or given a position meanwhile.
+            coordinator.set(&path, &queue.initial_checkpoint(&name, partition, last).await?.to_payload(), Some(0)).await?;
+        }
+        Ok(())
+    };
+    let results: Vec<Result<(), Refusal>> = stream::iter(names).map(resolve).buffer_unordered(CONCURRENT_READS).collect().await;
+    // A fault of one node stops only its own subscription, when that is reconciled.
+    results.into_iter().filter_map(Result::err).find(|error| error.code == TErrorCode::BUSY).map_or(Ok(()), Err)
 }
 
 /// Rejects the usual mistakes in a hand-written checkpoint. `last` is the partition's last id.

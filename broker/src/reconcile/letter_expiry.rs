@@ -6,7 +6,6 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use crate::catalog::Queue;
-use crate::time::Moment;
 
 /// The warning comes with a fifth of the TTL left, but at least two watchdog intervals before the expiry.
 const MIN_NOTICE_SECONDS: i64 = 60;
@@ -40,7 +39,7 @@ impl LetterExpiry {
                 if summary.expired > logged.expired {
                     tracing::warn!(%queue, subscriber, count = summary.expired - logged.expired, "dead letters expired");
                 }
-                let age = summary.oldest.map(|oldest| Moment::now().0.saturating_sub(oldest.timestamp) / 1000);
+                let age = summary.oldest.map(|oldest| letters.store.now().earliest_ms.saturating_sub(oldest.timestamp) / 1000);
                 let seconds_left = age.and_then(|age| expires_soon(age, record.ttl_seconds));
                 if seconds_left.is_some() && !logged.expiring {
                     tracing::warn!(%queue, subscriber, seconds_left, "dead letters are about to expire: redrive or drop them");

@@ -12,11 +12,13 @@
 
 mod checkpoint;
 mod exclusive;
+mod former_owners;
 mod letter_expiry;
 mod members;
 mod partitions;
 mod queue;
 mod session;
+mod store_health;
 mod subscriber;
 mod subscribers;
 mod watchdog;
@@ -33,13 +35,15 @@ use hqueue_metadata::{MetadataStore, paths};
 use hqueue_storage::admin::StoreAdmin;
 use partitions::Partitions;
 use queue::QueueReconciler;
-pub use subscriber::{SubscriptionFactory, drain};
+pub use subscriber::drain;
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::catalog::QueueRegistry;
-use crate::cluster::Lease;
+use crate::cluster::{Lease, Traffic, report_load};
+use crate::delayed::ReleaseBudget;
 use crate::placement::Placement;
+use crate::subscription::BrokerParts;
 use crate::tasks::TaskScope;
 
 const CONCURRENT_OPENS: usize = 8;
@@ -52,7 +56,8 @@ pub struct Reconciler {
     store: Arc<dyn StoreAdmin>,
     placement: Placement,
     lease: Lease,
-    subscriptions: SubscriptionFactory,
+    subscriptions: BrokerParts,
+    releases: Arc<ReleaseBudget>,
     scope: TaskScope,
     opens: Semaphore,
     /// Set once the list of queues has been read.
@@ -66,7 +71,8 @@ impl Reconciler {
         registry: Arc<QueueRegistry>,
         store: Arc<dyn StoreAdmin>,
         placement: Placement,
-        subscriptions: SubscriptionFactory,
+        subscriptions: BrokerParts,
+        releases: Arc<ReleaseBudget>,
         scope: TaskScope,
     ) -> Arc<Self> {
         let lease = Lease::new(&**metadata.coordinator());
@@ -75,8 +81,16 @@ impl Reconciler {
             scope.spawn_until_stop(session::log_outages(lease.clone(), Arc::clone(&registry)));
             scope.spawn_until_stop(session::track_members(Arc::clone(cluster), Arc::clone(&registry)));
         }
+        if store.capabilities().is_shared {
+            scope.spawn_until_stop(store_health::announce(Arc::clone(&store), placement.clone()));
+        }
+        if let Placement::Shared(cluster) = &placement {
+            let registry = Arc::clone(&registry);
+            scope.spawn_until_stop(report_load(cluster.claims.clone(), move || take_traffic(&registry)));
+        }
         let (opens, listed) = (Semaphore::new(CONCURRENT_OPENS), watch::Sender::new(false));
-        let reconciler = Arc::new(Self { metadata, registry, store, placement, lease, subscriptions, scope, opens, listed });
+        let reconciler =
+            Arc::new(Self { metadata, registry, store, placement, lease, subscriptions, releases, scope, opens, listed });
         reconciler.scope.spawn(Arc::clone(&reconciler).run());
         reconciler
     }
@@ -99,7 +113,7 @@ impl Reconciler {
     }
 
     fn partitions<'a>(&'a self, queue: &'a crate::catalog::Queue) -> Partitions<'a> {
-        Partitions::new(queue, &self.placement, &self.lease, &*self.store, self.subscriptions.checkpoints())
+        Partitions::new(queue, &self.placement, &self.lease, &*self.store, &self.subscriptions.checkpoints)
     }
 
     fn watched(&self) -> Watched {
@@ -133,4 +147,13 @@ impl Reconciler {
         }
         while running.next().await.is_some() {}
     }
+}
+
+fn take_traffic(registry: &QueueRegistry) -> Vec<Traffic> {
+    let mut all = Vec::new();
+    for queue in registry.queues() {
+        let traffic = |(partition, weight)| Traffic { queue: queue.name.to_string(), partition, weight };
+        all.extend(queue.ownership.take_traffic().map(traffic));
+    }
+    all
 }

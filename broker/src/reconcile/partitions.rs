@@ -1,7 +1,7 @@
 //! Claims the partitions assigned to this broker, and hands over those that have moved.
 //!
-//! A handover stops new work, drains puts and calls in flight, writes the checkpoints, releases the partition in the store and only
-//! then deletes the owner node. The next owner therefore delivers nothing twice.
+//! A handover waits for the calls in flight, then stops and drains puts, writes the checkpoints, releases the partition in the store and
+//! only then deletes the owner node. The next owner therefore delivers nothing twice.
 
 use std::time::Duration;
 
@@ -11,15 +11,19 @@ use hqueue_metadata::{Assignment, Checkpoint, MetadataStore, paths};
 use hqueue_storage::admin::StoreAdmin;
 use std::sync::Arc;
 
-use super::checkpoint::check_plausible;
+use super::checkpoint::{check_plausible, resolve_new};
+use super::former_owners;
+use super::store_health::unless_cut_off;
 use crate::catalog::{Change, Queue, store_spec};
-use crate::cluster::{Claimed, Claims, Lease, release};
+use crate::cluster::{Claimed, Claims, Feature, Lease, release};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
 use crate::subscription::CheckpointUpdater;
 
 /// How long work in flight may delay a handover. What is unanswered by then is delivered again by the next owner.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(8);
+/// The same while the store is unreachable, so that puts in flight are unlikely to finish.
+const OUTAGE_DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 const CONCURRENT_HANDOVERS: usize = 32;
 
 /// Partitions, each with its owner node.
@@ -64,12 +68,21 @@ impl<'a> Partitions<'a> {
             }
             Placement::Shared(cluster) => {
                 let is_locked = watched.node(&paths::emptying(name)).await?.is_some();
+                let previous = queue.assignment().unwrap_or_default();
                 let assigned = self.assigned(&cluster.claims, watched).await?;
                 let mut owners = self.watch_owners(assigned, watched).await?;
+                former_owners::track(queue, &cluster.members, &previous, watched).await?;
                 // A partition that its previous owner is still draining is claimed when that owner node disappears.
                 let is_ours = |owner: i64| Some(owner) == session || cluster.claims.book.contains(owner);
                 owners.retain(|(_, node)| !is_locked && node.as_ref().and_then(|node| node.owner_session).is_none_or(is_ours));
-                let leaving = all.clone().filter(|p| owners.binary_search_by_key(p, |(p, _)| *p).is_err()).collect();
+                let (staying, mut leaving): (Vec<i16>, Vec<i16>) =
+                    all.clone().partition(|p| owners.binary_search_by_key(p, |(p, _)| *p).is_ok());
+                for partition in staying.into_iter().filter(|p| queue.ownership.resume(*p)) {
+                    queue.subscriptions().iter().for_each(|subscription| subscription.wake(partition));
+                }
+                if !is_locked && self.can_wait_for_calls() {
+                    leaving.retain(|p| !queue.owns(*p) || queue.ownership.drain(*p, queue.inbox.waker(Change::Queue)));
+                }
                 let ((), claimed) =
                     tokio::join!(self.hand_over(&cluster.claims, leaving), self.take_over(&cluster.claims, owners));
                 (all.filter(|p| session.is_some() && queue.ownership.claim_of(*p) == session).collect(), claimed)
@@ -85,6 +98,11 @@ impl<'a> Partitions<'a> {
             subscriptions.iter().for_each(|subscription| subscription.wake(p));
         }
         Ok(outcome)
+    }
+
+    /// Whether a partition that moves accepts puts until its calls have ended. Older brokers would send those puts to the next owner.
+    fn can_wait_for_calls(&self) -> bool {
+        self.store.outage().is_none() && self.placement.require_of_running(Feature::LONG_HANDOVERS).is_ok()
     }
 
     /// Hands over every partition, if partitions can move.
@@ -140,7 +158,12 @@ impl<'a> Partitions<'a> {
         owners.extend(new.iter().map(|p| (*p, None)));
         let prepare = |Claimed { partition, .. }| {
             let is_inherited = was_serving && new.binary_search(&partition).is_ok();
-            async move { if is_inherited { self.raise_ids(claims, partition).await } else { Ok(()) } }
+            async move {
+                if is_inherited {
+                    self.raise_ids(claims, partition).await?;
+                }
+                resolve_new(&MetadataStore::new(Arc::clone(&claims.coordinator)), queue, partition).await
+            }
         };
         let claimed = claims.claim_all(name, ownership, owners, prepare).await;
         // Watching a new owner node only after the claim saves two requests per partition.
@@ -174,9 +197,9 @@ impl<'a> Partitions<'a> {
     async fn take_over(&self, claims: &Claims, owners: Owners) -> Result<(), Refusal> {
         let (name, ownership) = (self.queue.name.as_str(), &self.queue.ownership);
         if owners.iter().any(|(p, _)| ownership.claim_of(*p) != self.lease.last_session()) {
-            self.store.ensure_writable(name).await?;
+            unless_cut_off(self.store, self.store.ensure_writable(name)).await?;
         }
-        claims.claim_all(name, ownership, owners, |claimed| self.acquire(claims, claimed)).await
+        claims.claim_all(name, ownership, owners, |claimed| unless_cut_off(self.store, self.acquire(claims, claimed))).await
     }
 
     /// Loads a partition from the shared store once its owner node is ours.
@@ -196,7 +219,7 @@ impl<'a> Partitions<'a> {
         if let Some(letters) = &queue.letters {
             letters.reload(&queue.store).await?;
         }
-        Ok(())
+        resolve_new(&MetadataStore::new(Arc::clone(&claims.coordinator)), queue, partition).await
     }
 
     async fn hand_over(&self, claims: &Claims, mut partitions: Vec<i16>) {
@@ -209,7 +232,8 @@ impl<'a> Partitions<'a> {
         let (queue, ownership) = (self.queue.name.as_str(), &self.queue.ownership);
         ownership.leave(partition);
         if ownership.owned(partition).is_some() {
-            if tokio::time::timeout(DRAIN_TIMEOUT, ownership.left(partition)).await.is_err() {
+            let timeout = if self.store.outage().is_some() { OUTAGE_DRAIN_TIMEOUT } else { DRAIN_TIMEOUT };
+            if tokio::time::timeout(timeout, ownership.left(partition)).await.is_err() {
                 tracing::warn!(queue, partition, "handed over before all calls and puts under way had ended: expect duplicates");
             }
             let workers: Vec<_> = self.queue.subscriptions().iter().filter_map(|s| s.worker(partition)).collect();

@@ -59,7 +59,7 @@ impl<'a> QueueReconciler<'a> {
             let result = tokio::select! {
                 result = self.pass(changes) => result,
                 // A remote store may hang. Unfinished work ends with our session, or is completed by the next owner.
-                () = scope.stop.cancelled(), if store.is_remote() => break,
+                () = scope.stop.cancelled(), if store.capabilities().may_hang => break,
             };
             registry.end_pass(&self.name, result.clone().err());
             // A failure is retried by a full pass, and only a full pass cancels the retry.
@@ -193,8 +193,8 @@ impl<'a> QueueReconciler<'a> {
         if record.former_ttl.is_some() {
             configure(&*log, &self.name, &record).await?;
         }
-        let queue =
-            Arc::new(Queue::new(name, record, version, log, waiters, lease.clone(), Arc::clone(&self.inbox), scope.clone()));
+        let (inbox, releases) = (Arc::clone(&self.inbox), Arc::clone(&self.parent.releases));
+        let queue = Arc::new(Queue::new(name, record, version, log, waiters, lease.clone(), inbox, releases, scope.clone()));
         // A partition that moves is indexed each time it is acquired.
         if let Some(letters) = queue.letters.as_ref().filter(|_| !placement.partitions_move()) {
             letters.reload(&queue.store).await?;

@@ -1,13 +1,12 @@
 //! Makes one running subscription match its record, registrations and checkpoints.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{Node, Watched};
-use hqueue_metadata::{Record, SecretsRecord, SubscriptionRecord, TopicsRecord, is_webhook, paths};
-use hqueue_protocol::dial::DialOptions;
+use hqueue_metadata::{Record, SubscriptionRecord, TopicsRecord, is_webhook, paths};
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::id::MessageId;
 use tokio::time::{Instant, sleep_until};
@@ -17,11 +16,9 @@ use super::checkpoint::{CheckpointSlot, Target};
 use super::members::{Members, TopicSelector};
 use crate::catalog::{Change, Queue};
 use crate::refusal::Refusal;
-use crate::subscription::{
-    CallLog, Calls, CheckpointUpdater, DeliveryBudget, EndpointSpec, SharedDeadLetterBox, Subscription, SubscriptionShared, Takes,
-};
-use crate::tasks::TaskScope;
-use crate::webhook::WebhookTarget;
+use crate::subscription::{EndpointSpec, QueueParts, Retention, Subscription, Takes};
+use crate::time::Moment;
+use crate::webhook::{Secrets, WebhookTarget};
 
 /// How long a removed subscription may take to finish its calls.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -33,48 +30,22 @@ pub async fn drain(subscription: Arc<Subscription>) {
     subscription.forget();
 }
 
-/// Holds what all subscriptions of a broker share.
-#[derive(Debug)]
-pub struct SubscriptionFactory {
-    checkpoints: Arc<CheckpointUpdater>,
-    dead_letters: SharedDeadLetterBox,
-    budget: Arc<DeliveryBudget>,
-    calls: Arc<CallLog>,
-    dial: DialOptions,
-    scope: TaskScope,
+impl Retention for Weak<Queue> {
+    fn time_left(&self, id: MessageId) -> Duration {
+        let ttl_ms = self.upgrade().map_or(i64::MAX, |queue| queue.record().0.ttl_seconds.saturating_mul(1000));
+        Duration::from_millis(id.timestamp.saturating_add(ttl_ms).saturating_sub(Moment::now().0).max(0).unsigned_abs())
+    }
 }
 
-impl SubscriptionFactory {
-    pub fn new(
-        checkpoints: Arc<CheckpointUpdater>,
-        dead_letters: SharedDeadLetterBox,
-        budget: Arc<DeliveryBudget>,
-        dial: DialOptions,
-        scope: TaskScope,
-    ) -> Self {
-        Self { checkpoints, dead_letters, budget, calls: Arc::default(), dial, scope }
-    }
-
-    pub(super) const fn checkpoints(&self) -> &Arc<CheckpointUpdater> {
-        &self.checkpoints
-    }
-
-    fn shared(&self, queue: &Queue, name: &str, record: &SubscriptionRecord) -> SubscriptionShared {
-        SubscriptionShared::new(
-            queue.name.as_str().to_owned(),
-            name.to_owned(),
-            record.options.clone(),
-            queue.filter(record.topics.clone()),
-            Arc::clone(&self.checkpoints),
-            self.scope.clone(),
-            Arc::clone(&queue.disabled),
-            Arc::clone(&queue.ownership),
-            Arc::clone(&self.dead_letters),
-            Arc::clone(&queue.unread),
-            Calls::new(&self.calls),
-            Arc::clone(&self.budget),
-            self.dial.clone(),
-        )
+fn parts_of(queue: &Arc<Queue>) -> QueueParts {
+    QueueParts {
+        name: queue.name.as_str().to_owned(),
+        store: Arc::clone(&queue.store),
+        retention: Arc::new(Arc::downgrade(queue)),
+        waiters: Arc::clone(&queue.waiters),
+        disabled: Arc::clone(&queue.disabled),
+        ownership: Arc::clone(&queue.ownership),
+        unread: Arc::clone(&queue.unread),
     }
 }
 
@@ -165,7 +136,8 @@ impl<'a> Subscriber<'a> {
         subscription.set_paused(record.paused);
         // Topics come before endpoints, so that nothing unwanted is pushed.
         let (retain, warning) = self.apply_topics(&subscription, &members, retained.clone());
-        let endpoints = if fixed.is_empty() { members.into_endpoints() } else { fixed };
+        let is_attached = |id| self.parent.subscriptions.attached.get(id, self.queue.name.as_str(), &self.name).is_some();
+        let endpoints = if fixed.is_empty() { members.into_endpoints(is_attached) } else { fixed };
         subscription.set_endpoints(if is_readable { endpoints } else { Vec::new() });
         for worker in subscription.workers().iter().filter(|worker| !self.slots.contains_key(&worker.partition())) {
             subscription.end(worker.partition());
@@ -260,14 +232,16 @@ impl<'a> Subscriber<'a> {
                     Err(error) => Err(format!("its webhook secrets cannot be read: {error}")),
                 }
             }
-            None => Ok(SecretsRecord::default()),
+            None => Ok(Secrets::default()),
         };
         let endpoint = |address: &String| {
             if !is_webhook(address) {
                 return Ok((EndpointSpec::fixed(address.clone()), None));
             }
             let secrets = secrets.clone()?;
-            let target = WebhookTarget { url: secrets.resolve(address)?, secrets: secrets.signing, queue_uid: self.queue.uid };
+            let url = secrets.record.resolve(address)?;
+            let headers = secrets.headers_for(&url)?;
+            let target = WebhookTarget { url, secrets: secrets.record.signing, headers, queue_uid: self.queue.uid };
             Ok((EndpointSpec::webhook(target), None))
         };
         let endpoints: Result<_, String> = record.addresses.iter().map(endpoint).collect();
@@ -289,7 +263,7 @@ impl<'a> Subscriber<'a> {
     /// one is finishing its calls; the subscriber is reconciled again when it has.
     async fn subscription_for(&self, record: &SubscriptionRecord) -> Option<Arc<Subscription>> {
         let (queue, name) = (&self.queue, &*self.name);
-        let shared = || self.parent.subscriptions.shared(queue, name, record);
+        let broker = &self.parent.subscriptions;
         let subscription = match queue.subscription(name) {
             Ok(current) if current.record().options == record.options => {
                 current.set_record(record.clone());
@@ -300,7 +274,7 @@ impl<'a> Subscriber<'a> {
                 if self.is_configured {
                     tracing::info!(queue = %queue.name, subscriber = name, "subscription reconfigured");
                 }
-                old.replaced(shared(), record.clone()).await
+                old.replaced(broker, record.clone()).await
             }
             Ok(old) => {
                 if !old.is_awaited() {
@@ -313,7 +287,9 @@ impl<'a> Subscriber<'a> {
                 }
                 return None;
             }
-            Err(_) => Arc::new(Subscription::new(shared(), record.clone(), Arc::clone(&queue.store), Arc::clone(&queue.waiters))),
+            Err(_) => {
+                Arc::new(Subscription::new(broker, parts_of(queue), name, record.clone(), queue.filter(record.topics.clone())))
+            }
         };
         queue.insert_subscription(name, Arc::clone(&subscription));
         Some(subscription)

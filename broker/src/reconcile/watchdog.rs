@@ -28,9 +28,10 @@ pub(super) async fn run(registry: Arc<QueueRegistry>) {
 }
 
 async fn check(queue: &Queue, subscription: &Subscription) {
-    let (name, subscriber, now) = (&queue.name, &subscription.shared().name, Moment::now().0);
+    let (name, subscriber, now) = (&queue.name, &subscription.reporter().name, Moment::now().0);
     let mut behind_seconds = 0;
     for worker in subscription.workers() {
+        worker.drop_expired().await;
         let partition = worker.partition();
         let last = queue.store.committed(partition).ok().and_then(|committed| committed.last);
         let is_stalled = SubscriptionWorker::rests_on_work(&worker, last);

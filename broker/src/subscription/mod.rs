@@ -10,49 +10,48 @@
 //! A [`Subscription`] has one [`SubscriptionWorker`] per partition. A worker with something to send joins the ready queue of its
 //! endpoint. The endpoint runs one `MessageSender` per busy connection, and lends it to a worker for one call at a time.
 //!
-//! The decisions are made by types that do no I/O: `delivery` (ordering, retries, checkpoint), `batch_size`, `concurrency` and `health`.
+//! Each module imports only those below it:
 //!
-//! Locks are taken in this order: worker, routes, pool.
+//! | Module | Owns |
+//! |---|---|
+//! | `subscription`, `parts`, `warnings` | Construction, reconfiguration and status |
+//! | `worker` | Reading, scheduling and dead-lettering of one partition |
+//! | `endpoint` | Routing, connections and calls |
+//! | `transport` | Thrift calls, streams and webhooks, behind one trait |
+//! | `checkpoint` | Stored progress |
+//! | `flow` | Windows, rates, batch size, concurrency and memory |
+//! | `health` | Whether an endpoint works, and whether a failure counts against its message |
+//! | `report` | Counters, history and errors |
+//! | `delivery` | Ordering, retries and the checkpoint |
+//! | `gate`, `letter`, `outcome` | Types that several of these share |
+//!
+//! `health` and `delivery` do no I/O and read no clock. Locks are taken in this order: worker, endpoint group, pool.
 
-mod batch;
-mod batch_size;
-mod budget;
-mod buffer;
-mod call_log;
-mod caller;
 mod checkpoint;
-mod concurrency;
 mod delivery;
 mod endpoint;
-mod error_log;
+mod flow;
+mod gate;
 mod health;
 mod letter;
 mod outcome;
-mod pool;
-mod rate;
-mod routes;
-mod sender;
-mod shared;
+mod parts;
+mod report;
 #[cfg(test)]
 mod simulation;
-mod spread;
-mod standing;
 #[expect(clippy::module_inception, reason = "the file is named after its type")]
 mod subscription;
-mod unread;
-mod webhook;
-mod window;
+mod transport;
+mod warnings;
 mod worker;
 
-pub use budget::DeliveryBudget;
-pub use call_log::{Call, CallLog, CallResult, Calls, Event, Mover, What};
-pub use checkpoint::CheckpointUpdater;
+pub use checkpoint::{CheckpointUpdater, Checkpointed, Readers, Unread};
 pub use delivery::{MessageState, Obstacle};
-pub use endpoint::{EndpointSpec, Takes};
-pub use letter::{DeadLetter, DeadLetterBox, SharedDeadLetterBox};
+pub use flow::DeliveryBudget;
+pub use letter::{DeadLetter, DeadLetterBox};
 pub use outcome::Unaccepted;
-pub use shared::SubscriptionShared;
-pub use standing::{InFlightCall, Standing};
+pub use parts::{BrokerParts, QueueParts};
+pub use report::{Call, CallResult, Event, InFlightCall, Mover, Standing, What};
 pub use subscription::{Subscription, SubscriptionState};
-pub use unread::{Readers, Unread};
-pub use worker::SubscriptionWorker;
+pub use transport::{AttachedConsumers, ConsumerName, EndpointSpec, Link, Network, NotForwarded, Reach, Takes, WebhookForwarder};
+pub use worker::{Retention, SubscriptionWorker, Unskippable};

@@ -7,15 +7,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use hqueue_metadata::{Checkpoint, SubscriptionRecord};
-use hqueue_storage::store::QueueStore;
+use hqueue_metadata::{Checkpoint, Progress, SubscriptionConfig, SubscriptionRecord};
 use parking_lot::{Mutex, RwLock};
 
+use super::checkpoint::Checkpointed;
 use super::delivery::{Event, MessageState};
-use super::endpoint::{Endpoint, EndpointSpec, Takes};
-use super::shared::SubscriptionShared;
-use super::worker::SubscriptionWorker;
-use crate::partition::CommitWaiters;
+use super::endpoint::{Endpoint, EndpointGroup, EndpointSet};
+use super::gate::Gate;
+use super::parts::{BrokerParts, QueueParts, assemble};
+use super::report::{Calls, Reporter, What};
+use super::transport::{EndpointSpec, Takes};
+use super::warnings;
+use super::worker::{SubscriptionWorker, Summary, WorkerContext};
+use crate::partition::TopicFilter;
 
 /// The most blocked keys that `status` lists.
 const MAX_BLOCKED_KEYS: usize = 100;
@@ -23,7 +27,7 @@ const MAX_BLOCKED_KEYS: usize = 100;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SubscriptionState {
     Active,
-    /// It has no endpoint.
+    /// A partition has neither an endpoint nor a pull consumer.
     Waiting,
     /// A call failed, or an endpoint is down.
     Retrying,
@@ -54,18 +58,14 @@ impl SubscriptionState {
 
 #[derive(Debug)]
 pub struct Subscription {
-    shared: Arc<SubscriptionShared>,
-    store: Arc<dyn QueueStore>,
-    waiters: Arc<CommitWaiters>,
+    queue: QueueParts,
+    context: Arc<WorkerContext>,
+    endpoints: EndpointSet,
     workers: RwLock<BTreeMap<i16, Arc<SubscriptionWorker>>>,
     record: Mutex<SubscriptionRecord>,
     /// Invalid znodes, by path.
     faults: Mutex<BTreeMap<String, String>>,
     warnings: Mutex<Vec<String>>,
-    /// Removed endpoints that still had a call in flight.
-    draining: Mutex<Vec<Arc<Endpoint>>>,
-    /// The endpoints from before the options changed, whose health carries over.
-    retired: Mutex<Vec<Arc<Endpoint>>>,
     is_near_expiry: AtomicBool,
     is_retiring: AtomicBool,
     is_awaited: AtomicBool,
@@ -73,22 +73,22 @@ pub struct Subscription {
 
 impl Subscription {
     #[must_use]
-    pub fn new(
-        shared: SubscriptionShared,
-        record: SubscriptionRecord,
-        store: Arc<dyn QueueStore>,
-        waiters: Arc<CommitWaiters>,
-    ) -> Self {
+    pub fn new(broker: &BrokerParts, queue: QueueParts, name: &str, record: SubscriptionRecord, filter: TopicFilter) -> Self {
+        let gate = Gate::new(Arc::clone(&queue.ownership), Arc::clone(&queue.disabled), broker.scope.stop.clone());
+        let reporter = Reporter::new(queue.name.clone(), name.to_owned(), Calls::new(&broker.calls));
+        let context = assemble(broker, &queue, record.options.clone(), filter, Arc::new(gate), Arc::new(reporter));
+        Self::with(broker, queue, context, record)
+    }
+
+    fn with(broker: &BrokerParts, queue: QueueParts, context: Arc<WorkerContext>, record: SubscriptionRecord) -> Self {
         Self {
-            shared: Arc::new(shared),
-            store,
-            waiters,
+            endpoints: EndpointSet::new(Arc::clone(&context.dispatcher), Arc::clone(&broker.transports)),
+            queue,
+            context,
             workers: RwLock::default(),
             record: Mutex::new(record),
             faults: Mutex::default(),
             warnings: Mutex::default(),
-            draining: Mutex::default(),
-            retired: Mutex::default(),
             is_near_expiry: false.into(),
             is_retiring: false.into(),
             is_awaited: false.into(),
@@ -96,8 +96,23 @@ impl Subscription {
     }
 
     #[must_use]
-    pub fn shared(&self) -> &Arc<SubscriptionShared> {
-        &self.shared
+    pub fn reporter(&self) -> &Reporter {
+        &self.context.reporter
+    }
+
+    #[must_use]
+    pub fn gate(&self) -> &Gate {
+        &self.context.gate
+    }
+
+    #[must_use]
+    pub fn options(&self) -> &SubscriptionConfig {
+        &self.context.options
+    }
+
+    #[must_use]
+    pub fn filter(&self) -> TopicFilter {
+        self.context.filter()
     }
 
     #[must_use]
@@ -123,23 +138,26 @@ impl Subscription {
     }
 
     /// Starts delivering a partition from its stored checkpoint.
-    pub fn start(&self, partition: i16, checkpoint: Checkpoint) {
-        self.shared.stored(partition, checkpoint.id);
-        self.add_worker(partition, checkpoint, None);
+    pub fn start(&self, partition: i16, checkpoint: Checkpoint, progress: Progress) {
+        self.context.stored(partition, checkpoint.id);
+        let dead_in_a_row = progress.dead_in_a_row;
+        let worker = Arc::new(SubscriptionWorker::new(Arc::clone(&self.context), partition, checkpoint, progress));
+        if dead_in_a_row > 0 {
+            self.group().restore(&(Arc::clone(&worker) as _), dead_in_a_row);
+        }
+        self.add_worker(&worker);
     }
 
-    fn add_worker(&self, partition: i16, checkpoint: Checkpoint, former: Option<&SubscriptionWorker>) {
-        let worker = Arc::new(SubscriptionWorker::new(Arc::clone(&self.shared), Arc::clone(&self.store), partition, checkpoint));
-        former.into_iter().for_each(|former| worker.inherit(former));
-        self.workers.write().insert(partition, Arc::clone(&worker));
-        self.waiters.add(partition, Arc::clone(&worker));
+    fn add_worker(&self, worker: &Arc<SubscriptionWorker>) {
+        self.workers.write().insert(worker.partition(), Arc::clone(worker));
+        self.queue.waiters.add(worker.partition(), Arc::clone(worker));
         worker.wake();
     }
 
     /// Stops delivering a partition. A call in flight completes, but its progress is not stored.
     pub fn end(&self, partition: i16) {
         let Some(worker) = self.workers.write().remove(&partition) else { return };
-        self.waiters.remove(partition, &worker);
+        self.queue.waiters.remove(partition, &worker);
         worker.checkpoint_state().detach();
         worker.close();
     }
@@ -153,20 +171,22 @@ impl Subscription {
     }
 
     pub fn set_paused(&self, paused: bool) {
-        if self.shared.paused.swap(paused, Ordering::AcqRel) && !paused {
+        if self.gate().set_paused(paused) && !paused {
             self.wake_all();
         }
     }
 
     /// Retries blocked and failing messages from their first attempt.
     pub fn resume(&self) {
-        self.shared.reset_guard();
-        self.endpoints().iter().filter_map(|endpoint| endpoint.webhook.as_ref()).for_each(|webhook| webhook.resume());
-        self.workers().iter().for_each(|worker| worker.notify(Event::Resume));
+        self.group().resume();
+        self.workers().iter().for_each(|worker| worker.handle(Event::Resume));
     }
 
     pub fn set_topics(&self, topics: &[Vec<u8>]) {
-        if self.shared.set_topics(topics) {
+        let next = self.filter().with_topics(topics.to_vec());
+        let before = std::mem::replace(&mut *self.context.filter.lock(), next.clone());
+        if before != next {
+            self.reporter().calls.note(None, What::Topics { before: Arc::clone(before.topics()) });
             self.workers().iter().for_each(SubscriptionWorker::rescan);
         }
     }
@@ -174,7 +194,7 @@ impl Subscription {
     /// Drops what was read before the queue was truncated.
     pub fn truncated(&self) {
         for worker in self.workers() {
-            worker.notify(Event::Renumbered(None));
+            worker.handle(Event::Renumbered(None));
             worker.rescan();
         }
     }
@@ -182,7 +202,7 @@ impl Subscription {
     /// Starts no more calls, and waits for those in flight.
     pub async fn stop(&self, at_most: Duration) {
         let workers = self.workers();
-        workers.iter().for_each(|worker| self.waiters.remove(worker.partition(), worker));
+        workers.iter().for_each(|worker| self.queue.waiters.remove(worker.partition(), worker));
         self.set_endpoints(Vec::new());
         let _ = tokio::time::timeout(at_most, self.idle()).await;
         workers.iter().for_each(SubscriptionWorker::close);
@@ -196,48 +216,35 @@ impl Subscription {
     // Endpoints.
 
     pub fn set_endpoints(&self, specs: Vec<(EndpointSpec, Takes)>) {
-        let retired = if specs.is_empty() { Vec::new() } else { std::mem::take(&mut *self.retired.lock()) };
-        let create = |spec| {
-            let endpoint = Endpoint::new(spec, Arc::clone(&self.shared));
-            if let Some(former) = retired.iter().find(|former| former.spec == endpoint.spec) {
-                endpoint.pool().health = former.pool().health.carried_over();
-            }
-            endpoint
-        };
-        let mut draining = self.draining.lock();
-        let Some(removed) = self.shared.routes.lock().update(specs, self.shared.ownership.partitions(), create) else { return };
-        removed.iter().for_each(|endpoint| endpoint.close());
-        draining.extend(removed);
-        draining.retain(|endpoint| endpoint.is_busy());
-        drop(draining);
-        self.endpoints().iter().for_each(|endpoint| endpoint.reroute());
-        self.workers().iter().for_each(|worker| worker.notify(Event::EndpointsChanged));
+        if self.endpoints.set(specs, self.options()) {
+            self.workers().iter().for_each(|worker| worker.handle(Event::Rerouted));
+        }
     }
 
-    fn endpoints(&self) -> Vec<Arc<Endpoint>> {
-        self.shared.routes.lock().endpoints().cloned().collect()
+    fn group(&self) -> &EndpointGroup {
+        &self.context.dispatcher.context.group
     }
 
-    fn draining(&self) -> Vec<Arc<Endpoint>> {
-        self.draining.lock().iter().filter(|endpoint| endpoint.is_busy()).cloned().collect()
+    /// The endpoint that serves a partition now.
+    #[must_use]
+    pub fn route(&self, partition: i16) -> Option<Arc<Endpoint>> {
+        self.group().route(partition)
     }
 
     #[must_use]
     pub fn endpoint_of(&self, registration: i64) -> Option<Arc<Endpoint>> {
-        self.endpoints().into_iter().find(|endpoint| endpoint.spec.registration == registration)
+        self.group().endpoints().into_iter().find(|endpoint| endpoint.spec.registration == registration)
     }
 
     /// The endpoint of a removed registration, if it still has a call in flight.
     #[must_use]
     pub fn leaving_of(&self, registration: i64) -> Option<Arc<Endpoint>> {
-        self.draining().into_iter().find(|endpoint| endpoint.spec.registration == registration)
+        self.endpoints.draining().into_iter().find(|endpoint| endpoint.spec.registration == registration)
     }
 
     /// Waits until no removed endpoint has a call in flight.
     pub async fn idle(&self) {
-        for endpoint in self.draining() {
-            endpoint.idle().await;
-        }
+        self.endpoints.drained().await;
     }
 
     // Changing options.
@@ -250,13 +257,13 @@ impl Subscription {
     /// Starts no more calls. Returns true if none is in flight, so that the subscription can be replaced.
     pub fn retire(&self) -> bool {
         let was_retiring = self.is_retiring.swap(true, Ordering::AcqRel);
-        self.retired.lock().extend(self.endpoints());
+        self.endpoints.retire();
         self.set_endpoints(Vec::new());
-        let is_idle = self.draining().is_empty();
+        let is_idle = self.endpoints.draining().is_empty();
         if !is_idle && !was_retiring {
             tracing::info!(
-                queue = self.shared.queue,
-                subscriber = self.shared.name,
+                queue = self.reporter().queue,
+                subscriber = self.reporter().name,
                 "new options apply after the calls in flight"
             );
         }
@@ -279,19 +286,29 @@ impl Subscription {
     }
 
     /// Moves the progress of this retired subscription to a new one, which has no endpoints yet.
-    pub async fn replaced(&self, shared: SubscriptionShared, record: SubscriptionRecord) -> Arc<Self> {
+    pub async fn replaced(&self, broker: &BrokerParts, record: SubscriptionRecord) -> Arc<Self> {
         let workers = self.workers();
         // Only the old worker would learn the version that results from a write in progress.
         let mut no_writes = Vec::with_capacity(workers.len());
         for worker in &workers {
-            no_writes.push(worker.writing.lock().await);
+            no_writes.push(worker.write_lock().lock().await);
         }
-        let next = Self::new(shared.following(&self.shared), record, Arc::clone(&self.store), Arc::clone(&self.waiters));
-        next.retired.lock().append(&mut self.retired.lock());
+        let (gate, reporter) = (Arc::clone(&self.context.gate), Arc::clone(&self.context.reporter));
+        let filter = self.filter().with_topics(record.topics.clone());
+        let context = assemble(broker, &self.queue, record.options.clone(), filter, gate, reporter);
+        let next = Self::with(broker, self.queue.clone(), context, record);
+        next.endpoints.inherit(&self.endpoints);
         for worker in &workers {
-            self.waiters.remove(worker.partition(), worker);
+            self.queue.waiters.remove(worker.partition(), worker);
             worker.close();
-            next.add_worker(worker.partition(), worker.checkpoint(), Some(worker));
+            let successor =
+                SubscriptionWorker::new(Arc::clone(&next.context), worker.partition(), worker.checkpoint(), Progress::default());
+            let successor = Arc::new(successor);
+            successor.inherit(worker);
+            if successor.summary().is_retrying {
+                next.group().restore(&(Arc::clone(&successor) as _), 0);
+            }
+            next.add_worker(&successor);
         }
         Arc::new(next)
     }
@@ -302,7 +319,7 @@ impl Subscription {
     pub fn set_faults(&self, faults: BTreeMap<String, String>) {
         let mut known = self.faults.lock();
         for (path, reason) in faults.iter().filter(|(path, reason)| known.get(*path) != Some(reason)) {
-            self.shared.note_error(&format!("{path}: {reason}"));
+            self.reporter().note_error(&format!("{path}: {reason}"));
         }
         *known = faults;
     }
@@ -314,7 +331,34 @@ impl Subscription {
 
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
-        self.warnings.lock().clone()
+        let partitions = self.summaries();
+        let of_partitions = warnings::of_partitions(self.reporter(), self.options().max_span, &partitions);
+        let stored = self.warnings.lock().clone();
+        let endpoints = self.group().endpoints();
+        let unserved = if endpoints.is_empty() { None } else { warnings::of_unserved(self.unserved(&partitions)) };
+        let filter = warnings::of_topics(self.filter().topics(), self.reporter());
+        stored.into_iter().chain(warnings::of_endpoints(&endpoints)).chain(unserved).chain(filter).chain(of_partitions).collect()
+    }
+
+    fn unserved<'a>(&'a self, partitions: &'a [(i16, Summary)]) -> impl Iterator<Item = i16> + 'a {
+        let unserved = partitions.iter().filter(|(p, summary)| !summary.is_pulled && self.route(*p).is_none());
+        unserved.map(|(partition, _)| *partition)
+    }
+
+    fn summaries(&self) -> Vec<(i16, Summary)> {
+        self.workers().iter().map(|worker| (worker.partition(), worker.summary())).collect()
+    }
+
+    /// Dead-lettering is suspended until a message is consumed.
+    #[must_use]
+    pub fn is_failing(&self) -> bool {
+        self.group().is_failing()
+    }
+
+    #[must_use]
+    pub fn is_window_full(&self, partition: i16) -> bool {
+        self.context.dispatcher.context.limits.window.is_full()
+            || self.route(partition).is_some_and(|endpoint| endpoint.is_window_full())
     }
 
     /// Records whether messages are about to expire unread. Returns true when that starts.
@@ -324,7 +368,7 @@ impl Subscription {
 
     #[must_use]
     pub fn endpoint_addresses(&self) -> Vec<String> {
-        let endpoints = if self.is_retiring() { self.retired.lock().clone() } else { self.endpoints() };
+        let endpoints = if self.is_retiring() { self.endpoints.retired() } else { self.group().endpoints() };
         let mut addresses: Vec<String> = endpoints.iter().map(|endpoint| endpoint.spec.address.clone()).collect();
         addresses.dedup();
         addresses
@@ -333,38 +377,42 @@ impl Subscription {
     /// Open connections to the endpoints that are up.
     #[must_use]
     pub fn connections(&self) -> u32 {
-        self.endpoints()
+        self.group()
+            .endpoints()
             .iter()
-            .map(|endpoint| endpoint.pool())
-            .filter(|pool| !pool.health.is_down())
-            .map(|pool| pool.open())
+            .filter(|endpoint| !endpoint.is_unreachable())
+            .map(|endpoint| endpoint.open_connections())
             .sum()
     }
 
     /// Under key ordering, keys whose oldest message has failed.
     #[must_use]
     pub fn blocked_keys(&self) -> Vec<Vec<u8>> {
-        let failed = self.workers().into_iter().flat_map(|worker| worker.obstacles()).filter(|obstacle| obstacle.attempts > 0);
+        let failed = self.workers().into_iter().flat_map(|worker| worker.summary().obstacles);
+        let failed =
+            failed.filter(|obstacle| obstacle.attempts + obstacle.uncounted > 0 && obstacle.state != MessageState::DeadLettering);
         failed.filter_map(|obstacle| obstacle.key.map(Vec::from)).take(MAX_BLOCKED_KEYS).collect()
     }
 
     #[must_use]
     pub fn state(&self) -> SubscriptionState {
-        let (workers, endpoints) = (self.workers(), self.endpoints());
-        if self.shared.is_disabled() || self.shared.is_paused() {
+        let (partitions, endpoints) = (self.summaries(), self.group().endpoints());
+        let workers = || partitions.iter().map(|(_, summary)| summary);
+        let has_unserved = || !self.is_retiring() && self.unserved(&partitions).next().is_some();
+        if self.gate().is_disabled() || self.gate().is_paused() {
             SubscriptionState::Paused
         } else if !self.faults.lock().is_empty() {
             SubscriptionState::Broken
-        } else if workers.iter().flat_map(|worker| worker.obstacles()).any(|obstacle| obstacle.state == MessageState::Blocked) {
+        } else if workers().flat_map(|worker| &worker.obstacles).any(|obstacle| obstacle.state == MessageState::Blocked) {
             SubscriptionState::Blocked
-        } else if self.shared.is_failing() {
+        } else if self.is_failing() {
             SubscriptionState::Failing
         } else if endpoints.is_empty() && !self.is_retiring() {
-            SubscriptionState::Waiting
-        } else if endpoints.iter().any(|endpoint| endpoint.pool().health.is_down())
-            || workers.iter().any(|worker| worker.is_retrying())
-        {
+            if partitions.is_empty() || has_unserved() { SubscriptionState::Waiting } else { SubscriptionState::Active }
+        } else if endpoints.iter().any(|endpoint| endpoint.is_unreachable()) || workers().any(|worker| worker.is_retrying) {
             SubscriptionState::Retrying
+        } else if has_unserved() {
+            SubscriptionState::Waiting
         } else {
             SubscriptionState::Active
         }

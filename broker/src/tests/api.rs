@@ -29,7 +29,7 @@ async fn start() -> (tempfile::TempDir, Arc<Api>, MetadataStore) {
     let (dir, disk) = (tempfile::tempdir().unwrap(), || Arc::new(RealDisk));
     let metadata = MetadataStore::new(Arc::new(EmbeddedCoordinator::open(disk(), &dir.path().join("metadata")).unwrap()));
     let store = Arc::new(SegmentStore::open(StoreOptions::new(dir.path()), Arc::new(SystemClock::default()), disk()).unwrap());
-    let identity = BrokerIdentity { name: "test".to_owned(), address: "localhost:1".to_owned() };
+    let identity = BrokerIdentity { name: "test".to_owned(), address: "localhost:1".to_owned(), data: ".".into() };
     let memory = MemoryBudgets::new(None, &crate::Options::default());
     let api = Services::start(
         identity,

@@ -21,8 +21,8 @@ const LAYERS: &[&str] = &[
     "cluster",
     "partition",
     "advertised webhook wire",
-    "options data_folder",
-    "backoff descriptors refusal tasks time trace",
+    "options data_folder limit",
+    "backoff descriptors permissions pool refusal tasks time trace",
 ];
 
 fn layer(module: &str) -> usize {
@@ -36,6 +36,23 @@ fn sources(path: &Path) -> Vec<PathBuf> {
         _ if name.ends_with("tests") || name == "simulation" => Vec::new(),
         Ok(entries) => entries.flat_map(|entry| sources(&entry.unwrap().path())).collect(),
         Err(_) => vec![path.to_owned()],
+    }
+}
+
+#[test]
+fn the_parts_of_a_subscription_import_only_those_below_them() {
+    let layers =
+        "mod subscription parts warnings worker endpoint transport checkpoint flow health report delivery gate letter outcome";
+    let layer = |module: &str| layers.split(' ').position(|name| name == module).unwrap_or_else(|| panic!("{module:?}"));
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/subscription");
+    for path in sources(&root) {
+        let relative = path.strip_prefix(&root).unwrap();
+        let module = relative.iter().next().unwrap().to_str().unwrap().trim_end_matches(".rs");
+        let prefix = if relative.iter().count() > 1 { "crate::subscription::" } else { "\nuse super::" };
+        for rest in fs::read_to_string(&path).unwrap().split(prefix).skip(1) {
+            let imported = rest.split([':', ';']).next().unwrap();
+            assert!(layer(imported) > layer(module), "{} imports {imported}", relative.display());
+        }
     }
 }
 

@@ -7,21 +7,28 @@ use bytes::Bytes;
 use hqueue_protocol::dial::{Dialer, Lease};
 use http::header::RETRY_AFTER;
 use http::{Request, StatusCode};
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Full};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A response body is read only so that the connection can be reused. Beyond these limits it is closed instead.
+/// Beyond these limits, a response body is not read to its end, and the connection is closed.
 const MAX_BODY_BYTES: usize = 64 * 1024;
 const BODY_TIMEOUT: Duration = Duration::from_secs(1);
+const MAX_HEADERS: usize = 512;
 
-#[derive(Clone, Copy, Debug)]
+pub type Post = Request<Full<Bytes>>;
+
+#[derive(Clone, Debug)]
 pub struct Response {
     pub status: StatusCode,
     pub retry_after: Option<Duration>,
+    /// The receiver never wants this request again.
+    pub is_aborted: bool,
+    /// What has arrived of an error's body.
+    pub body: Vec<u8>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -71,28 +78,43 @@ impl HttpClient {
     }
 
     /// Sends a request. A server may close a keep-alive connection at any moment, so if a reused one breaks, the request is built
-    /// again and sent on a new one. Cancelling closes the connection.
-    pub async fn post(&mut self, request: impl Fn() -> Request<Full<Bytes>>) -> Result<Response, PostError> {
+    /// again, if that is still possible, and sent on a new one. Cancelling closes the connection.
+    pub async fn post(&mut self, mut request: Post, rebuild: impl Fn() -> Option<Post>) -> Result<Response, PostError> {
         loop {
             let mut connection = self.take_connection().await?;
-            let (head, body) = match timeout(self.timeout, connection.sender.send_request(request())).await {
+            let (head, mut body) = match timeout(self.timeout, connection.sender.send_request(request)).await {
                 Ok(Ok(response)) => response.into_parts(),
-                Ok(Err(error)) if connection.has_answered && !error.is_parse() => continue,
+                Ok(Err(error)) if connection.has_answered && !error.is_parse() => {
+                    request = rebuild().ok_or(PostError::Http(error))?;
+                    continue;
+                }
                 failed => {
                     connection.lease.report_failure();
                     return Err(failed.ok().and_then(Result::err).map_or(PostError::Timeout(self.timeout), PostError::Http));
                 }
             };
+            let (mut kept, mut length) = (Vec::new(), 0);
             let drain = async {
-                let is_complete = Limited::new(body, MAX_BODY_BYTES).collect().await.is_ok();
-                is_complete && connection.sender.ready().await.is_ok()
+                while let Some(frame) = body.frame().await {
+                    let Ok(data) = frame.map(|frame| frame.into_data().unwrap_or_default()) else { return false };
+                    if !head.status.is_success() {
+                        kept.extend(data.iter().take(MAX_BODY_BYTES - length));
+                    }
+                    length += data.len();
+                    if length > MAX_BODY_BYTES {
+                        return false;
+                    }
+                }
+                connection.sender.ready().await.is_ok()
             };
             if timeout(BODY_TIMEOUT, drain).await == Ok(true) {
                 self.idle = Some(Connection { has_answered: true, ..connection });
             }
             let retry_after =
                 head.headers.get(RETRY_AFTER).and_then(|value| retry_after(value.to_str().ok()?, SystemTime::now()));
-            return Ok(Response { status: head.status, retry_after });
+            let is_aborted =
+                head.headers.get("webhook-delivery").is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"abort-message"));
+            return Ok(Response { status: head.status, retry_after, is_aborted, body: kept });
         }
     }
 
@@ -101,7 +123,14 @@ impl HttpClient {
             return Ok(connection);
         }
         let (stream, lease) = Box::pin(self.dialer.connect_stream(CONNECT_TIMEOUT)).await.map_err(PostError::Connect)?;
-        let (sender, driver) = http1::handshake(TokioIo::new(stream)).await.map_err(PostError::Http)?;
+        // The status is what matters. A sloppy header must not turn an acknowledgement into a failure.
+        let handshake = http1::Builder::new()
+            .allow_obsolete_multiline_headers_in_responses(true)
+            .allow_spaces_after_header_name_in_responses(true)
+            .ignore_invalid_headers_in_responses(true)
+            .max_headers(MAX_HEADERS)
+            .handshake(TokioIo::new(stream));
+        let (sender, driver) = handshake.await.map_err(PostError::Http)?;
         Ok(Connection { sender, lease, has_answered: false, _driver: AbortOnDropHandle::new(tokio::spawn(driver)) })
     }
 }

@@ -1,8 +1,12 @@
 //! The HTTP side of webhook delivery: encodes and signs requests, and sends them over a keep-alive connection.
 
 mod client;
+mod excerpt;
+mod headers;
 mod request;
 mod signature;
 
-pub use client::{HttpClient, PostError, Response};
+pub use client::{HttpClient, Post, PostError, Response};
+pub use excerpt::{excerpt, without_excerpt};
+pub use headers::{FixedHeaders, HEADERS_OPTION, Secrets};
 pub use request::{Encoder, WebhookTarget};

@@ -13,6 +13,7 @@ use ring::digest;
 use serde::Serialize;
 use uuid::Uuid;
 
+use super::headers::FixedHeaders;
 use super::signature::Signer;
 use crate::time::Moment;
 
@@ -26,6 +27,7 @@ const FORWARDED: [&str; 3] = ["content-type", "traceparent", "tracestate"];
 pub struct WebhookTarget {
     pub url: WebhookUrl,
     pub secrets: Vec<SigningSecret>,
+    pub headers: FixedHeaders,
     /// Part of every `webhook-id`, so that a recreated queue never repeats one.
     pub queue_uid: Uuid,
 }
@@ -61,6 +63,12 @@ impl Encoder {
             let pair: Vec<u8> = percent_decode_str(credentials).chain((!credentials.contains(':')).then_some(b':')).collect();
             set(&mut common, AUTHORIZATION, format!("Basic {}", STANDARD.encode(pair)));
         }
+        for (name, value) in target.headers.iter() {
+            if let (Ok(name), Ok(mut value)) = (HeaderName::try_from(name), HeaderValue::try_from(value)) {
+                value.set_sensitive(true);
+                common.insert(name, value);
+            }
+        }
         Self {
             // `WebhookUrl` has validated it.
             uri: target.url.target().parse().unwrap_or_default(),
@@ -70,10 +78,25 @@ impl Encoder {
         }
     }
 
-    /// A request whose body is the message's value, which shares the memory of `slice`.
-    pub fn single(&self, slice: &StoredSlice, message: &StoredMessage<'_>) -> Request<Full<Bytes>> {
+    /// The credentials in every request, as they are sent and decoded.
+    pub fn secrets(&self) -> Vec<String> {
+        let is_public = |name: &HeaderName| [HOST, USER_AGENT].contains(name) || name.as_str().starts_with("hq-");
+        let values = self.common.iter().filter(|(name, _)| !is_public(name)).filter_map(|(_, value)| value.to_str().ok());
+        // The first word of `Basic ...` or `Bearer ...` is no secret.
+        let in_headers = values.filter_map(|value| value.rsplit(' ').next()).flat_map(|word| {
+            let pair = STANDARD.decode(word).ok().and_then(|pair| String::from_utf8(pair).ok()).unwrap_or_default();
+            pair.splitn(2, ':').chain([word]).map(str::to_owned).collect::<Vec<_>>()
+        });
+        let parameters = self.uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.splitn(2, '=').last());
+        let in_query =
+            parameters.flat_map(|value| [value.to_owned(), percent_decode_str(value).decode_utf8_lossy().into_owned()]);
+        in_headers.chain(in_query).collect()
+    }
+
+    /// A request whose body is the message's value.
+    pub fn single(&self, message: &StoredMessage<'_>, value: Bytes, attempt: u32) -> Request<Full<Bytes>> {
         let mut headers = self.common.clone();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+        headers.entry(CONTENT_TYPE).or_insert(HeaderValue::from_static("application/octet-stream"));
         headers.insert(HeaderName::from_static("hq-partition"), message.partition.into());
         set(&mut headers, HeaderName::from_static("hq-id"), message.id.to_string());
         set(&mut headers, HeaderName::from_static("hq-topic"), escape(message.topic));
@@ -91,11 +114,16 @@ impl Encoder {
         if !pairs.is_empty() {
             set(&mut headers, HeaderName::from_static("hq-headers"), pairs.join("&"));
         }
-        self.finish(headers, self.id(message), slice.bytes.slice_ref(message.value))
+        self.finish(headers, self.id(message), attempt, value)
     }
 
-    /// A JSON request. Its id depends only on which messages it carries.
-    pub fn batch(&self, slices: &[StoredSlice]) -> Result<Request<Full<Bytes>>, String> {
+    /// A JSON request. Its id depends only on which messages it carries. `wrap` is applied to the encoded body.
+    pub fn batch(
+        &self,
+        slices: &[StoredSlice],
+        attempt: u32,
+        wrap: impl FnOnce(Bytes) -> Bytes,
+    ) -> Result<Request<Full<Bytes>>, String> {
         let (mut messages, mut ids) = (Vec::new(), digest::Context::new(&digest::SHA256));
         for stored in slices.iter().flat_map(StoredSlice::messages) {
             let stored = stored.map_err(|error| error.to_string())?;
@@ -107,14 +135,15 @@ impl Encoder {
         let body = serde_json::to_vec(&JsonBatch { messages }).map_err(|error| error.to_string())?;
         let mut headers = self.common.clone();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        Ok(self.finish(headers, format!("batch_{}", URL_SAFE_NO_PAD.encode(ids.finish())), body.into()))
+        Ok(self.finish(headers, format!("batch_{}", URL_SAFE_NO_PAD.encode(ids.finish())), attempt, wrap(body.into())))
     }
 
     fn id(&self, message: &StoredMessage<'_>) -> String {
         format!("{}_{}_{}_{}", self.id_prefix, message.partition, message.id.timestamp, message.id.sequence)
     }
 
-    fn finish(&self, mut headers: HeaderMap, id: String, body: Bytes) -> Request<Full<Bytes>> {
+    fn finish(&self, mut headers: HeaderMap, id: String, attempt: u32, body: Bytes) -> Request<Full<Bytes>> {
+        headers.insert(HeaderName::from_static("hq-attempt"), attempt.into());
         let timestamp = HeaderValue::from(Moment::now().0 / 1000);
         if let Some(signature) = self.signer.sign(&id, timestamp.as_bytes(), &body) {
             set(&mut headers, HeaderName::from_static("webhook-signature"), signature);

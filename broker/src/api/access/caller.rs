@@ -12,6 +12,7 @@ use super::audit::{Audit, Event};
 use super::filter::Filter;
 use super::role::{Credential, Role};
 use super::rules::{Guarded, Rule, shown};
+use crate::memory::Tenant;
 use crate::refusal::Refusal;
 use crate::routing::Origin;
 
@@ -103,9 +104,25 @@ impl Caller {
         result
     }
 
+    /// Whom this caller's work on a queue is charged to.
+    pub fn tenant(&self, queue: &[u8]) -> Tenant {
+        let principal = self.role().principal().map(Principal::id);
+        RequestContext { origin: self.origin, peer: self.peer(), principal }.tenant(queue)
+    }
+
+    /// Checks that a call that is still in effect would still be allowed.
+    pub fn check<A: Guarded>(&self, args: &A) -> Result<(), Refusal> {
+        self.authorize(A::METHOD, args.rule()).map(drop)
+    }
+
     /// Authorizes a put or `publish`. It is synchronous, so that pipelined puts keep their order.
     pub fn authorize_put(&self, queue: &[u8]) -> Result<RequestContext, Refusal> {
         self.authorize("put", Rule::Queue(Action::Produce, queue))
+    }
+
+    /// Authorizes a read that has no Thrift method. Without a queue, it needs the action on all queues.
+    pub fn authorize_read(&self, method: &str, action: Action, queue: Option<&str>) -> Result<RequestContext, Refusal> {
+        self.authorize(method, queue.map_or(Rule::Cluster(action), |queue| Rule::Queue(action, queue.as_bytes())))
     }
 
     /// Authorizes a method that only brokers call.

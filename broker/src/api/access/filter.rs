@@ -1,10 +1,11 @@
-//! Removes from a result the queues and message keys that its caller may not see.
+//! Removes from a result the queues, message keys and webhook responses that its caller may not see.
 
 use hqueue_protocol::generated::{TClusterStatus, TExplanation, TQueueDescription, TQueueStatus, TSubscriptionStatus};
 use hqueue_protocol::rpc;
 use hqueue_security::{Action, Principal};
 
 use crate::explain::hide_key;
+use crate::webhook::without_excerpt;
 
 /// Implemented on a method's arguments. A filtered method implements it only for its Thrift result, so a front end cannot convert
 /// the result before it is filtered.
@@ -22,7 +23,7 @@ impl Filter<TClusterStatus> for rpc::ClusterStatusArgs {
     fn filter(&self, principal: &Principal, status: &mut TClusterStatus) {
         status.queues.get_or_insert_default().retain_mut(|queue| {
             let name = queue.name.as_deref().unwrap_or_default();
-            hide_keys(principal, name, queue.unhealthy.as_deref_mut().unwrap_or_default());
+            hide_content(principal, name, queue.unhealthy.as_deref_mut().unwrap_or_default());
             principal.may(Action::Monitor, name, None)
         });
         if !principal.may_everywhere(Action::Monitor) {
@@ -34,27 +35,36 @@ impl Filter<TClusterStatus> for rpc::ClusterStatusArgs {
 
 impl Filter<TQueueStatus> for rpc::QueueStatusArgs {
     fn filter(&self, principal: &Principal, status: &mut TQueueStatus) {
-        hide_keys(principal, &self.queue_name, status.subscriptions.as_deref_mut().unwrap_or_default());
+        hide_content(principal, &self.queue_name, status.subscriptions.as_deref_mut().unwrap_or_default());
     }
 }
 
 impl Filter<Vec<TSubscriptionStatus>> for rpc::ListSubscribersArgs {
     fn filter(&self, principal: &Principal, subscriptions: &mut Vec<TSubscriptionStatus>) {
-        hide_keys(principal, &self.queue_name, subscriptions);
+        hide_content(principal, &self.queue_name, subscriptions);
     }
 }
 
 impl Filter<TExplanation> for rpc::ExplainMessageArgs {
     fn filter(&self, principal: &Principal, explanation: &mut TExplanation) {
         if !principal.may(Action::Consume, &self.queue_name, None) {
-            explanation.subscriptions.iter_mut().flatten().filter_map(|status| status.text.as_mut()).for_each(hide_key);
+            for status in explanation.subscriptions.iter_mut().flatten() {
+                let results = status.calls.iter_mut().flatten().map(|call| &mut call.result);
+                results.chain([&mut status.text, &mut status.last_error]).flatten().for_each(hide_excerpt);
+                status.text.iter_mut().for_each(hide_key);
+            }
         }
     }
 }
 
 /// Keeps the number of blocked keys.
-fn hide_keys(principal: &Principal, queue: &[u8], subscriptions: &mut [TSubscriptionStatus]) {
+fn hide_content(principal: &Principal, queue: &[u8], subscriptions: &mut [TSubscriptionStatus]) {
     if !principal.may(Action::Consume, queue, None) {
         subscriptions.iter_mut().filter_map(|status| status.blocked_keys.as_mut()).for_each(|keys| keys.fill("(hidden)".into()));
+        subscriptions.iter_mut().filter_map(|status| status.last_error.as_mut()).for_each(hide_excerpt);
     }
+}
+
+fn hide_excerpt(error: &mut String) {
+    error.truncate(without_excerpt(error).len());
 }

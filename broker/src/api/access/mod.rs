@@ -20,6 +20,7 @@ use hqueue_security::PrincipalId;
 
 pub use self::caller::Caller;
 pub use self::control::AccessControl;
+use crate::memory::Tenant;
 use crate::routing::Origin;
 
 /// An authorized request.
@@ -34,6 +35,11 @@ impl RequestContext {
     /// `None` for a caller without restrictions: another broker, or a client on an accepted plaintext connection.
     pub const fn principal(&self) -> Option<PrincipalId> {
         self.principal
+    }
+
+    /// Whom the request's work on this queue is charged to.
+    pub fn tenant(&self, queue: &[u8]) -> Tenant {
+        self.principal.map_or_else(|| Tenant::anonymous(Some(self.peer), queue), |id| Tenant::principal(id, self.peer))
     }
 
     #[cfg(test)]

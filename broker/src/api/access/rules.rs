@@ -104,6 +104,7 @@ macro_rules! rules {
 
 // Puts and `publish` are not decoded into argument structs, and go through `Caller::authorize_put`.
 rules! {
+    Ping(_: PingArgs) => Authenticated;
     ListQueues(_: ListQueuesArgs) filtered => Authenticated;
     ClusterStatus(_: ClusterStatusArgs) filtered => Authenticated;
     // The id is checked against its `Holder`.
@@ -133,9 +134,11 @@ rules! {
         subscriber => Subscriber(Consume, &a.queue_name, subscriber),
     };
     Commit(a: CommitArgs) => Subscriber(Consume, &a.queue_name, &a.subscriber);
+    CommitFetched(a: CommitFetchedArgs) => Subscriber(Consume, &a.queue_name, &a.subscriber);
     SeekSubscriber(a: SeekSubscriberArgs) => Subscriber(Consume, &a.queue_name, &a.subscriber), audit shown(&a.position);
     Subscribe(a: SubscribeArgs) => Subscriber(Consume, &a.queue_name, name(&a.registration.subscriber)),
         audit hosts(&a.registration.address);
+    Attach(a: AttachArgs) => Subscriber(Consume, &a.queue_name, name(&a.registration.subscriber)), audit shown(&a.consumer_id);
     // A fixed endpoint keeps receiving after its creator is revoked, so a consumer cannot add one.
     AddSubscriber(a: AddSubscriberArgs) => {
         let action = if a.spec.addresses.as_ref().is_none_or(Vec::is_empty) { Consume } else { Admin };
@@ -157,6 +160,10 @@ rules! {
     DeleteSubscriber(a: DeleteSubscriberArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
     RedriveDeadLetters(a: RedriveDeadLettersArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber),
         audit selection(a.ids.len());
+    ContinueRedrive(a: ContinueRedriveArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber), audit selection(a.ids.len());
+    SkipMessage(a: SkipMessageArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber),
+        audit format!("partition {}{}", a.partition, dry_run(a.dry_run));
+    LocateDeadLetters(a: LocateDeadLettersArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber);
     DropDeadLetters(a: DropDeadLettersArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber), audit selection(a.ids.len());
 
     MovePartition(a: MovePartitionArgs) => Cluster(Admin),

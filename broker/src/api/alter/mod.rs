@@ -16,10 +16,12 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{AlterQueue, AlterQueueArgs};
 use hqueue_storage::admin::StoreAdmin;
 
+use super::queues::check_size_limit;
 use super::subscriber_records::SubscriberRecords;
 use super::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::letter_format::dead_letter_queue;
 use crate::catalog::{Queue, QueueRegistry, check_ownership_quota, wait_for_owners};
+use crate::cluster::Feature;
 use crate::refusal::Refusal;
 use crate::routing::Router;
 use crate::time::Moment;
@@ -58,9 +60,9 @@ impl QueueAlter {
         }
         let old = self.metadata.queue(name).await?.ok_or_else(|| Refusal::no_queue(name))?.record;
         let new = self.altered(&old, &args.changes)?;
+        self.router.placement().require(&[Feature::ALTER]).await?;
         check_ownership_quota(&self.metadata, self.router.placement(), name, old.partitions..new.partitions)?;
         let mut consequences = consequences::of_settings(&old, &new, self.router.placement().cluster().is_some());
-        // A broker of an earlier release would ignore the new settings, and fails here.
         let preview = self.on_all_brokers(context, AlterQueueArgs { dry_run: true, ..args.clone() }).await;
         consequences.extend(preview.map_err(|error| {
             Refusal::new(
@@ -107,10 +109,10 @@ impl QueueAlter {
     }
 
     fn altered(&self, old: &QueueRecord, changes: &TQueueChanges) -> Result<QueueRecord, Refusal> {
-        let new = alter_queue(old, changes, Moment::now().0).map_err(Refusal::invalid)?;
-        if self.store.is_remote() {
-            new.check_for_hbase().map_err(Refusal::invalid)?;
-        }
+        // All queues of a broker share one guarded clock.
+        let now_ms = self.registry.queues().first().map_or_else(|| Moment::now().0, |queue| queue.store.now().earliest_ms);
+        let new = alter_queue(old, changes, now_ms).map_err(Refusal::invalid)?;
+        check_size_limit(&*self.store, &new)?;
         Ok(new)
     }
 

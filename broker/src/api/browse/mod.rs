@@ -6,7 +6,7 @@ mod cursor;
 mod page;
 mod search;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
@@ -23,7 +23,7 @@ use self::search::{Search, Span, Summary};
 use super::RequestContext;
 use super::positions::check_partitions;
 use crate::catalog::{Queue, QueueRegistry};
-use crate::memory::ReplyBudget;
+use crate::memory::{ReplyBudget, Tenant};
 use crate::refusal::Refusal;
 use crate::routing::{Access, Route, Router};
 use crate::time::Moment;
@@ -40,6 +40,8 @@ pub struct BrowseQuery {
     pub partitions: Vec<i16>,
     pub topics: Vec<Vec<u8>>,
     pub key: Option<Vec<u8>>,
+    /// Text in the value or a header.
+    pub contains: Option<String>,
     pub from: Option<Position>,
     /// Exclusive.
     pub to: Option<Position>,
@@ -55,7 +57,7 @@ pub struct Browsed {
     pub more: bool,
     /// An oldest-first cursor at the current end of each partition.
     pub tail_cursor: String,
-    /// Why some partitions were not searched. The cursor keeps their positions.
+    /// Partitions that were not searched, whose positions the cursor keeps, and damaged messages that were skipped.
     pub warnings: Vec<String>,
 }
 
@@ -76,15 +78,17 @@ impl Browser {
     pub async fn browse(&self, _: RequestContext, query: BrowseQuery) -> Result<Browsed, Refusal> {
         let (queue, now) = (self.registry.find(query.queue.as_bytes()).await?, Moment::now());
         let spans = spans(&queue, &query, now)?;
-        let BrowseQuery { queue: name, topics, key, limit, newest_first, .. } = query;
-        let search = Search { queue: name, spans, topics, key, limit, newest_first };
+        let BrowseQuery { queue: name, topics, key, contains, limit, newest_first, .. } = query;
+        let search = Search { queue: name, spans, topics, key, contains, limit, newest_first };
         let _permit = self.pages.acquire().await;
         let (mut page, mut ends, mut errors) = (Page::new(limit, newest_first), Positions::new(), Vec::new());
+        let mut damage = Vec::new();
         for result in self.search_owners(&queue, &search).await {
             let Ok((summary, messages)) = result.map_err(|error| errors.push(error)) else { continue };
             summary.boundary.into_iter().for_each(|boundary| page.cut(boundary));
             summary.keys.into_iter().zip(messages).for_each(|(key, message)| page.insert(key, &message));
             ends.extend(summary.ends.iter().map(|end| (end.partition, end.id)));
+            damage.extend(summary.damage);
         }
         if let Some(error) = errors.pop_if(|_| ends.is_empty()) {
             return Err(error);
@@ -103,13 +107,26 @@ impl Browser {
             next.insert(partition, position);
             tail.insert(partition, latest);
         }
+        let damaged: BTreeSet<i16> = damage.into_iter().filter(|key| page.covers(*key)).map(|key| key.partition).collect();
+        let damaged =
+            damaged.iter().map(|partition| format!("partition {partition} has damaged messages, which this page omits"));
         let decode = |(_, stored): (_, Vec<u8>)| TMessage::read_from_in_protocol(&mut TBinaryInputProtocol::new(&*stored, true));
+        let more = page.boundary().is_some();
+        let mut messages: Vec<_> =
+            page.into_messages().into_iter().map(decode).collect::<Result<_, _>>().map_err(Refusal::failed)?;
+        if let Some(text) = &search.contains {
+            // An older broker ignores this filter.
+            messages.retain(|message| {
+                let headers = || message.headers.iter().flatten().map(|(name, value)| (name.as_str(), value.as_slice()));
+                search::contains(message.value.as_deref().unwrap_or_default(), headers, text)
+            });
+        }
         Ok(Browsed {
-            more: page.boundary().is_some(),
-            messages: page.into_messages().into_iter().map(decode).collect::<Result<_, _>>().map_err(Refusal::failed)?,
+            more,
+            messages,
             cursor: cursor::encode(&next, newest_first),
             tail_cursor: cursor::encode(&tail, false),
-            warnings: errors.into_iter().map(|error| error.message).collect(),
+            warnings: errors.into_iter().map(|error| error.message).chain(damaged).collect(),
         })
     }
 
@@ -141,7 +158,7 @@ impl Browser {
 
     async fn search_at(&self, owner: Option<String>, queue: &Queue, search: Search) -> Result<(Summary, Vec<Vec<u8>>), Refusal> {
         let Some(address) = owner else {
-            let _memory = self.budget.reserve().await?;
+            let _memory = self.budget.reserve(Tenant::anonymous(None, search.queue.as_bytes())).await?;
             return search.run(queue).await;
         };
         // On the shared connection, a search would delay forwarded puts.

@@ -81,7 +81,7 @@ impl Page {
         if self.newest_first { messages.rev().collect() } else { messages.collect() }
     }
 
-    fn covers(&self, key: SortKey) -> bool {
+    pub(super) fn covers(&self, key: SortKey) -> bool {
         self.boundary.is_none_or(|boundary| (key >= boundary) == self.newest_first)
     }
 

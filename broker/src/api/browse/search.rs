@@ -41,6 +41,8 @@ pub struct Search {
     pub(super) spans: Vec<Span>,
     pub(super) topics: Vec<Vec<u8>>,
     pub(super) key: Option<Vec<u8>>,
+    #[serde(default)]
+    pub(super) contains: Option<String>,
     pub(super) limit: usize,
     pub(super) newest_first: bool,
 }
@@ -62,6 +64,9 @@ pub(super) struct Summary {
     pub boundary: Option<SortKey>,
     /// The id after each partition's last message. Later commits were not searched.
     pub ends: Vec<SortKey>,
+    /// Where damaged messages were skipped.
+    #[serde(default)]
+    pub damage: Vec<SortKey>,
 }
 
 impl Arguments for Search {
@@ -80,7 +85,7 @@ impl Arguments for Search {
 
 impl Search {
     pub(super) async fn run(&self, queue: &Queue) -> Result<(Summary, Vec<Vec<u8>>), Refusal> {
-        let (mut page, mut ends) = (Page::new(self.limit, self.newest_first), Vec::new());
+        let (mut page, mut ends, mut damage) = (Page::new(self.limit, self.newest_first), Vec::new(), Vec::new());
         let share = SEARCH_TIME.div_f64(self.spans.len().max(1) as f64);
         for &Span { partition, from, to } in &self.spans {
             let end = queue.store.committed(partition)?.last.map_or(MessageId::MIN, MessageId::successor);
@@ -89,13 +94,26 @@ impl Search {
             if ids.is_empty() {
                 continue;
             }
-            let mut search = PartitionSearch { search: self, queue, partition, page: &mut page };
+            let mut search = PartitionSearch { search: self, queue, partition, page: &mut page, damage: &mut damage };
             if self.newest_first { search.backward(ids, deadline).await? } else { search.forward(ids, Some(deadline)).await? }
         }
         let boundary = page.boundary();
         let (keys, messages) = page.into_messages().into_iter().unzip();
-        Ok((Summary { keys, boundary, ends }, messages))
+        Ok((Summary { keys, boundary, ends, damage }, messages))
     }
+}
+
+/// Whether `text` occurs in a message's value, or in the name or value of a header.
+pub(super) fn contains<'a, H: IntoIterator<Item = (&'a str, &'a [u8])>>(
+    value: &[u8],
+    headers: impl FnOnce() -> H,
+    text: &str,
+) -> bool {
+    let is_in = |bytes: &[u8]| match std::str::from_utf8(bytes) {
+        Ok(all) => all.contains(text),
+        Err(_) => bytes.utf8_chunks().any(|chunk| chunk.valid().contains(text)),
+    };
+    is_in(value) || headers().into_iter().any(|(name, value)| name.contains(text) || is_in(value))
 }
 
 struct PartitionSearch<'a> {
@@ -103,6 +121,7 @@ struct PartitionSearch<'a> {
     queue: &'a Queue,
     partition: i16,
     page: &'a mut Page,
+    damage: &'a mut Vec<SortKey>,
 }
 
 impl PartitionSearch<'_> {
@@ -114,21 +133,25 @@ impl PartitionSearch<'_> {
             for slice in scanner.take(u32::MAX, usize::MAX)? {
                 for message in slice.messages() {
                     let message = message.map_err(Refusal::failed)?;
-                    if self.search.key.as_deref().is_none_or(|key| message.header("hq-key") == Some(key)) {
+                    if self.search.key.as_deref().is_none_or(|key| message.header("hq-key") == Some(key))
+                        && self.search.contains.as_deref().is_none_or(|text| contains(message.value, || message.headers(), text))
+                    {
                         self.page.insert(SortKey { id: message.id, partition }, message.raw);
                     }
                 }
             }
             let next = scanner.scanned_to();
             if fill == Fill::End || self.page.clip(partition, next..ids.end).is_empty() {
-                return Ok(());
+                break;
             }
             if next > ids.start && deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                 self.page.cut(SortKey { id: next, partition });
-                return Ok(());
+                break;
             }
             tokio::task::yield_now().await;
         }
+        self.damage.extend(scanner.damage_before(ids.end).map(|(id, _)| SortKey { id, partition }));
+        Ok(())
     }
 
     async fn backward(&mut self, mut ids: Range<MessageId>, deadline: Instant) -> Result<(), Refusal> {

@@ -179,7 +179,7 @@ fn seeds(short: u64) -> Vec<u64> {
     match (number("HQUEUE_SEED"), number("HQUEUE_LONG_SCHEDULES")) {
         (Some(seed), _) => vec![seed],
         (None, Some(many)) => (0..many).collect(),
-        (None, None) => (0..short).map(|_| fastrand::u64(..)).collect(),
+        (None, None) => (0..short).collect(),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use prometheus_client::registry::Registry;
 
+use super::deadline::Deadline;
 use super::series::{Count, Level, SubscriptionLabels};
 use crate::catalog::Queue;
 use crate::wire::to_i64;
@@ -24,10 +25,10 @@ impl DeadLetterMetrics {
     }
 
     /// Does nothing unless `queue` is a local dead-letter queue.
-    pub(super) async fn record(&self, queue: &Queue) {
+    pub(super) async fn record(&self, queue: &Queue, deadline: Deadline) {
         let (Some(index), Some(source), true) = (&queue.letters, queue.name.dead_letter_of(), queue.owns(0)) else { return };
         // On an error the counts are slightly stale, and the watchdog logs it.
-        let _ = index.forget_expired(&queue.store).await;
+        let _ = deadline.run(index.forget_expired(&queue.store)).await;
         let ttl_seconds = queue.record().0.ttl_seconds;
         for summary in index.summaries() {
             let labels = SubscriptionLabels::new(source.as_str(), &summary.subscriber);

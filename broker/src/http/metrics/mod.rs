@@ -2,6 +2,7 @@
 
 mod cluster;
 mod dead_letters;
+mod deadline;
 mod delayed;
 mod queues;
 mod responses;
@@ -13,30 +14,36 @@ mod sync_time;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use futures_util::stream::{self, StreamExt};
 use hqueue_protocol::server::ServerCounters;
-use hqueue_storage::store::MessageStore;
+use hqueue_storage::admin::StoreAdmin;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;
 
 use self::cluster::cluster_metrics;
 use self::dead_letters::DeadLetterMetrics;
+use self::deadline::Deadline;
 use self::delayed::DelayedMetrics;
 use self::queues::QueueMetrics;
 use self::responses::ResponseCounters;
 use self::security::security_metrics;
-use self::series::{Level, count, level};
+use self::series::{Count, Level, count, level};
 use self::subscriptions::SubscriptionMetrics;
 use self::sync_time::SyncTime;
 use crate::api::AccessControl;
 use crate::catalog::QueueRegistry;
+use crate::limit::Limit;
 use crate::memory::MemoryBudgets;
 use crate::routing::Router;
+use crate::time::Moment;
 use crate::wire::to_i64;
 
 pub(super) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// The most partitions, and separately the most subscriptions, that get their own series.
 const MAX_SERIES: usize = 10_000;
+/// Queues are read concurrently, so that one that hangs does not use up the time of the others.
+const CONCURRENT_QUEUES: usize = 64;
 
 /// Where the metrics come from.
 #[derive(Debug)]
@@ -44,11 +51,12 @@ pub struct MetricsSource {
     pub access: Arc<AccessControl>,
     pub registry: Arc<QueueRegistry>,
     pub router: Arc<Router>,
-    pub store: Arc<dyn MessageStore>,
+    pub store: Arc<dyn StoreAdmin>,
     pub server: Arc<ServerCounters>,
     pub http_responses: ResponseCounters,
     pub memory: MemoryBudgets,
     pub dropped_log_lines: Option<fn() -> u64>,
+    pub start_time: Moment,
     /// Set once every queue found at startup is open or has failed to open.
     pub started: AtomicBool,
 }
@@ -69,12 +77,24 @@ impl MetricsSource {
         let dead_letters = DeadLetterMetrics::register(&mut registry);
         let delayed = DelayedMetrics::register(&mut registry);
         let (mut partition_room, mut subscription_room) = (MAX_SERIES, MAX_SERIES);
+        let (deadline, mut reads) = (Deadline::new(&*self.store), Vec::new());
         for queue in self.registry.queues() {
             left_out += queues.record(&queue, &mut partition_room);
-            left_out += subscriptions.record(&queue, &mut subscription_room).await;
-            dead_letters.record(&queue).await;
             delayed.record(&queue);
+            let mut listed = queue.subscriptions();
+            left_out += listed.len().saturating_sub(subscription_room) as u64;
+            listed.truncate(subscription_room);
+            subscription_room -= listed.len();
+            let (subscriptions, dead_letters) = (&subscriptions, &dead_letters);
+            reads.push(async move {
+                subscriptions.record(&queue, listed, deadline).await;
+                dead_letters.record(&queue, deadline).await;
+            });
         }
+        stream::iter(reads)
+            .buffer_unordered(if self.store.capabilities().may_hang { CONCURRENT_QUEUES } else { 1 })
+            .collect::<()>()
+            .await;
         level(&mut registry, "series_left_out", "Partitions and subscriptions omitted because of the series limit", left_out);
         let mut text = String::new();
         encode(&mut text, &registry).map_err(|error| error.to_string())?;
@@ -94,6 +114,8 @@ impl MetricsSource {
         count(registry, "expired_messages", "Messages removed because of their age", counters.expired_messages);
         let help = "Messages removed to make room for newer ones";
         count(registry, "dropped_messages", help, counters.dropped_messages);
+        let is_reachable = self.store.outage().is_none();
+        level(registry, "store_reachable", "0 while this broker cannot reach its message store", is_reachable.into());
         level(registry, "tail_cache_bytes", "Recent messages in memory", counters.tail_cache_bytes);
         registry.register_collector(Box::new(SyncTime(counters)));
     }
@@ -101,6 +123,7 @@ impl MetricsSource {
     fn process_metrics(&self, registry: &mut Registry) {
         let dropped = self.dropped_log_lines.map_or(0, |count| count());
         count(registry, "log_lines_dropped", "Log lines dropped because standard error was blocked", dropped);
+        level(registry, "start_timestamp_seconds", "Unix time of the broker's start", self.start_time.0.unsigned_abs() / 1000);
         level(registry, "memory_limit_bytes", "The memory limit", self.memory.plan.limit as u64);
         let (used, budget) = (Level::default(), Level::default());
         for (pool, used_bytes, budget_bytes) in self.memory.usage() {
@@ -109,6 +132,11 @@ impl MetricsSource {
         }
         registry.register("memory_used_bytes", "Memory reserved from each pool", used);
         registry.register("memory_budget_bytes", "Each pool's share of the memory limit", budget);
+        let rejections = Count::default();
+        for (limit, total) in Limit::totals() {
+            rejections.get_or_create(&[("limit", limit)]).inc_by(total);
+        }
+        registry.register("limit_rejections", "Requests and connections rejected at a limit", rejections);
     }
 
     fn server_metrics(&self, registry: &mut Registry) {

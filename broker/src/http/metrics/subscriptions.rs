@@ -1,13 +1,16 @@
 //! Metrics of each subscription.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::registry::{Registry, Unit};
 
+use super::deadline::Deadline;
 use super::series::{Count, Level, Seconds, SubscriptionLabels};
 use crate::api::subscription_status;
 use crate::catalog::Queue;
+use crate::subscription::Subscription;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct StateLabels {
@@ -58,19 +61,13 @@ impl SubscriptionMetrics {
         metrics
     }
 
-    pub(super) async fn record(&self, queue: &Queue, room: &mut usize) -> u64 {
-        let mut left_out = 0;
-        for subscription in queue.subscriptions() {
-            if *room == 0 {
-                left_out += 1;
-                continue;
-            }
-            *room -= 1;
-            let shared = subscription.shared();
-            let labels = SubscriptionLabels::new(&shared.queue, &shared.name);
-            let counters = &shared.counters;
+    pub(super) async fn record(&self, queue: &Queue, subscriptions: Vec<Arc<Subscription>>, deadline: Deadline) {
+        for subscription in subscriptions {
+            let reporter = subscription.reporter();
+            let labels = SubscriptionLabels::new(&reporter.queue, &reporter.name);
+            let counters = &reporter.counters;
             // One unreadable queue must not fail the whole scrape.
-            if let Ok(status) = subscription_status(queue, &subscription).await {
+            if let Some(Ok(status)) = deadline.run(subscription_status(queue, &subscription)).await {
                 self.lag.get_or_create(&labels).set(status.lag_messages.unwrap_or_default());
                 self.lag_seconds.get_or_create(&labels).set(status.lag_seconds.map_or(0.0, f64::from));
                 self.in_flight.get_or_create(&labels).set(status.in_flight.unwrap_or_default());
@@ -80,19 +77,18 @@ impl SubscriptionMetrics {
             self.damaged.get_or_create(&labels).inc_by(counters.damaged.load(Ordering::Relaxed));
             self.dead_lettered.get_or_create(&labels).inc_by(counters.dead_lettered.load(Ordering::Relaxed));
             let state = subscription.state().name();
-            let of_state = StateLabels { queue: shared.queue.clone(), subscriber: shared.name.clone(), state };
+            let of_state = StateLabels { queue: reporter.queue.clone(), subscriber: reporter.name.clone(), state };
             self.states.get_or_create(&of_state).set(1);
             self.call_time.get_or_create(&labels).inc_by(counters.call_micros.load(Ordering::Relaxed));
             let failed = counters.failed.load(Ordering::Relaxed);
             let consumed = counters.consumed.load(Ordering::Relaxed);
             let busy = counters.busy.load(Ordering::Relaxed);
             for (result, value) in [("consumed", consumed), ("failed", failed), ("busy", busy)] {
-                let labels = ResultLabels { queue: shared.queue.clone(), subscriber: shared.name.clone(), result };
+                let labels = ResultLabels { queue: reporter.queue.clone(), subscriber: reporter.name.clone(), result };
                 self.calls.get_or_create(&labels).inc_by(value);
             }
-            let at = shared.last_error().map_or(0.0, |e| std::time::Duration::from_millis(e.at.0.unsigned_abs()).as_secs_f64());
+            let at = reporter.last_error().map_or(0.0, |e| std::time::Duration::from_millis(e.at.0.unsigned_abs()).as_secs_f64());
             self.last_error.get_or_create(&labels).set(at);
         }
-        left_out
     }
 }

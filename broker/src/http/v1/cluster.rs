@@ -13,6 +13,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::extract::{Backend, Client, DryRun, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, call};
+use super::invalid_body::Example;
 use crate::time::Moment;
 
 pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
@@ -79,6 +80,10 @@ async fn switch_balancer(client: Client, _: NoQuery, JsonBody(body): JsonBody<Ba
 struct Move {
     /// A name or `host:port`.
     broker: String,
+}
+
+impl Example for Move {
+    const EXAMPLE: &'static str = r#"{"broker": "10.0.0.2:9090"}"#;
 }
 
 /// Move a partition to another broker (HBase store)

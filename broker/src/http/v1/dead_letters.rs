@@ -14,6 +14,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::extract::{Backend, Client, JsonBody, NoQuery, Query, Result, SubscriberPath, call, page_size, parse};
+use super::invalid_body::Example;
 use super::messages::{Order, browse};
 use super::subscribers::details;
 use crate::api::{BrowseQuery, Browsed};
@@ -43,6 +44,9 @@ struct DeadLetterPage<'a> {
     dead_letters: Vec<DeadLetter<'a>>,
     cursor: String,
     more: bool,
+    /// Set if damaged dead letters were skipped.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 /// Read a page of dead letters
@@ -62,7 +66,7 @@ async fn list_dead_letters(client: Client, Path(path): Path<SubscriberPath>, Que
         cursor: query.cursor,
         ..BrowseQuery::default()
     };
-    let Browsed { messages, cursor, more, .. } = match browse(&client, query).await {
+    let Browsed { messages, cursor, more, warnings, .. } = match browse(&client, query).await {
         // The dead-letter queue is created on first use.
         Err(refusal) if refusal.is_not_found() => Browsed::default(),
         page => page?,
@@ -78,7 +82,7 @@ async fn list_dead_letters(client: Client, Path(path): Path<SubscriberPath>, Que
     let letters: Vec<_> = letters.collect();
     let dead_letters =
         letters.iter().map(|((attempts, error), since, message)| DeadLetter::new(message.into(), *attempts, error, *since));
-    Ok(Json(DeadLetterPage { dead_letters: dead_letters.collect(), cursor, more }).into_response())
+    Ok(Json(DeadLetterPage { dead_letters: dead_letters.collect(), cursor, more, warnings }).into_response())
 }
 
 /// Either `ids` or `all`.
@@ -99,33 +103,51 @@ struct DeadLetterId {
     id: String,
 }
 
+impl Example for Selection {
+    const EXAMPLE: &'static str = r#"{"ids": [{"partition": 0, "id": "1700000000000:0"}]}"#;
+}
+
 impl Selection {
     /// The broker reads an empty list as all, which a client must not get by accident.
     fn into_ids(self) -> Result<Vec<TDeadLetterID>> {
         if self.all != self.ids.is_empty() {
             return Err(Problem::invalid(r#"give either a non-empty list of ids or "all": true"#));
         }
-        self.ids.iter().map(|letter| Ok(TDeadLetterID::new(letter.partition, wire_id(parse(&letter.id)?)))).collect()
+        self.ids.iter().map(|letter| Ok(TDeadLetterID::new(letter.partition, wire_id(parse("id", &letter.id)?)))).collect()
     }
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(deny_unknown_fields)]
+struct RedriveQuery {
+    /// From the previous response. Keep the body the same.
+    #[param(pattern = "^[0-9]{1,19}:[0-9]{1,5}$")]
+    cursor: Option<String>,
 }
 
 /// Deliver dead letters again, and remove those that the subscriber accepts
 #[utoipa::path(
     post,
     path = "/queues/{queue}/subscribers/{subscriber}/dead-letters/redrive",
-    params(SubscriberPath),
+    params(SubscriberPath, RedriveQuery),
     request_body = Selection,
     responses((status = 200, body = Redriven))
 )]
 async fn redrive(
     client: Client,
     Path(path): Path<SubscriberPath>,
-    _: NoQuery,
+    Query(query): Query<RedriveQuery>,
     JsonBody(body): JsonBody<Selection>,
 ) -> Result<Json<Redriven>> {
-    let args =
-        rpc::RedriveDeadLettersArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into(), ids: body.into_ids()? };
-    Ok(Json(call!(client.messages.redrive(args))?.into()))
+    let (queue_name, subscriber, ids) = (path.queue.into(), path.subscriber.into(), body.into_ids()?);
+    let result = match query.cursor.as_deref().map(|id| parse("cursor", id)).transpose()?.map(wire_id) {
+        None => call!(client.messages.redrive(rpc::RedriveDeadLettersArgs { queue_name, subscriber, ids })),
+        Some(resume_id) => {
+            call!(client.messages.continue_redrive(rpc::ContinueRedriveArgs { queue_name, subscriber, ids, resume_id }))
+        }
+    };
+    Ok(Json(result?.into()))
 }
 
 #[derive(Serialize, ToSchema)]

@@ -1,21 +1,26 @@
 //! What handlers take from a request: the authenticated client, and parsed paths, queries and bodies.
 
 use std::fmt::Display;
+use std::marker::PhantomData;
 use std::str::FromStr;
 use std::sync::Arc;
 
 use axum::extract::{FromRequest, FromRequestParts, Request};
+use axum::http::header::CONTENT_ENCODING;
 use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
 use utoipa::IntoParams;
 
+use super::invalid_body::{Example, invalid_body, json_text};
 use crate::api::{Api, Caller};
-use crate::http::body::BodyBudget;
+use crate::http::body::{BodyBudget, Reserved};
 use crate::http::guard::bearer_token;
 use crate::http::problem::Problem;
 use crate::http::server::Peer;
+use crate::memory::Tenant;
 use crate::refusal::Refusal;
 
 /// The size limit of any body that does not carry messages.
@@ -54,8 +59,22 @@ impl FromRequestParts<Arc<Backend>> for Client {
     async fn from_request_parts(parts: &mut Parts, backend: &Arc<Backend>) -> Result<Self> {
         let peer = parts.extensions.get::<Peer>().ok_or_else(|| Refusal::failed("the request has no peer address"))?;
         let caller = backend.api.access().bearer(peer.address, bearer_token(&parts.headers)).await?;
+        if parts.method != Method::GET {
+            check_encoding(&parts.headers)?;
+        }
         Ok(Self { backend: Arc::clone(backend), caller })
     }
+}
+
+/// Some clients name their character set in `Content-Encoding`, which is harmless.
+fn check_encoding(headers: &HeaderMap) -> Result<()> {
+    let is_plain =
+        |value: &[u8]| ["", "identity", "none", "utf-8", "utf8"].iter().any(|name| value.eq_ignore_ascii_case(name.as_bytes()));
+    if headers.get_all(CONTENT_ENCODING).iter().all(|value| is_plain(value.as_bytes())) {
+        return Ok(());
+    }
+    let detail = "Content-Encoding is not supported: send the body uncompressed";
+    Err(Problem::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "invalid", detail))
 }
 
 /// Query parameters. Unlike axum's extractor, it collects a repeated parameter into a list.
@@ -73,36 +92,31 @@ impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Query<T> {
     }
 }
 
+async fn read_command(request: Request, backend: &Backend) -> Result<Reserved> {
+    let tenant = request.extensions().get::<Tenant>().copied().ok_or_else(|| Refusal::failed("the request was not admitted"))?;
+    backend.bodies.read(tenant, request.into_body(), MAX_COMMAND_BYTES).await
+}
+
 /// A JSON body. The content type is not checked, so that `curl -d` works.
 #[derive(Debug)]
 pub(super) struct JsonBody<T>(pub T);
 
-impl<T: DeserializeOwned> FromRequest<Arc<Backend>> for JsonBody<T> {
+impl<T: DeserializeOwned + Example> FromRequest<Arc<Backend>> for JsonBody<T> {
     type Rejection = Problem;
 
     async fn from_request(request: Request, backend: &Arc<Backend>) -> Result<Self> {
-        let body = backend.bodies.read(request.into_body(), MAX_COMMAND_BYTES).await?;
-        serde_json::from_str(json_text(&body.bytes)?).map(Self).map_err(invalid_body)
+        let body = read_command(request, backend).await?;
+        let text = json_text::<T>(&body.bytes)?;
+        serde_json::from_str(text).map(Self).map_err(|error| invalid_body::<T>(text, PhantomData::<T>, &error))
     }
 }
 
-pub(super) fn json_text(body: &[u8]) -> Result<&str> {
-    // One pass over the body is faster than validating each string.
-    let text = std::str::from_utf8(body).map_err(|error| Problem::invalid(format_args!("the body is not UTF-8: {error}")))?;
-    let text = text.trim_start_matches('\u{feff}');
-    // Serde would read an array as the fields in order.
-    if !text.trim_start().starts_with('{') {
-        return Err(Problem::invalid("the body must be a JSON object"));
-    }
-    Ok(text)
+pub(super) fn parse<T: FromStr<Err: Display>>(field: &str, text: &str) -> Result<T> {
+    text.parse().map_err(|error| invalid_field(field, error))
 }
 
-pub(super) fn invalid_body(error: serde_json::Error) -> Problem {
-    Problem::invalid(format_args!("invalid body: {error}"))
-}
-
-pub(super) fn parse<T: FromStr<Err: Display>>(text: &str) -> Result<T> {
-    text.parse().map_err(Problem::invalid)
+pub(super) fn invalid_field(field: &str, reason: impl Display) -> Problem {
+    Problem::invalid(format_args!("`{field}`: {reason}"))
 }
 
 /// Restores the `+` of a time's offset, which becomes a space in a query unless it is encoded.
@@ -155,7 +169,7 @@ impl FromRequest<Arc<Backend>> for NoBody {
     type Rejection = Problem;
 
     async fn from_request(request: Request, backend: &Arc<Backend>) -> Result<Self> {
-        let body = backend.bodies.read(request.into_body(), MAX_COMMAND_BYTES).await?;
+        let body = read_command(request, backend).await?;
         if matches!(body.bytes.trim_ascii(), b"" | b"{}") { Ok(Self) } else { Err(Problem::invalid("this route takes no body")) }
     }
 }

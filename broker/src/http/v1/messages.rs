@@ -45,6 +45,8 @@ struct MessageQuery {
     topic: Vec<String>,
     /// The value of the `hq-key` header.
     key: Option<String>,
+    /// Text in the value, or in the name or value of a header. Letter case matters.
+    contains: Option<String>,
     #[serde(default)]
     #[param(inline)]
     order: Order,
@@ -62,7 +64,7 @@ struct MessagePage<'a> {
     more: bool,
     /// A cursor for `order=oldest` that returns only messages stored after this request.
     tail_cursor: String,
-    /// Why some partitions were skipped.
+    /// Partitions that are offline, or whose damaged messages were skipped.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
 }
@@ -80,8 +82,9 @@ async fn browse_messages(client: Client, Path(path): Path<QueuePath>, Query(quer
         partitions: query.partition,
         topics: query.topic.into_iter().map(String::into_bytes).collect(),
         key: query.key.map(String::into_bytes),
-        from: query.from.map(restore_offset).as_deref().map(parse).transpose()?,
-        to: query.to.map(restore_offset).as_deref().map(parse).transpose()?,
+        contains: query.contains,
+        from: query.from.map(|from| parse("from", &restore_offset(from))).transpose()?,
+        to: query.to.map(|to| parse("to", &restore_offset(to))).transpose()?,
         newest_first: query.order == Order::Newest,
         limit: page_size(query.limit)?.into(),
         cursor: query.cursor,
@@ -114,7 +117,7 @@ struct MessagePath {
     responses((status = 200, body = Message))
 )]
 async fn get_message(client: Client, Path(path): Path<MessagePath>, _: NoQuery) -> Result<Response> {
-    let (id, partition) = (parse::<MessageId>(&path.id)?, path.partition);
+    let (id, partition) = (parse::<MessageId>("id", &path.id)?, path.partition);
     let (from, to) = (Some(Position::Id(id)), Some(Position::Id(id.successor())));
     let query = BrowseQuery { queue: path.queue, partitions: vec![partition], from, to, limit: 1, ..BrowseQuery::default() };
     match browse(&client, query).await?.messages.first() {
@@ -139,7 +142,7 @@ struct ExplainQuery {
     responses((status = 200, body = Explanation))
 )]
 async fn explain(client: Client, Path(path): Path<MessagePath>, Query(query): Query<ExplainQuery>) -> Result<Json<Explanation>> {
-    let (id, subscriber) = (wire_id(parse(&path.id)?), query.subscriber.unwrap_or_default().into());
+    let (id, subscriber) = (wire_id(parse("id", &path.id)?), query.subscriber.unwrap_or_default().into());
     let args = rpc::ExplainMessageArgs { queue_name: path.queue.into(), partition: path.partition, id, subscriber };
     Ok(Json(call!(client.messages.explain(args))?.into()))
 }

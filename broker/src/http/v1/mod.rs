@@ -5,16 +5,21 @@ mod cluster;
 mod dead_letters;
 mod delayed;
 mod extract;
+mod figures;
+mod invalid_body;
 mod messages;
 mod publish;
+mod publish_many;
+mod publish_raw;
 mod pull;
 mod queues;
 mod subscribers;
+mod trace_context;
 
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderValue, Method};
 use axum::middleware::map_response_with_state;
@@ -28,6 +33,7 @@ use utoipa_axum::router::OpenApiRouter;
 
 pub(super) use self::extract::Backend;
 use super::problem::{self, Problem};
+use crate::memory::Tenant;
 
 #[derive(OpenApi)]
 #[openapi(
@@ -42,11 +48,14 @@ pub(super) fn routes(backend: Backend) -> Router {
         cluster::routes(),
         queues::routes(),
         publish::routes(),
+        publish_many::routes(),
+        publish_raw::routes(),
         messages::routes(),
         delayed::routes(),
         subscribers::routes(),
         pull::routes(),
         dead_letters::routes(),
+        figures::routes(),
     ];
     let all = groups.into_iter().fold(OpenApiRouter::default(), OpenApiRouter::merge);
     let (routes, document) = OpenApiRouter::with_openapi(Document::openapi()).nest("/api/v1", all).split_for_parts();
@@ -57,10 +66,15 @@ pub(super) fn routes(backend: Backend) -> Router {
         .with_state(backend)
 }
 
-async fn finish(State(backend): State<Arc<Backend>>, method: Method, mut response: Response) -> Result<Response, Problem> {
+async fn finish(
+    State(backend): State<Arc<Backend>>,
+    method: Method,
+    Extension(tenant): Extension<Tenant>,
+    mut response: Response,
+) -> Result<Response, Problem> {
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     // The result of a change is never discarded.
-    if method == Method::GET { backend.bodies.reserve(response).await } else { Ok(response) }
+    if method == Method::GET { backend.bodies.reserve(tenant, response).await } else { Ok(response) }
 }
 
 /// Adds what all operations have in common.

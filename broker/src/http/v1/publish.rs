@@ -17,7 +17,9 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::extract::{Backend, Client, NoQuery, QueuePath, Result, invalid_body, json_text, parse};
+use super::extract::{Backend, Client, NoQuery, QueuePath, Result, invalid_field};
+use super::invalid_body::{Example, invalid_body, json_text};
+use super::trace_context::TraceContext;
 use crate::http::problem::Problem;
 use crate::refusal::Refusal;
 use crate::wire::to_i64;
@@ -47,28 +49,43 @@ async fn publish(
     let (queue, backend) = (path.queue.as_bytes(), &client.backend);
     let (context, producer) = (client.caller.authorize_put(queue)?, backend.api.producer());
     let rejected = |_: &Problem| producer.count_rejected(context, queue);
-    let body = backend.bodies.read(body, MAX_REQUEST_BYTES).await.inspect_err(rejected)?;
-    let request = PublishRequest::parse(&body.bytes, backend.max_message_bytes).inspect_err(rejected)?;
+    let body = backend.bodies.read(context.tenant(queue), body, MAX_REQUEST_BYTES).await.inspect_err(rejected)?;
+    let trace = json_trace(&client, &headers, &body.bytes);
+    let request = PublishRequest::parse(&body.bytes, backend.max_message_bytes, trace).inspect_err(rejected)?;
     // The reservation now covers the batch, until it is durable.
     drop(body.bytes);
     let _reservation = body.permit;
-    let options = request.options(&headers).inspect_err(rejected)?;
-    let put = PutRequest { queue, partition: request.partition, batch: request.messages.finish() };
+    let (partition, options, batch) = request.finish(&headers).inspect_err(rejected)?;
+    let put = PutRequest { queue, partition, batch };
     Ok(Json(producer.publish(context, put, options, None).await?.into()))
 }
 
+/// Leaves room for the stored form of small messages, which is larger than their JSON.
+pub(super) fn json_trace<'a>(client: &Client, headers: &'a HeaderMap, body: &[u8]) -> TraceContext<'a> {
+    TraceContext::of(client, headers, body.len(), MAX_BATCH_BYTES.saturating_sub(2 * body.len()))
+}
+
 #[derive(Default, ToSchema)]
-struct PublishRequest {
+pub(super) struct PublishRequest<'t> {
     #[schema(value_type = Vec<NewMessage>)]
-    messages: BatchBuilder,
+    pub messages: BatchBuilder<'t>,
     /// The default is chosen by `key`, then by the idempotency key, and otherwise at random.
-    partition: Option<i16>,
+    pub partition: Option<i16>,
     /// Selects the partition, and is stored in each message's `hq-key` header.
-    key: Option<String>,
+    pub key: Option<String>,
     /// Hold the messages for this long, such as `30m`.
-    delay: Option<String>,
+    pub delay: Option<String>,
     /// Hold the messages until this RFC 3339 time.
-    deliver_at: Option<String>,
+    pub deliver_at: Option<String>,
+    /// Deduplicates retries, like the `Idempotency-Key` header.
+    idempotency_key: Option<String>,
+}
+
+impl Example for PublishRequest<'_> {
+    const EXAMPLE: &'static str = concat!(
+        r#"{"messages": [{"topic": "created", "value": "order 17"}]}"#,
+        ". To store the body itself, post it to /raw?topic=T instead of /messages"
+    );
 }
 
 #[derive(Clone, Copy, PartialEq, Deserialize)]
@@ -79,19 +96,47 @@ enum Field {
     Key,
     Delay,
     DeliverAt,
+    IdempotencyKey,
 }
 
-impl PublishRequest {
-    fn parse(body: &[u8], max_message_bytes: usize) -> Result<Self> {
-        let mut json = serde_json::Deserializer::from_str(json_text(body)?);
-        let mut request = Self { messages: BatchBuilder::new(body.len(), max_message_bytes), ..Self::default() };
-        if let Err(error) = json.deserialize_map(&mut request).and_then(|()| json.end()) {
-            return Err(request.messages.rejection.map_or_else(|| invalid_body(error), Problem::from));
+impl Field {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Messages => "messages",
+            Self::Partition => "partition",
+            Self::Key => "key",
+            Self::Delay => "delay",
+            Self::DeliverAt => "deliver_at",
+            Self::IdempotencyKey => "idempotency_key",
         }
-        if request.messages.partitions.iter().any(|partition| Some(*partition) != request.partition) {
+    }
+}
+
+impl<'t> PublishRequest<'t> {
+    /// `json_bytes` is the expected size of the request's JSON.
+    pub(super) fn new(json_bytes: usize, max_message_bytes: usize, trace: TraceContext<'t>) -> Self {
+        Self { messages: BatchBuilder { trace, ..BatchBuilder::new(json_bytes, max_message_bytes) }, ..Self::default() }
+    }
+
+    fn parse(body: &[u8], max_message_bytes: usize, trace: TraceContext<'t>) -> Result<Self> {
+        let text = json_text::<Self>(body)?;
+        let mut json = serde_json::Deserializer::from_str(text);
+        let mut request = Self::new(body.len(), max_message_bytes, trace);
+        let Err(error) = json.deserialize_map(&mut request).and_then(|()| json.end()) else { return Ok(request) };
+        let malformed = || invalid_body::<Self>(text, &mut Self::new(0, max_message_bytes, trace), &error);
+        Err(request.rejection().map_or_else(malformed, Problem::from))
+    }
+
+    /// Why parsing failed, if a message was the cause.
+    pub(super) fn rejection(self) -> Option<Refusal> {
+        self.messages.rejection
+    }
+
+    pub(super) fn finish(self, headers: &HeaderMap) -> Result<(Option<i16>, PublishOptions, PutBatch)> {
+        if self.messages.partitions.iter().any(|partition| Some(*partition) != self.partition) {
             return Err(Problem::invalid("all messages of a request go to one partition: set `partition` next to `messages`"));
         }
-        Ok(request)
+        Ok((self.partition, self.options(headers)?, self.messages.finish()))
     }
 
     fn options(&self, headers: &HeaderMap) -> Result<PublishOptions> {
@@ -103,17 +148,25 @@ impl PublishRequest {
         options.idempotency_key = headers.get("idempotency-key").map(|key| match key.as_bytes() {
             [b'"', key @ .., b'"'] | key => key.to_vec(),
         });
+        if let Some(key) = &self.idempotency_key
+            && options.idempotency_key.replace(key.clone().into_bytes()).is_some()
+        {
+            return Err(Problem::invalid("`idempotency_key` and the Idempotency-Key header cannot be combined"));
+        }
         // Between brokers, 0 means that the field is absent.
-        let delay = self.delay.as_deref().map(duration::parse).transpose().map_err(Problem::invalid)?;
+        let delay = self.delay.as_deref().map(duration::parse).transpose().map_err(|error| invalid_field("delay", error))?;
         options.delay_ms = delay.map(|delay| to_i64(delay.as_millis()).max(1));
-        let time = self.deliver_at.as_deref().map(parse::<jiff::Timestamp>).transpose()?;
+        let time =
+            self.deliver_at.as_deref().map(|time| time.trim().parse::<jiff::Timestamp>()).transpose().map_err(|_| {
+                invalid_field("deliver_at", "expected an RFC 3339 time with an offset, such as 2030-01-01T09:00:00Z")
+            })?;
         options.deliver_at_ms =
             time.map(|time| (time.as_millisecond() + i64::from(time.subsec_nanosecond() % 1_000_000 > 0)).max(1));
         Ok(options)
     }
 }
 
-impl<'de> Visitor<'de> for &mut PublishRequest {
+impl<'de> Visitor<'de> for &mut PublishRequest<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -124,12 +177,13 @@ impl<'de> Visitor<'de> for &mut PublishRequest {
         let mut seen = Vec::new();
         while let Some(field) = map.next_key()? {
             match field {
-                _ if seen.contains(&field) => return Err(Error::custom("duplicate field")),
+                _ if seen.contains(&field) => return Err(Error::custom(format_args!("duplicate field `{}`", field.name()))),
                 Field::Messages => map.next_value_seed(&mut self.messages)?,
                 Field::Partition => self.partition = map.next_value()?,
                 Field::Key => self.key = map.next_value()?,
                 Field::Delay => self.delay = map.next_value()?,
                 Field::DeliverAt => self.deliver_at = map.next_value()?,
+                Field::IdempotencyKey => self.idempotency_key = map.next_value()?,
             }
             seen.push(field);
         }
@@ -138,7 +192,8 @@ impl<'de> Visitor<'de> for &mut PublishRequest {
 }
 
 #[derive(Default)]
-struct BatchBuilder {
+pub(super) struct BatchBuilder<'t> {
+    pub trace: TraceContext<'t>,
     batch: PutBatch,
     capacity: usize,
     max_message_bytes: usize,
@@ -148,7 +203,7 @@ struct BatchBuilder {
     rejection: Option<Refusal>,
 }
 
-impl BatchBuilder {
+impl BatchBuilder<'_> {
     fn new(json_bytes: usize, max_message_bytes: usize) -> Self {
         // Enough for the stored form of values from 100 bytes up.
         let capacity = json_bytes + json_bytes / 7;
@@ -156,14 +211,24 @@ impl BatchBuilder {
     }
 
     fn push(&mut self, json: NewMessage<'_>) -> Result<(), Refusal> {
-        let (message, before) = (self.batch.count() + 1, self.batch.byte_len());
+        let message = self.batch.count() + 1;
         let decoded = json.decode().map_err(|error| Refusal::invalid(format!("message {message}: {error}")))?;
-        let headers: Vec<(&str, &[u8])> = decoded.headers.iter().map(|(name, value)| (&**name, &**value)).collect();
-        self.batch.push(&decoded.topic, &decoded.value, &headers);
         self.partitions.extend(decoded.partition);
+        self.add(&decoded.topic, &decoded.value, decoded.headers.iter().map(|(name, value)| (&**name, &**value)))
+    }
+
+    pub(super) fn add<'h>(
+        &mut self,
+        topic: &[u8],
+        value: &[u8],
+        headers: impl Iterator<Item = (&'h str, &'h [u8])>,
+    ) -> Result<(), Refusal> {
+        let (message, before, mut headers) = (self.batch.count() + 1, self.batch.byte_len(), headers.collect::<Vec<_>>());
+        self.trace.add_to(&mut headers);
+        self.batch.push(topic, value, &headers);
         let size = self.batch.byte_len();
-        let error = if decoded.value.len() > self.max_message_bytes {
-            PutError::ValueTooLarge { message, size: decoded.value.len(), limit: self.max_message_bytes }
+        let error = if value.len() > self.max_message_bytes {
+            PutError::ValueTooLarge { message, size: value.len(), limit: self.max_message_bytes }
         } else if size - before > MAX_STORED_MESSAGE_BYTES {
             PutError::MessageTooLarge { message, size: size - before, limit: MAX_STORED_MESSAGE_BYTES }
         } else if size > MAX_BATCH_BYTES {
@@ -180,7 +245,7 @@ impl BatchBuilder {
     }
 }
 
-impl<'de> DeserializeSeed<'de> for &mut BatchBuilder {
+impl<'de> DeserializeSeed<'de> for &mut BatchBuilder<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
@@ -188,7 +253,7 @@ impl<'de> DeserializeSeed<'de> for &mut BatchBuilder {
     }
 }
 
-impl<'de> Visitor<'de> for &mut BatchBuilder {
+impl<'de> Visitor<'de> for &mut BatchBuilder<'_> {
     type Value = ();
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -7,15 +7,17 @@ use axum::extract::Path;
 use axum::http::StatusCode;
 use hqueue_json::{NewSubscriber, SeekPreview, SubscriberChanges, SubscriberDetails, SubscriberList};
 use hqueue_protocol::rpc;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::extract::{
-    Backend, Client, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, SubscriberPath, call, restore_offset,
+    Backend, Client, DryRun, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, SubscriberPath, call, restore_offset,
 };
+use super::invalid_body::Example;
 use crate::refusal::Refusal;
+use crate::wire::read_id;
 
 pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
     OpenApiRouter::default()
@@ -24,6 +26,7 @@ pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
         .routes(routes!(pause))
         .routes(routes!(resume))
         .routes(routes!(preview_seek, seek))
+        .routes(routes!(skip))
 }
 
 /// List a queue's subscribers
@@ -146,7 +149,7 @@ async fn preview_seek(
         position: restore_offset(query.position),
         partitions: query.partition,
     };
-    Ok(Json(call!(client.positions.preview_seek(args))?.into()))
+    Ok(Json(call!(client.seeks.preview_seek(args))?.into()))
 }
 
 #[derive(Deserialize, ToSchema)]
@@ -156,6 +159,10 @@ struct Seek {
     position: String,
     /// The default is all.
     partitions: Option<Vec<i16>>,
+}
+
+impl Example for Seek {
+    const EXAMPLE: &'static str = r#"{"position": "-10m"}"#;
 }
 
 /// Move a subscriber to the first message at or after a position
@@ -181,6 +188,52 @@ async fn seek(
         position: body.position,
         partitions: body.partitions.unwrap_or_default(),
     };
-    call!(client.positions.seek(args))?;
+    call!(client.seeks.seek(args))?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct Skip {
+    partition: i16,
+    /// Skip only if this is the blocking message, which makes the request safe to repeat.
+    #[schema(pattern = "^[0-9]{1,19}:[0-9]{1,5}$")]
+    id: Option<String>,
+}
+
+impl Example for Skip {
+    const EXAMPLE: &'static str = r#"{"partition": 0}"#;
+}
+
+#[derive(Serialize, ToSchema)]
+struct Skipped {
+    partition: i16,
+    id: String,
+}
+
+/// Dead-letter the message that blocks a partition
+#[utoipa::path(
+    post,
+    path = "/queues/{queue}/subscribers/{subscriber}/skip",
+    params(SubscriberPath, DryRun),
+    request_body = Skip,
+    responses((status = 200, body = Skipped))
+)]
+async fn skip(
+    client: Client,
+    Path(path): Path<SubscriberPath>,
+    Query(query): Query<DryRun>,
+    JsonBody(body): JsonBody<Skip>,
+) -> Result<Json<Skipped>> {
+    if body.id.as_ref().is_some_and(String::is_empty) {
+        return Err(Refusal::invalid("`id` is empty: omit it to skip whichever message blocks the partition").into());
+    }
+    let args = rpc::SkipMessageArgs {
+        queue_name: path.queue.into(),
+        subscriber: path.subscriber.into(),
+        partition: body.partition,
+        expected_id: body.id.unwrap_or_default(),
+        dry_run: query.dry_run,
+    };
+    Ok(Json(Skipped { partition: body.partition, id: read_id(&call!(client.messages.skip(args))?)?.to_string() }))
 }

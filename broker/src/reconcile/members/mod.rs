@@ -6,12 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{Coordinator, Node, Watched};
-use hqueue_metadata::{AddressRecord, Record, TopicsRecord, paths};
+use hqueue_metadata::{EndpointRecord, Record, TopicsRecord, paths};
 
 pub(super) use self::topics::TopicSelector;
 use self::topics::{Requests, union};
 use crate::refusal::Refusal;
-use crate::subscription::{EndpointSpec, Takes};
+use crate::subscription::{EndpointSpec, Reach, Takes};
 
 const CONCURRENT_READS: usize = 32;
 
@@ -66,8 +66,11 @@ impl Members {
         &self.requests
     }
 
-    pub(super) fn into_endpoints(self) -> Vec<(EndpointSpec, Takes)> {
-        self.partitions.into_iter().map(|(spec, partitions)| (spec, Some(partitions.into_iter().collect()))).collect()
+    /// Leaves out the attached consumers whose streams are not here, such as those of a partition's previous owner.
+    pub(super) fn into_endpoints(self, is_attached: impl Fn(i64) -> bool) -> Vec<(EndpointSpec, Takes)> {
+        let reachable =
+            self.partitions.into_iter().filter(|(spec, _)| spec.reach != Reach::Attached || is_attached(spec.registration));
+        reachable.map(|(spec, partitions)| (spec, Some(partitions.into_iter().collect()))).collect()
     }
 }
 
@@ -85,8 +88,13 @@ async fn confirm(
 }
 
 fn endpoint(node: &Node) -> Result<EndpointSpec, String> {
-    let record = AddressRecord::from_payload(&node.payload)?;
+    let EndpointRecord { address: record, stream, attached, .. } = EndpointRecord::from_payload(&node.payload)?;
     let mut spec = EndpointSpec::fixed(record.address.clone());
+    match attached {
+        Some(consumer) => (spec.address, spec.reach) = (format!("attached://{consumer}"), Reach::Attached),
+        None if stream => spec.reach = Reach::Stream,
+        None => {}
+    }
     spec.registration = record.registration.or(node.owner_session).unwrap_or_default();
     (spec.transport, spec.protocol) = record.dialect()?;
     spec.connections = record.connections;

@@ -1,7 +1,10 @@
-//! A set of hashed ordering keys.
+//! Ordering keys and their hashes.
 
 use std::collections::HashSet;
 use std::hash::{BuildHasherDefault, Hasher};
+
+use hqueue_protocol::key::{KEY_HEADER, key_hash};
+use hqueue_protocol::stored::{StoredMessage, StoredSlice};
 
 pub type KeySet = HashSet<u64, BuildHasherDefault<Prehashed>>;
 
@@ -11,10 +14,45 @@ pub struct Prehashed(u64);
 
 impl Hasher for Prehashed {
     fn finish(&self) -> u64 {
-        self.0
+        // Hash tables use the top bits, which FNV barely changes for keys that differ in their last byte.
+        self.0.wrapping_mul(0x9e37_79b9_7f4a_7c15)
     }
 
     fn write(&mut self, bytes: &[u8]) {
         self.0 = bytes.first_chunk().copied().map_or(0, u64::from_ne_bytes);
     }
+}
+
+/// Messages without the header share the empty key.
+pub fn key_name<'a>(message: &StoredMessage<'a>) -> &'a [u8] {
+    message.header(KEY_HEADER).unwrap_or_default()
+}
+
+/// The hash of a message's key, never 0. A collision only makes two keys wait for each other.
+pub fn key_of(message: &StoredMessage<'_>) -> u64 {
+    key_hash(key_name(message)).max(1)
+}
+
+pub fn first_message(slice: &StoredSlice) -> Option<StoredMessage<'_>> {
+    slice.messages().flatten().next()
+}
+
+/// Splits slices between adjacent messages that do not belong together.
+pub fn split_where(
+    slices: Vec<StoredSlice>,
+    are_alike: impl Fn(&StoredMessage<'_>, &StoredMessage<'_>) -> bool,
+) -> Vec<StoredSlice> {
+    let mut pieces = Vec::new();
+    for mut rest in slices.into_iter().map(Some) {
+        while let Some(slice) = rest {
+            let mut messages = slice.messages().flatten();
+            let are_alike = &are_alike;
+            let alike = messages.next().map_or(0, move |first| messages.take_while(|other| are_alike(&first, other)).count());
+            let split = slice.clone().split_front(u32::try_from(alike + 1).unwrap_or(u32::MAX), usize::MAX);
+            let piece;
+            (piece, rest) = split.unwrap_or((slice, None));
+            pieces.push(piece);
+        }
+    }
+    pieces
 }

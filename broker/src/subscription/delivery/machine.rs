@@ -1,14 +1,31 @@
 //! The state transitions.
 
-use hqueue_metadata::{Checkpoint, OnPoison, SubscriptionOptions};
+use std::collections::VecDeque;
+
+use hqueue_metadata::{Checkpoint, OnPoison, Progress, SubscriptionOptions};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use tokio::time::Instant;
 
+use super::event::{Action, CallId, Capacity, Chunk, Effect, Event, Position, Reply, Request};
 use super::ordering::OrderingPolicy;
-use super::pending::{Chunk, History, MessageState, Pending, Position, Run};
+use super::pending::Pending;
+use super::restored::Restored;
 use super::retry::RetryState;
-use super::{Action, CallId, Capacity, Effect, Event, Obstacle, Reply, Request};
+use super::run::{History, MessageState, Run, Wake};
+use super::view::View;
+
+const SKIPPED: &str = "skipped by an operator";
+/// Finished messages are skipped in reads of at least this size, however small the batches are.
+const RESTORE_READ: u32 = 1000;
+
+/// A dead letter that has to be stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Letter {
+    pub id: MessageId,
+    pub attempts: u32,
+    pub error: String,
+}
 
 #[derive(Debug)]
 pub struct Delivery {
@@ -19,17 +36,22 @@ pub struct Delivery {
     can_dead_letter: bool,
     pending: Pending,
     retry: RetryState,
+    letters: VecDeque<Letter>,
+    restored: Option<Box<Restored>>,
     /// Attempts from a stored checkpoint and the last id they apply to, until that message has been read.
-    restored: Option<(u32, MessageId)>,
+    restored_attempts: Option<(u32, MessageId)>,
     next_call: CallId,
     calls: u32,
     /// Calls whose messages are not pending: redeliveries, and those that started before a seek.
     untracked_calls: u32,
-    must_rescan: bool,
+    /// A rescan waits for the calls in flight. True if it repeats finished messages.
+    rescan: Option<bool>,
+    /// A reload has happened since the last call, so sending comes before another.
+    has_reloaded: bool,
 }
 
 impl Delivery {
-    pub fn new(options: &SubscriptionOptions, can_dead_letter: bool, start: Checkpoint, seed: u64) -> Self {
+    pub fn new(options: &SubscriptionOptions, can_dead_letter: bool, start: Checkpoint, progress: Progress, seed: u64) -> Self {
         let mut delivery = Self {
             policy: OrderingPolicy::new(options),
             max_attempts: options.max_attempts,
@@ -37,53 +59,68 @@ impl Delivery {
             can_dead_letter,
             pending: Pending::new(Position { id: start.id, number: start.number }),
             retry: RetryState::new(options, seed),
+            letters: VecDeque::new(),
             restored: None,
+            restored_attempts: None,
             next_call: 0,
             calls: 0,
             untracked_calls: 0,
-            must_rescan: false,
+            rescan: None,
+            has_reloaded: false,
         };
-        delivery.seek(start);
+        delivery.restart(start, progress);
         delivery
     }
 
     pub fn handle(&mut self, event: Event<'_>, now: Instant) -> Option<Effect> {
+        let lost = |count| (count > 0).then_some(Effect::Lost(count));
         let mut effect = None;
         match event {
             Event::Read(chunk) => self.append(chunk),
             Event::Reloaded { from, chunk } => {
-                effect = Some(self.pending.reload(from, chunk)).filter(|n| *n > 0).map(Effect::Lost)
+                self.has_reloaded = true;
+                effect = lost(self.pending.unpark(from, &chunk, self.policy.unpark_limit()) + self.pending.reload(from, chunk));
             }
-            Event::Completed { call, reply, ids } => effect = self.complete(call, reply, ids, now),
+            Event::Completed { call, reply, ids, error } => effect = self.complete(call, reply, ids, error, now),
             Event::Acknowledged { call, count, ids } => self.finish_first(call, count, ids),
             Event::DeadLettered(id) => {
-                self.pending.finish(|run| run.first == id && run.state == MessageState::DeadLettering);
+                self.letters.retain(|letter| letter.id != id);
+                self.pending.finish_dead_letter(id);
                 self.retry.reset();
             }
-            Event::DeadLetterDenied(id) => {
-                let state = MessageState::Backoff { until: self.retry.on_outage(now), unanswered: false };
-                self.runs_where(|run| run.first == id).for_each(|run| run.state = state);
+            Event::DeadLettersDelayed => self.pending.set_aside(),
+            Event::Expired(below) => {
+                let is_in_use = |run: &Run| matches!(run.state, MessageState::InFlight(_) | MessageState::DeadLettering);
+                effect = lost(self.pending.finish(|run| run.last < below && !is_in_use(run)));
+                self.runs_where(|run| run.first < below).for_each(|run| run.body = None);
             }
-            Event::Seek(to) => self.seek(to),
-            Event::Rescan => self.must_rescan = true,
+            Event::Seek(to) => self.restart(to, Progress::default()),
+            Event::Rescan { repeats_finished } => self.rescan = self.rescan.max(Some(repeats_finished)),
             Event::Renumbered(number) => self.pending.set_checkpoint_number(number),
             Event::Resume => self.resume(),
-            Event::EndpointsChanged => self
-                .runs_where(|run| matches!(run.state, MessageState::Backoff { unanswered: true, .. }))
-                .for_each(|run| run.state = MessageState::Ready),
+            Event::Rerouted => self.wake(|wake| wake.on_reroute),
+            Event::Recovered => {
+                self.retry.reset();
+                self.wake(|wake| wake.on_recovery);
+            }
+            Event::Refunded { id, attempts } => {
+                self.runs_where(|run| run.first == id).for_each(|run| run.refund(attempts));
+            }
             Event::Reconfigured(options) => self.reconfigure(options, now),
             Event::Evict => self.pending.runs_mut().iter_mut().for_each(|run| run.body = None),
         }
-        if self.must_rescan && self.calls == 0 {
-            self.seek(self.checkpoint());
+        if self.rescan.is_some() && self.calls == 0 {
+            self.restart(self.checkpoint(), self.progress());
         } else if self.pending.runs().is_empty() {
             self.retry.reset();
+        } else if let Some(threshold) = self.policy.park_threshold() {
+            self.pending.park(threshold);
         }
         effect
     }
 
     /// The next step toward a call. `can_read`: the partition may have unread messages.
-    pub fn poll(&mut self, capacity: Capacity, can_read: bool, now: Instant) -> Option<Action> {
+    pub fn poll(&mut self, mut capacity: Capacity, can_read: bool, now: Instant) -> Option<Action> {
         if !self.can_call() {
             return None;
         }
@@ -91,6 +128,14 @@ impl Delivery {
         if let Some((_, run)) = head.filter(|(_, run)| run.body.is_none()) {
             let messages = capacity.messages.min(self.retry.batch_limit(run));
             return Some(Action::Reload(run.first..=self.policy.reach(self.pending.runs(), run, messages)));
+        }
+        if (head.is_none() || !self.has_reloaded)
+            && let Some(ids) = self.pending.to_unpark(self.policy.unpark_limit())
+        {
+            return Some(Action::Reload(ids));
+        }
+        if head.is_none() && self.restored.is_some() {
+            capacity.messages = capacity.messages.max(RESTORE_READ);
         }
         match if can_read { self.policy.wanted(&self.pending, head.map(|(_, run)| run), capacity) } else { 0 } {
             0 => self.start_call(head?.0, capacity, now).map(Action::Send),
@@ -101,7 +146,10 @@ impl Delivery {
     /// Whether `poll` would return an action.
     pub fn has_work(&self, can_read: bool, now: Instant) -> bool {
         let smallest = Capacity { messages: 1, bytes: 1, connections: 1 };
-        self.can_call() && (self.next_head(now).is_some() || (can_read && self.policy.wanted(&self.pending, None, smallest) > 0))
+        self.can_call()
+            && (self.next_head(now).is_some()
+                || (can_read && self.policy.wanted(&self.pending, None, smallest) > 0)
+                || self.pending.to_unpark(self.policy.unpark_limit()).is_some())
     }
 
     /// When the next backoff ends.
@@ -110,7 +158,7 @@ impl Delivery {
     }
 
     pub fn can_call(&self) -> bool {
-        !self.must_rescan && self.policy.allows_call(self.calls, self.untracked_calls > 0)
+        self.rescan.is_none() && self.policy.allows_call(self.calls, self.untracked_calls > 0)
     }
 
     pub fn can_redeliver(&self) -> bool {
@@ -120,15 +168,46 @@ impl Delivery {
     /// Starts a call that does not affect the checkpoint.
     pub fn start_redelivery(&mut self, slice: StoredSlice) -> Request {
         self.untracked_calls += 1;
-        Request { call: self.new_call(), slices: vec![slice], attempts: 0, gaps: Vec::new() }
+        Request { call: self.new_call(), slices: vec![slice], ..Request::default() }
     }
 
-    /// The progress to store. `began` and `version` are not set.
+    /// The dead letters to store, oldest first.
+    pub const fn letters(&self) -> &VecDeque<Letter> {
+        &self.letters
+    }
+
+    /// The letters that can be stored in any order. Only a letter that was set aside can be followed by one that depends on it.
+    pub fn independent_letters(&self) -> impl Iterator<Item = &Letter> {
+        self.letters.iter().take(if self.policy.is_ordered() && !self.pending.aside().is_empty() { 1 } else { usize::MAX })
+    }
+
+    /// The message that [`skip`](Self::skip) applies to: the oldest one that has led an unsuccessful call.
+    pub fn skippable(&self) -> Option<MessageId> {
+        self.pending.runs().iter().find(|run| run.trouble.is_some()).map(|run| run.first)
+    }
+
+    /// Dead-letters that message, unless a call in flight consumes it.
+    pub fn skip(&mut self) {
+        let Some(run) = self.pending.runs_mut().iter_mut().find(|run| run.trouble.is_some()) else { return };
+        match run.state {
+            MessageState::InFlight(_) => run.trouble.get_or_insert_default().must_skip = true,
+            MessageState::DeadLettering => {}
+            _ => self.letters.push_back(condemn(run, SKIPPED)),
+        }
+    }
+
+    /// The checkpoint to store. `began` and `version` are not set.
     pub fn checkpoint(&self) -> Checkpoint {
         let Position { id, number } = self.pending.checkpoint();
-        let oldest = self.pending.runs().first().filter(|run| run.attempts > 0);
-        let (attempts, attempts_to) = oldest.map(|run| (run.attempts, run.last)).or(self.restored).unzip();
+        let is_oldest = |run: &&Run| run.attempts() > 0 && !self.pending.parked().holds(run.first, None);
+        let oldest = self.pending.runs().first().filter(is_oldest);
+        let (attempts, attempts_to) = oldest.map(|run| (run.attempts(), run.last)).or(self.restored_attempts).unzip();
         Checkpoint { number, attempts: attempts.unwrap_or(0), attempts_to, ..Checkpoint::at(id) }
+    }
+
+    /// What to store with the checkpoint.
+    pub fn progress(&self) -> Progress {
+        if self.rescan == Some(true) { Progress::default() } else { self.view().progress() }
     }
 
     /// Where the next read starts.
@@ -136,49 +215,31 @@ impl Delivery {
         self.pending.end()
     }
 
+    /// The oldest message that could be sent.
+    pub fn oldest(&self) -> Option<MessageId> {
+        self.pending.runs().first().map(|run| run.first)
+    }
+
     pub fn loaded_bytes(&self) -> usize {
         self.pending.runs().iter().map(Run::loaded_bytes).sum()
     }
 
-    /// How many more messages may be read before the oldest pending one is finished.
-    pub fn span_left(&self) -> u32 {
-        if self.must_rescan { 0 } else { self.policy.span_left(&self.pending) }
+    /// How many more messages may be read before a pending one is finished.
+    pub fn room(&self) -> u32 {
+        if self.rescan.is_some() { 0 } else { self.policy.room(&self.pending) }
     }
 
-    pub fn is_finished(&self, id: MessageId) -> bool {
-        id <= self.pending.end().id && self.run_of(id).is_none()
-    }
-
-    /// Every obstacle, oldest first.
-    pub fn obstacles(&self, now: Instant) -> impl Iterator<Item = Obstacle> {
-        self.pending.runs().iter().filter_map(move |run| self.as_obstacle(run, now))
-    }
-
-    /// The obstacle that delays a message, which may be the message itself.
-    pub fn obstacle_for(&self, id: MessageId, now: Instant) -> Option<Obstacle> {
-        self.as_obstacle(self.policy.head_for(self.pending.runs(), self.run_of(id))?, now)
-    }
-
-    fn as_obstacle(&self, run: &Run, now: Instant) -> Option<Obstacle> {
-        let wait = self.retry.not_before(run).filter(|at| *at > now).map(|at| at - now);
-        let is_deferred = run.history == History::Deferred;
-        (run.attempts > 0 || is_deferred || wait.is_some()).then(|| Obstacle {
-            id: run.first,
-            state: run.state,
-            attempts: run.attempts,
-            is_deferred,
-            wait,
-            key: run.key_name.clone(),
-        })
-    }
-
-    fn run_of(&self, id: MessageId) -> Option<&Run> {
-        let runs = self.pending.runs();
-        runs.get(runs.partition_point(|run| run.last < id)).filter(|run| run.first <= id)
+    pub fn view(&self) -> View<'_> {
+        View { policy: self.policy, pending: &self.pending, retry: &self.retry, restored: self.restored.as_deref() }
     }
 
     fn runs_where(&mut self, matches: impl Fn(&Run) -> bool) -> impl Iterator<Item = &mut Run> {
         self.pending.runs_mut().iter_mut().filter(move |run| matches(run))
+    }
+
+    fn wake(&mut self, applies: fn(Wake) -> bool) {
+        self.runs_where(|run| matches!(run.state, MessageState::Backoff { wake, .. } if applies(wake)))
+            .for_each(|run| run.state = MessageState::Ready);
     }
 
     fn next_head(&self, now: Instant) -> Option<(usize, &Run)> {
@@ -187,13 +248,28 @@ impl Delivery {
 
     fn append(&mut self, mut chunk: Chunk) {
         chunk.slices = self.policy.split_by_key(chunk.slices);
-        self.pending.append(chunk, |slice| self.policy.key(slice));
-        let Some((attempts, last)) = self.restored else { return };
+        if let Some(mut restored) = self.restored.take() {
+            chunk.slices = restored.split(chunk.slices);
+            self.pending.append(chunk, |slice| (!restored.skip(slice)).then(|| self.policy.key(slice)));
+            let letters = self.letters.len();
+            for run in self.pending.runs_mut().iter_mut().filter(|run| self.can_dead_letter && restored.is_dead(run.first)) {
+                self.letters.push_back(condemn(run, "it failed while the dead-letter queue was unavailable"));
+            }
+            if self.letters.len() > letters {
+                self.pending.set_aside();
+            }
+            self.restored = Some(restored).filter(|restored| !restored.ends_by(self.pending.end().id));
+        } else {
+            self.pending.append(chunk, |slice| Some(self.policy.key(slice)));
+        }
+        let Some((attempts, last)) = self.restored_attempts else { return };
         self.pending.split_to_fit(0, 1, usize::MAX);
         if let Some(run) = self.pending.runs_mut().first_mut().filter(|run| run.first <= last) {
-            (run.attempts, run.history, self.restored) = (attempts, History::Suspect, None);
+            let trouble = run.trouble.get_or_insert_default();
+            (trouble.attempts, trouble.suspicion.failures, trouble.is_isolated) = (attempts, attempts, true);
+            (run.history, self.restored_attempts) = (History::Suspect, None);
         } else if self.pending.end().id >= last {
-            self.restored = None;
+            self.restored_attempts = None;
         }
     }
 
@@ -205,13 +281,13 @@ impl Delivery {
 
     fn start_call(&mut self, head: usize, mut capacity: Capacity, now: Instant) -> Option<Request> {
         let run = self.pending.runs().get(head)?;
-        let (attempts, is_suspect) = (run.attempts, run.history == History::Suspect);
+        let (attempts, suspicion, is_suspect) = (run.attempts(), run.suspicion(), run.history == History::Suspect);
         capacity.messages = capacity.messages.min(self.retry.batch_limit(run));
         let selected = self.policy.select(&mut self.pending, head, capacity, |run| {
-            run.attempts == 0 && (run.history == History::Suspect) == is_suspect && self.retry.is_due(run, self.calls, now)
+            !run.is_isolated() && (run.history == History::Suspect) == is_suspect && self.retry.is_due(run, self.calls, now)
         });
-        let mut request =
-            Request { call: self.new_call(), slices: Vec::with_capacity(selected.len()), attempts, gaps: Vec::new() };
+        let slices = Vec::with_capacity(selected.len());
+        let mut request = Request { call: self.new_call(), slices, attempts, suspicion, gaps: Vec::new() };
         let mut next_offset = 0;
         for index in selected {
             let run = self.pending.runs_mut().get_mut(index)?;
@@ -225,10 +301,11 @@ impl Delivery {
             run.state = MessageState::InFlight(request.call);
             request.slices.push(slice);
         }
+        self.has_reloaded = false;
         Some(request)
     }
 
-    fn complete(&mut self, call: CallId, reply: Reply, ids: &[MessageId], now: Instant) -> Option<Effect> {
+    fn complete(&mut self, call: CallId, reply: Reply, ids: &[MessageId], error: &str, now: Instant) -> Option<Effect> {
         let in_call = move |run: &Run| run.state == MessageState::InFlight(call);
         self.calls -= 1;
         let Some(history) = self.pending.runs().iter().find(|run| in_call(run)).map(|run| run.history) else {
@@ -247,14 +324,22 @@ impl Delivery {
                 self.finish_first(call, count, ids);
                 (MessageState::Ready, History::Clean)
             }
-            Reply::Busy => (MessageState::Backoff { until: self.retry.on_busy(now), unanswered: false }, History::Deferred),
-            Reply::Rejected | Reply::Failed { .. } => {
-                effect = self.charge_first(reply, ids, now);
+            Reply::Busy { has_evidence } => self.defer(ids, has_evidence, now).unwrap_or((MessageState::Ready, History::Clean)),
+            Reply::Rejected | Reply::Failed(_) => {
+                effect = self.fail_first(reply, ids, error, now);
                 (MessageState::Ready, if reply == Reply::Rejected { History::Clean } else { History::Suspect })
             }
             Reply::Inconclusive => (MessageState::Ready, History::Clean),
         };
-        self.runs_where(in_call).for_each(|run| (run.state, run.history) = (state, run.history.max(history)));
+        for run in self.pending.runs_mut() {
+            if in_call(run) {
+                (run.state, run.history) = (state, run.history.max(history));
+            }
+            let has_ended = !matches!(run.state, MessageState::InFlight(_) | MessageState::DeadLettering);
+            if has_ended && run.trouble.as_ref().is_some_and(|trouble| trouble.must_skip) {
+                self.letters.push_back(condemn(run, SKIPPED));
+            }
+        }
         effect
     }
 
@@ -267,41 +352,56 @@ impl Delivery {
         }
     }
 
-    /// Charges an attempt to the first message of a call. Unless rejected, a message is only poison once it has failed alone.
-    fn charge_first(&mut self, reply: Reply, ids: &[MessageId], now: Instant) -> Option<Effect> {
-        let index = self.pending.split_call(ids, 1)?;
-        let run = self.pending.runs_mut().get_mut(index)?;
-        (run.attempts, run.history) = (run.attempts.saturating_add(1), History::Suspect);
-        if let Reply::Failed { unanswered, is_outage } = reply {
-            let until = if is_outage { self.retry.on_outage(now) } else { self.retry.on_failure(run.attempts, now) };
-            if ids.len() > 1 || run.attempts < self.max_attempts {
-                run.state = MessageState::Backoff { until, unanswered };
+    /// Applies a busy reply. It may be about one message, so a batch that keeps getting it is split if the others could overtake.
+    fn defer(&mut self, ids: &[MessageId], has_evidence: bool, now: Instant) -> Option<(MessageState, History)> {
+        let run = self.pending.isolate_first(ids)?;
+        let trouble = run.trouble.get_or_insert_default();
+        let backoff = self.retry.on_busy(trouble, has_evidence, now);
+        if !self.policy.allows_overtaking() || (trouble.deferrals == 1 && run.history != History::Suspect) {
+            return Some((backoff, History::Deferred));
+        }
+        self.retry.isolate(trouble);
+        Some((backoff, History::Suspect))
+    }
+
+    /// Applies a failure to the first message of a call. Unless rejected, a message is only poison once it has failed alone.
+    fn fail_first(&mut self, reply: Reply, ids: &[MessageId], error: &str, now: Instant) -> Option<Effect> {
+        let run = self.pending.isolate_first(ids)?;
+        run.history = History::Suspect;
+        let trouble = run.trouble.get_or_insert_default();
+        if let Reply::Failed(failure) = reply {
+            run.state = self.retry.on_failure(trouble, failure, now);
+            if !failure.is_attempt || ids.len() > 1 || trouble.attempts < self.max_attempts {
                 return None;
             }
+        } else {
+            trouble.attempts = trouble.attempts.saturating_add(1);
         }
         let was_rejected = reply == Reply::Rejected;
         if self.can_dead_letter && (was_rejected || self.on_poison == OnPoison::DeadLetter) {
-            run.state = MessageState::DeadLettering;
-            Some(Effect::DeadLetter { id: run.first, attempts: run.attempts, was_rejected })
+            self.letters.push_back(condemn(run, error));
+            (!was_rejected).then_some(Effect::Poison)
         } else {
             run.state = MessageState::Blocked;
             Some(Effect::Blocked(run.first))
         }
     }
 
-    fn seek(&mut self, to: Checkpoint) {
+    fn restart(&mut self, to: Checkpoint, progress: Progress) {
         self.pending = Pending::new(Position { id: to.id, number: to.number });
-        self.restored = (to.attempts > 0).then(|| (to.attempts, to.attempts_to.unwrap_or(MessageId::MAX)));
+        self.restored = Restored::new(progress);
+        self.restored_attempts = (to.attempts > 0).then(|| (to.attempts, to.attempts_to.unwrap_or(MessageId::MAX)));
         self.untracked_calls = self.calls;
-        self.must_rescan = false;
+        self.rescan = None;
+        self.letters.clear();
         self.retry.reset();
     }
 
     fn resume(&mut self) {
-        self.restored = None;
+        self.restored_attempts = None;
         self.retry.reset();
         for run in self.runs_where(|run| run.state != MessageState::DeadLettering) {
-            (run.attempts, run.history) = (0, History::Clean);
+            (run.trouble, run.history) = (None, History::Clean);
             if !matches!(run.state, MessageState::InFlight(_)) {
                 run.state = MessageState::Ready;
             }
@@ -314,8 +414,10 @@ impl Delivery {
             (OrderingPolicy::new(options), options.max_attempts, options.on_poison);
         self.retry.reconfigure(options);
         for run in self.pending.runs_mut() {
+            let failures =
+                run.trouble.as_ref().map_or(0, |trouble| trouble.attempts.max(trouble.uncounted).max(trouble.deferrals));
             match &mut run.state {
-                MessageState::Backoff { until, .. } => *until = (*until).min(now + self.retry.delay(run.attempts)),
+                MessageState::Backoff { until, .. } => *until = (*until).min(now + self.retry.delay(failures)),
                 MessageState::Blocked if self.can_dead_letter && self.on_poison == OnPoison::DeadLetter => {
                     run.state = MessageState::Ready;
                 }
@@ -323,4 +425,9 @@ impl Delivery {
             }
         }
     }
+}
+
+fn condemn(run: &mut Run, error: &str) -> Letter {
+    run.state = MessageState::DeadLettering;
+    Letter { id: run.first, attempts: run.trouble.get_or_insert_default().attempts, error: error.to_owned() }
 }

@@ -6,17 +6,17 @@
 //! | `key`       | earlier messages with its key     | one per connection            |
 //! | `none`      | nothing                           | `--calls`                     |
 
-use std::hash::{DefaultHasher, Hasher};
-
 use hqueue_metadata::{Ordering, SubscriptionOptions};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{StoredMessage, StoredSlice};
 
-use super::Capacity;
-use super::key_set::KeySet;
-use super::pending::{History, MessageState, Pending, Run};
+use super::event::Capacity;
+use super::key_set::{KeySet, first_message, key_name, key_of, split_where};
+use super::pending::Pending;
+use super::run::{History, MessageState, Run};
 
-const KEY_HEADER: &str = "hq-key";
+/// Reading stops while this many runs have failed or wait for others. This bounds a partition's memory, whatever its span.
+const MAX_WAITING: u32 = 2000;
 /// Longer keys are truncated for display.
 const MAX_KEY_NAME: usize = 256;
 /// Key ordering looks ahead by up to this many full batches to find independent keys.
@@ -27,16 +27,19 @@ pub struct OrderingPolicy {
     ordering: Ordering,
     max_calls: u32,
     max_span: u32,
+    /// Under key ordering, the most messages that are tracked individually.
+    lookahead: u32,
 }
 
 impl OrderingPolicy {
-    pub const fn new(options: &SubscriptionOptions) -> Self {
+    pub fn new(options: &SubscriptionOptions) -> Self {
         let (max_calls, max_span) = match options.ordering {
             Ordering::Partition => (1, u32::MAX),
             Ordering::Key => (u32::MAX, options.max_span),
             Ordering::None => (options.calls, options.max_span),
         };
-        Self { ordering: options.ordering, max_calls, max_span }
+        let lookahead = MAX_WAITING.max(options.batch_messages.saturating_mul(2)).min(max_span);
+        Self { ordering: options.ordering, max_calls, max_span, lookahead }
     }
 
     /// Whether another call may start beside `calls` others. `untracked`: the keys of one of them are unknown.
@@ -44,42 +47,57 @@ impl OrderingPolicy {
         calls < if untracked && self.ordering != Ordering::None { 1 } else { self.max_calls }
     }
 
+    pub fn is_ordered(self) -> bool {
+        self.ordering != Ordering::None
+    }
+
+    pub fn allows_overtaking(self) -> bool {
+        self.ordering != Ordering::Partition
+    }
+
     /// How many more messages fit in the span.
     pub fn span_left(self, pending: &Pending) -> u32 {
-        self.max_span.saturating_sub(u32::try_from(pending.span()).unwrap_or(u32::MAX))
+        left(self.max_span, pending.span())
+    }
+
+    /// How many more messages may be read before one is finished.
+    pub fn room(self, pending: &Pending) -> u32 {
+        let aside = pending.aside().len();
+        let waiting = || aside + pending.runs().iter().filter(|run| run.history != History::Clean).count();
+        let room = match self.ordering {
+            Ordering::Key => left(self.lookahead, pending.messages() + aside as u64),
+            _ if aside + pending.runs().len() >= MAX_WAITING as usize && waiting() >= MAX_WAITING as usize => 0,
+            _ => u32::MAX,
+        };
+        room.min(self.span_left(pending))
+    }
+
+    /// How many messages have to wait for failed ones before their keys are parked. `None` if parking would gain nothing.
+    pub fn park_threshold(self) -> Option<u32> {
+        (self.ordering == Ordering::Key && self.max_span > self.lookahead).then_some(self.lookahead / 2)
+    }
+
+    /// How many messages of parked keys are read back at a time.
+    pub const fn unpark_limit(self) -> u32 {
+        self.lookahead.div_ceil(4)
     }
 
     /// Splits slices wherever the key changes.
     pub fn split_by_key(self, slices: Vec<StoredSlice>) -> Vec<StoredSlice> {
-        if self.ordering != Ordering::Key {
-            return slices;
-        }
-        let mut runs = Vec::new();
-        for mut rest in slices.into_iter().map(Some) {
-            while let Some(slice) = rest {
-                let key = first_key(&slice);
-                let same = slice.messages().flatten().take_while(|message| key_of(message) == key).count();
-                let split = slice.clone().split_front(u32::try_from(same).unwrap_or(u32::MAX), usize::MAX);
-                let run;
-                (run, rest) = split.unwrap_or((slice, None));
-                runs.push(run);
-            }
-        }
-        runs
+        if self.ordering == Ordering::Key { split_where(slices, |a, b| key_name(a) == key_name(b)) } else { slices }
     }
 
-    /// The hashed key of a slice's first message. A collision only makes two keys wait for each other.
+    /// The hashed key of a slice's first message, or 0 if keys do not matter.
     pub fn key(self, slice: &StoredSlice) -> u64 {
-        if self.ordering != Ordering::Key {
-            return 0;
-        }
-        let mut hasher = DefaultHasher::new();
-        hasher.write(first_key(slice));
-        hasher.finish().max(1)
+        self.keyed_message(slice).map_or(0, |message| key_of(&message))
     }
 
     pub fn key_name(self, slice: &StoredSlice) -> Option<Box<[u8]>> {
-        (self.ordering == Ordering::Key).then(|| first_key(slice).iter().take(MAX_KEY_NAME).copied().collect())
+        self.keyed_message(slice).map(|message| key_name(&message).iter().take(MAX_KEY_NAME).copied().collect())
+    }
+
+    fn keyed_message(self, slice: &StoredSlice) -> Option<StoredMessage<'_>> {
+        (self.ordering == Ordering::Key).then(|| first_message(slice))?
     }
 
     /// The runs that wait for no other, with their indexes.
@@ -89,18 +107,19 @@ impl OrderingPolicy {
     }
 
     /// The run that has to finish first for a message to be sent. `own` is the message's run, if it has been read.
-    pub fn head_for<'a>(self, runs: &'a [Run], own: Option<&'a Run>) -> Option<&'a Run> {
+    pub fn head_for<'a>(self, runs: &'a [Run], own: Option<&'a Run>, key: Option<u64>) -> Option<&'a Run> {
         match self.ordering {
             Ordering::Partition => runs.first(),
-            Ordering::Key => own.and_then(|own| runs.iter().find(|run| run.key == own.key)),
+            Ordering::Key => own.map(|own| own.key).or(key).and_then(|key| runs.iter().find(|run| run.key == key)),
             Ordering::None => own,
         }
     }
 
     /// How many messages to read before the next call, which would start with `head`.
     pub fn wanted(self, pending: &Pending, head: Option<&Run>, capacity: Capacity) -> u32 {
-        // Each read costs another pass over the span, so key ordering refills it in large steps while it has something to send.
-        if self.ordering == Ordering::Key && head.is_some() && self.span_left(pending) < self.max_span / 8 {
+        // Each read costs another pass over the lookahead, so key ordering refills it in large steps while it has something to send.
+        let room = self.room(pending);
+        if self.ordering == Ordering::Key && head.is_some() && room < self.lookahead / 8 {
             return 0;
         }
         let ready = pending.runs().iter().filter(|run| run.state == MessageState::Ready);
@@ -115,15 +134,15 @@ impl OrderingPolicy {
             }
             (_, Some(_)) => 0,
         };
-        wanted.min(self.span_left(pending))
+        wanted.min(room)
     }
 
     /// The last id worth loading for a call of this many messages that starts with `head`.
     pub fn reach(self, runs: &[Run], head: &Run, messages: u32) -> MessageId {
-        // The messages of a key are scattered over the span.
-        let distance = if self.ordering == Ordering::Key && messages > 1 { self.max_span } else { messages };
+        // The messages of a key are scattered over the lookahead.
+        let distance = if self.ordering == Ordering::Key && messages > 1 { self.lookahead } else { messages };
         let within = runs.partition_point(|run| run.offset < head.offset + u64::from(distance));
-        runs.get(within.saturating_sub(1)).unwrap_or(head).last
+        runs.get(within.saturating_sub(1)).map_or(head.last, |run| run.last.max(head.last))
     }
 
     /// Chooses the runs of a call that starts at index `head`, splitting the last one to fit.
@@ -132,10 +151,10 @@ impl OrderingPolicy {
         // `open`: the keys whose earlier runs are all in the call.
         let (mut open, mut keys_left) = (KeySet::default(), 0);
         if self.ordering == Ordering::Key {
-            // A call locks its keys, so leave enough keys and enough of the span for the other connections.
+            // A call locks its keys, so leave enough keys and enough of the lookahead for the other connections.
             let shares = connections + connections / 4 + 1;
             keys_left = self.heads(pending.runs()).count().div_ceil(shares as usize);
-            messages = messages.min(self.max_span.div_ceil(shares));
+            messages = messages.min(self.lookahead.div_ceil(shares));
         }
         let mut selected = Vec::new();
         let mut overflow = None;
@@ -176,11 +195,6 @@ impl OrderingPolicy {
     }
 }
 
-/// Messages without the header share the empty key.
-fn key_of<'a>(message: &StoredMessage<'a>) -> &'a [u8] {
-    message.header(KEY_HEADER).unwrap_or_default()
-}
-
-fn first_key(slice: &StoredSlice) -> &[u8] {
-    slice.messages().flatten().next().map(|message| key_of(&message)).unwrap_or_default()
+fn left(limit: u32, used: u64) -> u32 {
+    limit.saturating_sub(u32::try_from(used).unwrap_or(u32::MAX))
 }

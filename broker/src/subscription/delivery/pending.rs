@@ -1,122 +1,40 @@
 //! The messages of a partition that have been read but are not finished.
 //!
-//! Only ids and states are essential. Bodies are a cache: they can be evicted at any time and are reloaded from the store, which is
-//! also how a message that expires between two attempts is noticed.
+//! Only ids and states are essential. Bodies are a cache: they can be evicted at any time and are reloaded from the store.
 
-use bytes::Bytes;
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
-use tokio::time::Instant;
 
-use super::CallId;
+use super::event::{Chunk, Position};
 use super::key_set::KeySet;
+use super::parked::ParkedKeys;
+use super::run::{MessageState, Run, pop_before};
 
-/// A point between two messages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Position {
-    /// The id before this point.
-    pub id: MessageId,
-    /// The running number of the message after it, if known.
-    pub number: Option<u64>,
-}
+/// From this many runs on, a failing key takes less space in a checkpoint than the gaps around its messages.
+const SCATTERED_RUNS: u32 = 4;
 
-/// Consecutive output of the scanner.
-#[derive(Debug)]
-pub struct Chunk {
-    pub slices: Vec<StoredSlice>,
-    /// Every matching message up to here is in this chunk or an earlier one.
-    pub end: Position,
-    /// Messages may have been skipped, so running numbers cannot be derived from `end`.
-    pub is_filtered: bool,
-    /// The running number after the messages that were found to be expired.
-    pub expired_to: Option<u64>,
-}
-
-/// The delivery state of an unfinished message.
-///
-/// ```text
-///            +------------------ Backoff <--+ failed, busy
-///            v                              |
-/// read --> Ready --> InFlight --------------+--> consumed
-///            ^                              |
-///            +--- resume ------- Blocked <--+--> DeadLettering --> stored
-/// ```
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MessageState {
-    Ready,
-    InFlight(CallId),
-    /// `unanswered`: the last call got no reply, so a new endpoint may be tried at once.
-    Backoff {
-        until: Instant,
-        unanswered: bool,
-    },
-    DeadLettering,
-    Blocked,
-}
-
-/// The worst result of the calls that have carried a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum History {
-    Clean,
-    /// The consumer was busy.
-    Deferred,
-    /// The call failed, possibly because of this message.
-    Suspect,
-}
-
-/// Adjacent messages with the same key and state.
-#[derive(Clone, Debug)]
-pub struct Run {
-    pub first: MessageId,
-    pub last: MessageId,
-    pub count: u32,
-    /// The number of messages read before this run.
-    pub offset: u64,
-    /// The checkpoint once every earlier run is finished.
-    pub start: Position,
-    /// The hash of the ordering key, or 0.
-    pub key: u64,
-    /// It has an ordering key, and no earlier run has the same one.
-    pub is_first_of_key: bool,
-    /// The key itself, kept for runs that have led a call.
-    pub key_name: Option<Box<[u8]>>,
-    pub body: Option<Bytes>,
-    pub state: MessageState,
-    pub history: History,
-    /// Failed attempts. A run that has any is a single message.
-    pub attempts: u32,
-}
-
-impl Run {
-    pub fn slice(&self) -> Option<StoredSlice> {
-        Some(StoredSlice { bytes: self.body.clone()?, count: self.count, first: self.first, last: self.last })
-    }
-
-    pub fn loaded_bytes(&self) -> usize {
-        self.body.as_ref().map_or(0, Bytes::len)
-    }
-
-    /// Drops the first `count` messages, of which `last` is the last.
-    fn advance(&mut self, count: u32, last: MessageId, next: MessageId) {
-        self.first = next;
-        self.count = self.count.saturating_sub(count);
-        self.offset += u64::from(count);
-        self.start = Position { id: last, number: self.start.number.map(|number| number + u64::from(count)) };
-    }
-}
-
-/// Unfinished runs in id order. Everything else up to `end` is finished.
+/// The unfinished messages up to `end`. All others up to there are finished.
 #[derive(Debug)]
 pub struct Pending {
+    /// In id order.
     runs: Vec<Run>,
+    /// The number of messages in `runs`.
+    messages: u64,
+    parked: ParkedKeys,
+    /// Single messages that hold back only the checkpoint, until their dead letters are stored.
+    aside: Vec<Run>,
     end: Position,
     end_offset: u64,
     is_filtered: bool,
 }
 
 impl Pending {
-    pub const fn new(start: Position) -> Self {
-        Self { runs: Vec::new(), end: start, end_offset: 0, is_filtered: false }
+    pub fn new(start: Position) -> Self {
+        let parked = ParkedKeys::default();
+        Self { runs: Vec::new(), messages: 0, parked, aside: Vec::new(), end: start, end_offset: 0, is_filtered: false }
     }
 
     pub fn runs(&self) -> &[Run] {
@@ -127,6 +45,22 @@ impl Pending {
         &mut self.runs
     }
 
+    pub const fn messages(&self) -> u64 {
+        self.messages
+    }
+
+    pub const fn parked(&self) -> &ParkedKeys {
+        &self.parked
+    }
+
+    pub fn aside(&self) -> &[Run] {
+        &self.aside
+    }
+
+    pub fn run_of(&self, id: MessageId) -> Option<&Run> {
+        self.runs.get(self.runs.partition_point(|run| run.last < id)).filter(|run| run.first <= id)
+    }
+
     /// Where reading continues.
     pub const fn end(&self) -> Position {
         self.end
@@ -134,65 +68,95 @@ impl Pending {
 
     /// Messages from the oldest unfinished one to the last one read.
     pub fn span(&self) -> u64 {
-        self.runs.first().map_or(0, |run| self.end_offset - run.offset)
+        self.oldest().map_or(0, |(_, offset)| self.end_offset.saturating_sub(offset))
+    }
+
+    pub fn unfinished(&self) -> u64 {
+        self.messages + self.aside.len() as u64 + self.parked.tails().values().map(|tail| tail.count).sum::<u64>()
+    }
+
+    /// The number of finished messages after the checkpoint.
+    pub fn finished(&self) -> u64 {
+        self.span().saturating_sub(self.unfinished())
+    }
+
+    /// The keys that are parked, or have failed and have many runs. All of a key's messages after its id are unfinished.
+    pub fn waiting_keys(&self) -> BTreeMap<u64, MessageId> {
+        let mut keys: BTreeMap<_, _> =
+            self.parked.tails().iter().map(|(key, tail)| (*key, (tail.start.id, SCATTERED_RUNS))).collect();
+        for run in &self.runs {
+            if run.is_first_of_key && run.trouble.is_some() {
+                keys.entry(run.key).or_insert((run.start.id, 0));
+            }
+            keys.entry(run.key).and_modify(|(after, runs)| (*after, *runs) = (run.start.id.min(*after), *runs + 1));
+        }
+        keys.into_iter().filter(|(_, (_, runs))| *runs >= SCATTERED_RUNS).map(|(key, (after, _))| (key, after)).collect()
+    }
+
+    /// The ids after the checkpoint that no run covers, ignoring the runs of these keys. The other messages there are finished.
+    pub fn gaps(&self, except: &BTreeMap<u64, MessageId>) -> Vec<RangeInclusive<MessageId>> {
+        let runs = self.runs.iter().filter(|run| !except.contains_key(&run.key)).chain(&self.aside);
+        let mut covered: Vec<_> = runs.map(|run| (run.start.id, run.last)).collect();
+        covered.sort_unstable();
+        let (mut gaps, mut after) = (Vec::new(), self.checkpoint().id);
+        for (start, last) in covered.into_iter().chain([(self.end.id, self.end.id)]) {
+            gaps.extend((start > after).then(|| after.successor()..=start));
+            after = last;
+        }
+        gaps
     }
 
     pub fn checkpoint(&self) -> Position {
-        let Some(oldest) = self.runs.first() else { return self.end };
+        let Some((start, _)) = self.oldest() else { return self.end };
         // The number is used to count expired messages, and must not include any that were finished out of order.
-        let is_contiguous = self.runs.iter().map(|run| u64::from(run.count)).sum::<u64>() == self.span();
-        Position { number: oldest.start.number.filter(|_| is_contiguous), ..oldest.start }
+        Position { number: start.number.filter(|_| self.finished() == 0), ..start }
+    }
+
+    fn oldest(&self) -> Option<(Position, u64)> {
+        let runs = self.runs.first().into_iter().chain(&self.aside).map(|run| (run.start, run.offset));
+        runs.chain(self.parked.tails().values().map(|tail| (tail.start, tail.offset))).min_by_key(|(start, _)| start.id)
     }
 
     pub fn set_checkpoint_number(&mut self, number: Option<u64>) {
         self.runs.first_mut().map_or(&mut self.end, |run| &mut run.start).number = number;
     }
 
-    /// Adds a chunk whose slices each have a single key.
-    pub fn append(&mut self, chunk: Chunk, key_of: impl Fn(&StoredSlice) -> u64) {
+    /// Adds a chunk whose slices each have a single key. `admit` returns the key, or `None` for a slice that is already finished.
+    pub fn append(&mut self, chunk: Chunk, mut admit: impl FnMut(&StoredSlice) -> Option<u64>) {
         self.is_filtered = chunk.is_filtered;
         self.end.number = if chunk.is_filtered {
             chunk.expired_to.or(self.end.number)
         } else {
             chunk.end.number.and_then(|end| end.checked_sub(chunk.slices.iter().map(|slice| u64::from(slice.count)).sum()))
         };
+        let known = self.runs.len();
         self.runs.reserve_exact(chunk.slices.len());
         for slice in chunk.slices {
-            let StoredSlice { first, last, count, .. } = slice;
-            self.runs.push(Run {
-                first,
-                last,
-                count,
-                offset: self.end_offset,
-                start: self.end,
-                key: key_of(&slice),
-                is_first_of_key: false,
-                key_name: None,
-                body: Some(slice.bytes),
-                state: MessageState::Ready,
-                history: History::Clean,
-                attempts: 0,
-            });
-            self.end_offset += u64::from(count);
-            self.end =
-                Position { id: last, number: self.end.number.filter(|_| !chunk.is_filtered).map(|n| n + u64::from(count)) };
+            let (last, count) = (slice.last, u64::from(slice.count));
+            self.runs.extend(admit(&slice).map(|key| Run::new(slice, key, self.end, self.end_offset)));
+            self.end_offset += count;
+            self.end = Position { id: last, number: self.end.number.filter(|_| !chunk.is_filtered).map(|n| n + count) };
         }
         self.end = Position { id: chunk.end.id.max(self.end.id), ..chunk.end };
-        self.mark_first_of_keys();
+        self.parked.absorb(&mut self.runs, known);
+        self.reindex();
     }
 
-    fn mark_first_of_keys(&mut self) {
+    fn reindex(&mut self) {
         let mut seen = KeySet::default();
+        self.messages = 0;
         for run in &mut self.runs {
             run.is_first_of_key = run.key != 0 && seen.insert(run.key);
+            self.messages += u64::from(run.count);
         }
     }
 
-    /// Removes the runs that are finished.
-    pub fn finish(&mut self, mut is_finished: impl FnMut(&Run) -> bool) {
-        let mut released = KeySet::default();
+    /// Removes the runs that are finished. Returns how many messages they had.
+    pub fn finish(&mut self, mut is_finished: impl FnMut(&Run) -> bool) -> u64 {
+        let (mut released, mut messages) = (KeySet::default(), 0);
         self.runs.retain_mut(|run| {
             let is_kept = !is_finished(run);
+            messages += if is_kept { 0 } else { u64::from(run.count) };
             if !is_kept && run.is_first_of_key {
                 released.insert(run.key);
             } else if is_kept && !run.is_first_of_key && !released.is_empty() {
@@ -203,6 +167,48 @@ impl Pending {
         if self.runs.is_empty() {
             self.runs.shrink_to(1);
         }
+        self.messages -= messages;
+        messages
+    }
+
+    pub fn finish_dead_letter(&mut self, id: MessageId) {
+        self.aside.retain(|run| run.first != id);
+        self.finish(|run| run.first == id && run.state == MessageState::DeadLettering);
+    }
+
+    /// Lets later messages overtake those that are being dead-lettered.
+    pub fn set_aside(&mut self) {
+        let letters = self.runs.extract_if(.., |run| run.state == MessageState::DeadLettering);
+        self.aside.extend(letters.map(|run| Run { body: None, ..run }));
+        self.reindex();
+    }
+
+    /// Parks blocked keys once `threshold` messages wait for them.
+    pub fn park(&mut self, threshold: u32) {
+        let runs = self.runs.len();
+        if self.messages >= threshold.into() {
+            self.parked.park(&mut self.runs, threshold);
+        }
+        if self.runs.len() != runs {
+            self.reindex();
+        }
+    }
+
+    /// The ids to read again for parked keys that are free.
+    pub fn to_unpark(&self, limit: u32) -> Option<RangeInclusive<MessageId>> {
+        Some(self.parked.oldest(&self.parked.due(&self.runs, limit))?.start.id.successor()..=self.end.id)
+    }
+
+    /// Takes the messages of such keys from a scan that started at `from`. Returns how many no longer exist.
+    pub fn unpark(&mut self, from: MessageId, chunk: &Chunk, limit: u32) -> u64 {
+        let keys = self.parked.due(&self.runs, limit);
+        if self.parked.oldest(&keys).is_none_or(|tail| tail.start.id.successor() < from || tail.start.id > chunk.end.id) {
+            return 0;
+        }
+        self.runs.extend(self.parked.release(&keys, chunk.slices.clone(), chunk.end.id, limit));
+        self.runs.sort_by_key(|run| run.first);
+        self.reindex();
+        self.parked.unpark(self.end.id)
     }
 
     /// Splits a loaded run so that it fits the limits. It keeps at least one message.
@@ -224,6 +230,12 @@ impl Pending {
             self.split(index, u32::try_from(kept).ok()?, last, *rest.first()?, 0);
         }
         Some(index)
+    }
+
+    /// Gives the first message of a call a run of its own.
+    pub fn isolate_first(&mut self, ids: &[MessageId]) -> Option<&mut Run> {
+        let index = self.split_call(ids, 1)?;
+        self.runs.get_mut(index)
     }
 
     fn split(&mut self, index: usize, count: u32, last: MessageId, next: MessageId, bytes: usize) {
@@ -260,19 +272,7 @@ impl Pending {
                 lost += u64::from(run.count);
             }
         }
-        self.mark_first_of_keys();
+        self.reindex();
         lost
     }
-}
-
-/// Takes the next messages with ids below `end` from a stack of slices.
-fn pop_before(stack: &mut Vec<StoredSlice>, end: MessageId) -> Option<StoredSlice> {
-    let slice = stack.pop_if(|slice| slice.first < end)?;
-    if slice.last < end {
-        return Some(slice);
-    }
-    let count = slice.messages().flatten().take_while(|message| message.id < end).count();
-    let (front, rest) = slice.split_front(u32::try_from(count).ok()?, usize::MAX).ok()?;
-    stack.extend(rest);
-    Some(front)
 }

@@ -1,6 +1,6 @@
 //! Retry pacing and the search for a failing message.
 //!
-//! When a call fails, its first message is charged an attempt and is retried alone. The others become suspects, which are resent in
+//! When a call fails, its first message is retried alone. The others become suspects, which are resent in
 //! calls of 1, 2, 4, ... messages, starting again from 1 after each failure. A healthy neighbour of one poison message is therefore
 //! handled fewer than three times on average.
 //!
@@ -12,11 +12,14 @@ use std::time::Duration;
 use hqueue_metadata::SubscriptionOptions;
 use tokio::time::Instant;
 
-use super::pending::{History, MessageState, Run};
+use super::event::Failure;
+use super::run::{History, MessageState, Run, Trouble, Wake};
 use crate::backoff;
 
 /// The length of the streak at which throttling starts.
 const OUTAGE_STREAK: u32 = 32;
+/// After this many unsuccessful calls in a row, messages are not tried oldest first, because the oldest ones may all be poison.
+const SEARCH_AFTER: u32 = 2;
 
 #[derive(Debug)]
 pub struct RetryState {
@@ -24,9 +27,13 @@ pub struct RetryState {
     max: Duration,
     random: fastrand::Rng,
     suspect_batch: u32,
-    busy_replies: u32,
+    /// Unsuccessful calls since the last success.
+    misses: u32,
+    /// Those of them that suggest an outage, not counting any during a throttle.
     streak: u32,
     throttle: Option<Throttle>,
+    /// Picks the next message during a streak. It changes with every failure.
+    choice: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -34,14 +41,12 @@ struct Throttle {
     until: Instant,
     /// Also applies to messages that have their own backoff.
     includes_retries: bool,
-    /// Chooses the next message to try, so that a healthy one is eventually found.
-    choice: usize,
 }
 
 impl RetryState {
     pub fn new(options: &SubscriptionOptions, seed: u64) -> Self {
         let (min, max, random) = (options.retry_min, options.retry_max, fastrand::Rng::with_seed(seed));
-        Self { min, max, random, suspect_batch: 1, busy_replies: 0, streak: 0, throttle: None }
+        Self { min, max, random, suspect_batch: 1, misses: 0, streak: 0, throttle: None, choice: 0 }
     }
 
     pub fn reconfigure(&mut self, options: &SubscriptionOptions) {
@@ -50,7 +55,12 @@ impl RetryState {
 
     /// The backoff of a message with this many failed attempts.
     pub fn delay(&mut self, attempts: u32) -> Duration {
-        backoff::delay(self.min, self.max, attempts.max(self.busy_replies), self.random.f64())
+        backoff::delay(self.min, self.max, attempts, self.random.f64())
+    }
+
+    /// The backoff after this many failures that are the endpoint's.
+    fn outage_delay(&mut self, failures: u32) -> Duration {
+        backoff::delay(self.min, self.max.min(backoff::MAX_OUTAGE_DELAY), failures, self.random.f64())
     }
 
     /// The earliest time at which a run may be sent, if it has to wait at all.
@@ -66,24 +76,27 @@ impl RetryState {
             && (calls == 0 || self.throttle_of(run).is_none())
     }
 
-    /// Chooses the next of the runs that are due: the oldest, or a random one while throttled.
-    pub fn choose<T: Copy>(&self, mut due: impl Iterator<Item = T>) -> Option<T> {
-        let Some(throttle) = self.throttle else { return due.next() };
-        let due: Vec<T> = due.collect();
-        due.get(throttle.choice.checked_rem(due.len())?).copied()
+    /// Chooses the next of the runs that are due: the oldest, or during a streak a random one, if possible one that has not failed.
+    pub fn choose<'a>(&self, mut due: impl Iterator<Item = (usize, &'a Run)>) -> Option<(usize, &'a Run)> {
+        if self.throttle.is_none() && self.misses < SEARCH_AFTER {
+            return due.next();
+        }
+        let (tried, untried): (Vec<_>, Vec<_>) = due.partition(|(_, run)| run.is_isolated());
+        let due = if untried.is_empty() { tried } else { untried };
+        due.get(self.choice.checked_rem(due.len())?).copied()
     }
 
     /// The most messages in a call that starts with `head`.
     pub fn batch_limit(&self, head: &Run) -> u32 {
         match head.history {
-            History::Suspect if head.attempts > 0 => 1,
+            _ if head.is_isolated() => 1,
             History::Suspect => self.suspect_batch,
             History::Clean | History::Deferred => u32::MAX,
         }
     }
 
     pub fn reset(&mut self) {
-        (self.busy_replies, self.streak, self.throttle) = (0, 0, None);
+        (self.misses, self.streak, self.throttle) = (0, 0, None);
     }
 
     pub fn on_success(&mut self, history: History) {
@@ -93,40 +106,75 @@ impl RetryState {
         }
     }
 
-    /// Returns when to retry.
-    pub fn on_busy(&mut self, now: Instant) -> Instant {
-        self.busy_replies = self.busy_replies.saturating_add(1);
+    /// Records a busy reply, and returns the backoff.
+    pub fn on_busy(&mut self, trouble: &mut Trouble, has_evidence: bool, now: Instant) -> MessageState {
+        self.miss();
+        trouble.deferrals = trouble.deferrals.saturating_add(1);
+        note_evidence(trouble, has_evidence, now);
         self.extend_streak(now);
-        now + self.delay(0)
+        // If only this message is deferred, waking it after every success would ignore the consumer's request.
+        let wake = Wake { on_reroute: false, on_recovery: !has_evidence && trouble.deferrals > 1 };
+        MessageState::Backoff { until: now + self.outage_delay(trouble.deferrals), wake }
     }
 
-    /// Returns when to retry a message that has now failed `attempts` times.
-    pub fn on_failure(&mut self, attempts: u32, now: Instant) -> Instant {
-        self.busy_replies = 0;
-        if attempts == 1 {
+    /// Records a failure, and returns the backoff.
+    pub fn on_failure(&mut self, trouble: &mut Trouble, failure: Failure, now: Instant) -> MessageState {
+        trouble.suspicion.failures = trouble.suspicion.failures.saturating_add(1);
+        trouble.attempts = trouble.attempts.saturating_add(failure.is_attempt.into());
+        trouble.uncounted = if failure.is_attempt { 0 } else { trouble.uncounted.saturating_add(1) };
+        trouble.deferrals = 0;
+        self.miss();
+        note_evidence(trouble, failure.has_evidence, now);
+        let is_first = trouble.suspicion.failures == 1;
+        self.isolate(trouble);
+        if failure.is_outage {
+            // The consumer fails at everything, so one message is resent per maximum backoff.
+            let until = now + self.outage_delay(u32::MAX);
             self.suspect_batch = 1;
+            self.throttle = Some(Throttle { until, includes_retries: true });
+            return MessageState::Backoff { until, wake: Wake { on_reroute: true, on_recovery: true } };
+        }
+        if is_first || !(failure.is_attempt || failure.has_evidence) {
             self.extend_streak(now);
         }
-        now + self.delay(attempts)
+        if failure.is_attempt {
+            return MessageState::Backoff { until: now + self.delay(trouble.attempts), wake: Wake::default() };
+        }
+        let wake = Wake { on_reroute: true, on_recovery: !is_first && !failure.has_evidence };
+        MessageState::Backoff { until: now + self.outage_delay(trouble.uncounted), wake }
     }
 
-    /// The consumer fails at everything, so one message is resent per maximum backoff. Returns when.
-    pub fn on_outage(&mut self, now: Instant) -> Instant {
-        let until = now + self.delay(u32::MAX);
-        self.suspect_batch = 1;
-        self.throttle = Some(Throttle { until, includes_retries: true, choice: self.random.usize(..) });
-        until
+    /// Sends a message alone from now on, and restarts the search among the others at one message per call.
+    pub const fn isolate(&mut self, trouble: &mut Trouble) {
+        if !std::mem::replace(&mut trouble.is_isolated, true) {
+            self.suspect_batch = 1;
+        }
     }
 
+    fn miss(&mut self) {
+        (self.misses, self.choice) = (self.misses.saturating_add(1), self.random.usize(..));
+    }
+
+    /// The throttle doubles once per period, so that its length follows the duration of an outage and not the traffic during it.
     fn extend_streak(&mut self, now: Instant) {
+        if self.throttle.is_some_and(|throttle| throttle.until > now) {
+            return;
+        }
         self.streak = self.streak.saturating_add(1);
         if let Some(excess) = self.streak.checked_sub(OUTAGE_STREAK) {
-            let until = now + backoff::delay(self.min, self.max, excess, self.random.f64());
-            self.throttle = Some(Throttle { until, includes_retries: false, choice: self.random.usize(..) });
+            let until = now + self.outage_delay(excess);
+            self.throttle = Some(Throttle { until, includes_retries: false });
         }
     }
 
     fn throttle_of(&self, run: &Run) -> Option<Throttle> {
-        self.throttle.filter(|throttle| run.history != History::Clean && (run.attempts == 0 || throttle.includes_retries))
+        self.throttle.filter(|throttle| run.history != History::Clean && (run.attempts() == 0 || throttle.includes_retries))
+    }
+}
+
+/// Each piece of evidence is used once.
+fn note_evidence(trouble: &mut Trouble, has_evidence: bool, now: Instant) {
+    if has_evidence || trouble.suspicion.since.is_none() {
+        trouble.suspicion.since = Some(now);
     }
 }

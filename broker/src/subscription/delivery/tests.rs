@@ -1,11 +1,16 @@
-use hqueue_metadata::Ordering;
-use hqueue_protocol::stored::PutBatch;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use hqueue_metadata::{Checkpoint, Ordering, Progress, SubscriptionOptions};
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::key::key_hash;
+use hqueue_protocol::stored::{PutBatch, StoredSlice};
 use tokio::time::Instant;
 
 use super::*;
 
 const ORDERINGS: [Ordering; 3] = [Ordering::Partition, Ordering::Key, Ordering::None];
-const FAILED: Reply = Reply::Failed { unanswered: false, is_outage: false };
+const FAILED: Reply = Reply::Failed(Failure { is_attempt: true, has_evidence: false, is_outage: false });
 
 fn id(n: i64) -> MessageId {
     MessageId::new(n, 0)
@@ -13,6 +18,7 @@ fn id(n: i64) -> MessageId {
 
 /// A state machine and its partition, in which message `n` has the id `n:0` and the key `n % keys`.
 struct Fixture {
+    options: SubscriptionOptions,
     delivery: Delivery,
     stored: RangeInclusive<i64>,
     keys: i64,
@@ -22,12 +28,25 @@ struct Fixture {
 
 impl Fixture {
     fn new(ordering: Ordering, messages: i64, keys: i64) -> Self {
-        let delivery = Delivery::new(&SubscriptionOptions { ordering, ..Default::default() }, true, Checkpoint::at(id(0)), 1);
-        Self { delivery, stored: 1..=messages, keys, now: Instant::now(), lost: 0 }
+        Self::with(SubscriptionOptions { ordering, ..Default::default() }, messages, keys)
+    }
+
+    fn with(options: SubscriptionOptions, messages: i64, keys: i64) -> Self {
+        let delivery = Delivery::new(&options, true, Checkpoint::at(id(0)), Progress::default(), 1);
+        Self { options, delivery, stored: 1..=messages, keys, now: Instant::now(), lost: 0 }
+    }
+
+    /// Continues from the stored form of the checkpoint. Returns its size.
+    fn restart(&mut self) -> usize {
+        let (payload, is_complete) = self.delivery.progress().to_payload(self.delivery.checkpoint(), 60_000);
+        let checkpoint = Checkpoint::from_payload(&payload, 0).unwrap();
+        self.delivery = Delivery::new(&self.options, true, checkpoint, Progress::from_payload(&payload, checkpoint.id), 1);
+        assert!(is_complete);
+        payload.len()
     }
 
     fn chunk(&self, from: MessageId, last: i64) -> Chunk {
-        let mut numbers = self.stored.clone().filter(|n| id(*n) >= from && *n <= last);
+        let mut numbers = (from.predecessor().timestamp + 1).max(*self.stored.start())..=last.min(*self.stored.end());
         let mut batch = PutBatch::default();
         numbers.clone().for_each(|n| batch.push(b"t", b"v", &[("hq-key", (n % self.keys).to_string().as_bytes())]));
         let slices = batch.seal(0, || id(numbers.next().unwrap())).into_iter().collect();
@@ -70,8 +89,8 @@ impl Fixture {
     fn drain(&mut self, mut consumer: impl FnMut(&[MessageId]) -> Reply) -> Vec<(MessageId, u32)> {
         let mut letters = Vec::new();
         while let Some((call, ids)) = self.next_call() {
-            let event = Event::Completed { call, reply: consumer(&ids), ids: &ids };
-            if let Some(Effect::DeadLetter { id, attempts, .. }) = self.delivery.handle(event, self.now) {
+            self.delivery.handle(Event::Completed { call, reply: consumer(&ids), ids: &ids, error: "" }, self.now);
+            while let Some(Letter { id, attempts, .. }) = self.delivery.letters().front().cloned() {
                 letters.push((id, attempts));
                 self.delivery.handle(Event::DeadLettered(id), self.now);
             }
@@ -104,8 +123,8 @@ fn the_neighbours_of_poison_are_handled_at_most_three_times_on_average() {
 fn a_failing_key_blocks_only_itself_up_to_the_span() {
     let mut fixture = Fixture::new(Ordering::Key, 3000, 10);
     fixture.drain(|ids| if ids.contains(&id(1)) { FAILED } else { Reply::All });
-    assert!((1..=3000).all(|n| fixture.delivery.is_finished(id(n)) == (n <= 2000 && n % 10 != 1)));
-    let obstacle = fixture.delivery.obstacle_for(id(11), fixture.now).unwrap();
+    assert!((1..=3000).all(|n| fixture.delivery.view().is_finished(id(n), None) == (n <= 2000 && n % 10 != 1)));
+    let obstacle = fixture.delivery.view().obstacle_for(id(11), None, fixture.now).unwrap();
     assert_eq!((obstacle.id, obstacle.key.as_deref(), fixture.delivery.checkpoint().id), (id(1), Some(&b"1"[..]), id(0)));
 }
 
@@ -137,7 +156,115 @@ fn a_call_from_before_a_seek_keeps_its_keys_and_moves_nothing() {
         let (call, _) = fixture.next_call().unwrap();
         fixture.delivery.handle(Event::Seek(Checkpoint::at(id(3))), fixture.now);
         assert_eq!(fixture.next_call(), None);
-        fixture.delivery.handle(Event::Completed { call, reply: Reply::All, ids: &[] }, fixture.now);
+        fixture.delivery.handle(Event::Completed { call, reply: Reply::All, ids: &[], error: "" }, fixture.now);
         assert_eq!(fixture.next_call().unwrap().1, (4..=10).map(id).collect::<Vec<_>>());
     }
+}
+
+#[test]
+fn many_messages_pass_a_failing_one_and_a_restart_repeats_none() {
+    for (ordering, keys) in [(Ordering::None, 1), (Ordering::Key, 2), (Ordering::Key, 10), (Ordering::Key, 500)] {
+        let options = SubscriptionOptions { ordering, max_span: 1_000_000, ..Default::default() };
+        let mut fixture = Fixture::with(options, 12_000, keys);
+        let waiting = |last: i64| if ordering == Ordering::Key { last / keys } else { 1 };
+        let mut consumed = Vec::new();
+        // It fails twice, with more messages each time, and then recovers.
+        for (last, fails) in [(12_000, true), (15_000, true), (15_000, false)] {
+            fixture.stored = 1..=last;
+            let mut left = 3000;
+            fixture.drain(|ids| {
+                left -= 1;
+                assert!(left > 0);
+                if fails && ids.contains(&id(1)) {
+                    return FAILED;
+                }
+                consumed.extend(ids.iter().map(|id| id.timestamp));
+                Reply::All
+            });
+            let finished = if fails { last - waiting(last) } else { 0 };
+            assert!(fixture.delivery.view().unfinished() == (last - i64::try_from(consumed.len()).unwrap()).unsigned_abs());
+            assert!(fixture.restart() < 1000, "{keys} keys");
+            assert_eq!(fixture.delivery.view().finished(), finished.unsigned_abs(), "{ordering:?}, {keys} keys");
+        }
+        consumed.sort_by_key(|n| if ordering == Ordering::Key { n % keys } else { *n });
+        let mut expected: Vec<i64> = (1..=15_000).collect();
+        expected.sort_by_key(|n| n % keys);
+        assert!(consumed == expected, "{ordering:?}, {keys} keys: each message once, each key in order");
+    }
+}
+
+#[test]
+fn the_messages_that_wait_for_a_key_take_no_space_in_the_checkpoint() {
+    let mut fixture = Fixture::new(Ordering::Key, 2000, 10);
+    fixture.drain(|ids| if ids.contains(&id(1)) { FAILED } else { Reply::All });
+    assert!(fixture.restart() < 300);
+    assert!((1..=2000).all(|n| fixture.delivery.view().is_finished(id(n), Some(key_hash((n % 10).to_string().as_bytes()))) == (n % 10 != 1)));
+}
+
+#[test]
+fn a_message_that_is_always_deferred_does_not_hold_its_batch() {
+    for ordering in [Ordering::Key, Ordering::None] {
+        let mut fixture = Fixture::new(ordering, 200, 200);
+        for _ in 0..20 {
+            fixture.drain(|ids| if ids.contains(&id(40)) { Reply::Busy { has_evidence: false } } else { Reply::All });
+            fixture.now += Duration::from_secs(3);
+        }
+        assert_eq!(fixture.delivery.view().unfinished(), 1, "{ordering:?}");
+    }
+}
+
+#[test]
+fn parked_keys_stay_in_order_whatever_fails() {
+    for seed in 0..6 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let options =
+            SubscriptionOptions { ordering: Ordering::Key, max_span: 1_000_000, max_attempts: 1000, ..Default::default() };
+        let (keys, mut consumed) = (random.i64(1..8), Vec::new());
+        let mut fixture = Fixture::with(options, 0, keys);
+        for round in 0..12 {
+            fixture.stored = 1..=fixture.stored.end() + random.i64(0..2500);
+            let failing: Vec<i64> = (0..keys).filter(|_| round < 10 && random.bool()).collect();
+            let mut calls = if round < 10 { random.i32(0..60) } else { i32::MAX };
+            fixture.drain(|ids| {
+                calls -= 1;
+                if calls < 0 || ids.iter().any(|id| failing.contains(&(id.timestamp % keys))) {
+                    return FAILED;
+                }
+                consumed.extend(ids.iter().map(|id| id.timestamp));
+                Reply::All
+            });
+            fixture.now += Duration::from_secs(100);
+            if random.u8(0..3) == 0 {
+                fixture.restart();
+            }
+        }
+        let mut expected: Vec<i64> = fixture.stored.clone().collect();
+        [&mut consumed, &mut expected].into_iter().for_each(|list| list.sort_by_key(|n| n % keys));
+        assert!(consumed == expected && fixture.lost == 0, "seed {seed}: {} of {}", consumed.len(), expected.len());
+    }
+}
+
+#[test]
+fn an_overtaken_dead_letter_is_not_sent_again_after_a_restart() {
+    let mut fixture = Fixture::new(Ordering::Partition, 5, 1);
+    let (call, ids) = fixture.next_call().unwrap();
+    fixture.delivery.handle(Event::Completed { call, reply: Reply::Rejected, ids: &ids, error: "" }, fixture.now);
+    assert_eq!(fixture.next_call(), None);
+    fixture.delivery.handle(Event::DeadLettersDelayed, fixture.now);
+    let (call, ids) = fixture.next_call().unwrap();
+    fixture.delivery.handle(Event::Completed { call, reply: Reply::All, ids: &[], error: "" }, fixture.now);
+    assert_eq!((ids.len(), fixture.delivery.checkpoint().id), (4, id(0)));
+    fixture.restart();
+    assert_eq!((fixture.next_call(), fixture.delivery.letters()[0].id), (None, id(1)));
+    fixture.delivery.handle(Event::DeadLettered(id(1)), fixture.now);
+    assert_eq!(fixture.delivery.checkpoint().id, id(5));
+}
+
+#[test]
+fn expiry_finishes_cached_and_waiting_messages_at_once() {
+    let mut fixture = Fixture::new(Ordering::Key, 500, 100);
+    let (call, ids) = fixture.next_call().unwrap();
+    fixture.delivery.handle(Event::Completed { call, reply: FAILED, ids: &ids, error: "" }, fixture.now);
+    assert_eq!(fixture.delivery.handle(Event::Expired(id(491)), fixture.now), Some(Effect::Lost(490)));
+    assert_eq!(fixture.delivery.checkpoint().id, id(490));
 }

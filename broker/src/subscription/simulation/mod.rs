@@ -8,21 +8,22 @@
 //! `HQUEUE_SEED` runs one seed, `HQUEUE_LONG_DELIVERIES` so many.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "these are tests")]
 
+mod consumer;
+mod outages;
 mod scaling;
 mod tests;
 mod world;
 
-use std::cell::RefCell;
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use hqueue_metadata::{
-    Checkpoint, Connections, OnPoison, Ordering as MessageOrder, SubscriptionConfig, SubscriptionOptions, SubscriptionRecord,
-    paths,
+    Checkpoint, Connections, MetadataStore, OnPoison, Ordering as MessageOrder, Progress, SubscriptionOptions,
+    SubscriptionRecord, paths,
 };
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::key::key_hash;
 use hqueue_protocol::stored::PutBatch;
 use hqueue_storage::memory::MemoryStore;
 use hqueue_storage::store::{CommitListener, MessageStore, QueueSpec, QueueStore};
@@ -31,41 +32,28 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub(in crate::subscription) use self::world::SimulatedCaller;
-use self::world::{Failure, Fate, Incarnation, Place, Ticks, Trouble, World};
-use super::budget::DeliveryBudget;
-use super::call_log::Calls;
-use super::checkpoint::CheckpointUpdater;
-use super::endpoint::EndpointSpec;
-use super::shared::SubscriptionShared;
-use super::subscription::{Subscription, SubscriptionState};
-use super::unread::{Readers, Unread};
+use self::world::{Failure, Fate, Incarnation, MAX_INSTANCES, Place, Ticks, Trouble, World};
 use crate::cluster::{Lease, Ownership};
 use crate::explain::state_of;
 use crate::partition::{CommitWaiters, TopicFilter};
+use crate::subscription::{
+    BrokerParts, CheckpointUpdater, Checkpointed, DeliveryBudget, EndpointSpec, QueueParts, Readers, Subscription,
+    SubscriptionState, Takes, Unread,
+};
 use crate::tasks::TaskScope;
 
 const QUEUE: &str = "q";
 const NAME: &str = "s";
 const PARTITIONS: i16 = 2;
 const ORDERINGS: [MessageOrder; 3] = [MessageOrder::Partition, MessageOrder::Key, MessageOrder::None];
+const TROUBLES: [Trouble; 4] = [Trouble::Down, Trouble::Hangs, Trouble::FailsAll, Trouble::Busy];
 /// Longer than anything takes once the trouble is over.
 const PATIENCE: Duration = Duration::from_secs(4 * 3600);
-
-thread_local! {
-    /// Who answers at an address. A schedule runs on one thread.
-    static CONSUMERS: RefCell<HashMap<String, Incarnation>> = RefCell::new(HashMap::new());
-}
-
-/// The consumer at this address, if it is made up.
-pub(super) fn caller_at(address: &str) -> Option<SimulatedCaller> {
-    CONSUMERS.with_borrow(|consumers| consumers.get(address).cloned().map(SimulatedCaller::new))
-}
 
 /// One life of a broker.
 struct Broker {
     incarnation: Incarnation,
-    address: String,
+    parts: BrokerParts,
     scope: TaskScope,
     subscription: Arc<Subscription>,
     store: Arc<dyn QueueStore>,
@@ -82,7 +70,7 @@ struct Simulation {
     /// The number of distinct keys. Key 0 stands for no key.
     keys: usize,
     budget: Arc<DeliveryBudget>,
-    lives: u64,
+    instances: usize,
     broker: Option<Broker>,
 }
 
@@ -99,7 +87,7 @@ impl Simulation {
             partitions: PARTITIONS,
             keys: 6,
             budget: DeliveryBudget::new(1 << 30),
-            lives: 0,
+            instances: 1,
             broker: None,
         }
     }
@@ -116,7 +104,6 @@ impl Simulation {
             let first = Checkpoint::at(MessageId::MIN).to_payload();
             self.world.lock().nodes.entry(paths::checkpoint(QUEUE, partition, NAME)).or_insert((first, 0));
         }
-        self.lives += 1;
         let incarnation = Incarnation::new(&self.world);
         let scope = TaskScope {
             handle: Handle::current(),
@@ -130,45 +117,54 @@ impl Simulation {
         let store = self.store.open_queue(spec, Arc::clone(&waiters) as Arc<_>).await.unwrap();
         let ownership = Arc::new(Ownership::new(Lease::new(&incarnation), self.partitions));
         (0..self.partitions).for_each(|partition| ownership.claimed(partition, 1));
-        let address = format!("simulated-{}:1", self.lives);
-        CONSUMERS.with_borrow_mut(|consumers| consumers.insert(address.clone(), incarnation.clone()));
         let unread = Arc::new(Unread::new(Arc::clone(&store)));
         let readers = |p| (p, Readers::from([(NAME, self.node(p).id.successor())]));
         unread.seen(&(0..self.partitions).map(readers).collect(), unread.stamp(), |_| false);
-        let shared = self.shared(&incarnation, &scope, ownership, &unread);
-        let record = SubscriptionRecord::default();
-        let subscription = Arc::new(Subscription::new(shared, record, Arc::clone(&store), Arc::clone(&waiters)));
-        subscription.set_endpoints(vec![(EndpointSpec::fixed(address.clone()), None)]);
+        let parts = BrokerParts {
+            metadata: MetadataStore::new(Arc::new(incarnation.clone())),
+            checkpoints: Arc::new(CheckpointUpdater::new(Arc::new(incarnation.clone()), true, scope.clone())),
+            letters: Arc::new(incarnation.clone()),
+            budget: Arc::clone(&self.budget),
+            calls: Arc::default(),
+            transports: Arc::new(incarnation.clone()),
+            attached: Arc::default(),
+            scope: scope.clone(),
+        };
+        let queue = QueueParts {
+            name: QUEUE.to_owned(),
+            store: Arc::clone(&store),
+            retention: Arc::new(incarnation.clone()),
+            waiters: Arc::clone(&waiters),
+            disabled: Arc::new(AtomicBool::new(false)),
+            ownership,
+            unread: Arc::clone(&unread),
+        };
+        let subscription = Arc::new(Subscription::new(&parts, queue, NAME, self.record(), TopicFilter::default()));
+        subscription.set_endpoints(self.endpoints(0));
         for partition in 0..self.partitions {
-            subscription.start(partition, self.node(partition));
+            let payload = self.world.lock().nodes[&paths::checkpoint(QUEUE, partition, NAME)].0.clone();
+            subscription.start(partition, self.node(partition), Progress::from_payload(&payload, self.node(partition).id));
         }
-        self.broker = Some(Broker { incarnation, address, scope, subscription, store, waiters, unread });
+        self.broker = Some(Broker { incarnation, parts, scope, subscription, store, waiters, unread });
     }
 
-    fn shared(
-        &self,
-        incarnation: &Incarnation,
-        scope: &TaskScope,
-        ownership: Arc<Ownership>,
-        unread: &Arc<Unread>,
-    ) -> SubscriptionShared {
-        let mut config = SubscriptionConfig::default();
-        (config.base, config.connections) = (self.options.clone(), self.connections);
-        SubscriptionShared::new(
-            QUEUE.to_owned(),
-            NAME.to_owned(),
-            config,
-            TopicFilter::default(),
-            Arc::new(CheckpointUpdater::new(Arc::new(incarnation.clone()), scope.clone())),
-            scope.clone(),
-            Arc::new(AtomicBool::new(false)),
-            ownership,
-            Arc::new(incarnation.clone()),
-            Arc::clone(unread),
-            Calls::new(&Arc::default()),
-            Arc::clone(&self.budget),
-            hqueue_protocol::dial::DialOptions::default(),
-        )
+    /// Stops the broker as `SIGTERM` does, and starts another.
+    async fn restart_gracefully(&mut self) {
+        let Broker { scope, subscription, parts, .. } = self.broker();
+        scope.stop.cancel();
+        subscription.stop(Duration::from_secs(8)).await;
+        parts.checkpoints.flush().await;
+        self.restart().await;
+    }
+
+    fn record(&self) -> SubscriptionRecord {
+        let mut record = SubscriptionRecord::default();
+        (record.options.base, record.options.connections) = (self.options.clone(), self.connections);
+        record
+    }
+
+    fn endpoints(&self, registration: i64) -> Vec<(EndpointSpec, Takes)> {
+        (0..self.instances).map(|n| (EndpointSpec { registration, ..EndpointSpec::fixed(n.to_string()) }, None)).collect()
     }
 
     /// Sets other options: another subscription takes the place of the one at work, when its calls have ended.
@@ -178,12 +174,8 @@ impl Simulation {
             old.idle().await;
         }
         self.options = options;
-        let Broker { incarnation, scope, unread, address, .. } = self.broker();
-        let former = old.shared();
-        let mut shared = self.shared(incarnation, scope, Arc::clone(&former.ownership), unread);
-        shared.checkpoints = Arc::clone(&former.checkpoints);
-        let next = old.replaced(shared, SubscriptionRecord::default()).await;
-        next.set_endpoints(vec![(EndpointSpec::fixed(address.clone()), None)]);
+        let next = old.replaced(&self.broker().parts, self.record()).await;
+        next.set_endpoints(self.endpoints(0));
         if let Some(broker) = &mut self.broker {
             broker.subscription = next;
         }
@@ -248,6 +240,8 @@ impl Simulation {
         let append = broker.store.append(partition, batch).unwrap();
         let mut state = self.world.lock();
         state.fates.extend(append.ids.iter().zip(fates).map(|(id, fate)| ((partition, id), *fate)));
+        let hash = |key: usize| key_hash(if key > 0 { key.to_string() } else { String::new() }.as_bytes());
+        state.keys.extend(append.ids.iter().zip(&keys).map(|(id, key)| ((partition, id), hash(*key))));
         for (id, key) in append.ids.iter().zip(keys).filter(|_| self.world.ordering != MessageOrder::None) {
             let lane = (partition, if self.world.ordering == MessageOrder::Key { key } else { 0 });
             let previous = state.last_in_lane.insert(lane, (partition, id));
@@ -295,6 +289,15 @@ impl Simulation {
             if matches!(subscription.state(), SubscriptionState::Failing | SubscriptionState::Blocked) {
                 subscription.resume();
             }
+            // Behind a proxy, poison on an idle endpoint waits for an operator.
+            for worker in subscription.workers().iter().filter(|_| self.world.lock().has_proxy) {
+                let is_poison =
+                    |id| matches!(self.world.lock().fates[&(worker.partition(), id)], Fate::Poison(_) | Fate::Flaky(1.., _));
+                if let Some(obstacle) = worker.summary().obstacles.iter().find(|o| o.uncounted > 2 && is_poison(o.id)) {
+                    self.world.lock().blamed.insert((worker.partition(), obstacle.id));
+                    let _ = worker.skip(Some(obstacle.id)).await;
+                }
+            }
         }
         true
     }
@@ -341,6 +344,8 @@ async fn schedule(seed: u64, ordering: MessageOrder) -> Vec<String> {
     simulation.connections = [None, Some(Connections::Auto), Some(Connections::Fixed(3))][random.usize(0..3)];
     // The small budget forces constant eviction.
     simulation.budget = DeliveryBudget::new(if random.bool() { 1 << 30 } else { 2048 });
+    simulation.instances = random.usize(1..=MAX_INSTANCES);
+    simulation.world.lock().has_proxy = random.u8(0..3) == 0;
     simulation.restart().await;
     for _ in 0..random.usize(20..80) {
         sleep(Duration::from_millis(random.u64(0..4000))).await;
@@ -378,13 +383,15 @@ async fn schedule(seed: u64, ordering: MessageOrder) -> Vec<String> {
             }
             11 => {
                 // The consumer registers again, while calls to its old registration are in flight.
-                let spec =
-                    EndpointSpec { registration: random.i64(1..), ..EndpointSpec::fixed(simulation.broker().address.clone()) };
-                simulation.broker().subscription.set_endpoints(vec![(spec, None)]);
+                simulation.broker().subscription.set_endpoints(simulation.endpoints(random.i64(1..)));
             }
+            12 => simulation.restart_gracefully().await,
+            13 => {
+                _ = simulation.world.lock().instances.insert(random.usize(..simulation.instances), TROUBLES[random.usize(0..4)])
+            }
+            14 | 15 => simulation.world.lock().instances.clear(),
             5..9 => {
-                let troubles = [Trouble::Down, Trouble::Hangs, Trouble::FailsAll, Trouble::Busy];
-                simulation.world.lock().trouble = troubles[random.usize(0..4)];
+                simulation.world.lock().trouble = TROUBLES[random.usize(0..4)];
                 sleep(Duration::from_millis(random.u64(0..120_000))).await;
                 simulation.world.lock().trouble = Trouble::None;
             }
@@ -394,6 +401,7 @@ async fn schedule(seed: u64, ordering: MessageOrder) -> Vec<String> {
             }
         }
     }
+    simulation.world.lock().instances.clear();
     if blocks {
         // Somebody has mended the consumer.
         for fate in simulation.world.lock().fates.values_mut() {
@@ -419,14 +427,14 @@ async fn schedule(seed: u64, ordering: MessageOrder) -> Vec<String> {
                 .subscription
                 .workers()
                 .iter()
-                .map(|worker| format!("{:?} {:?}", worker.checkpoint(), worker.obstacles())),
+                .map(|worker| format!("{:?} {:?}", worker.checkpoint(), worker.summary())),
         );
     }
     if let Some(place) = poison.iter().find(|place| state.accepted.contains_key(*place)) {
         wrong.push(format!("{place:?} is poison, and was accepted"));
     }
     if !wrong.is_empty() {
-        wrong.push(format!("{options:?}"));
+        wrong.push(format!("{} instances, proxy: {}, {options:?}", simulation.instances, state.has_proxy));
     }
     wrong
 }

@@ -23,7 +23,7 @@ async fn concurrency(simulation: &Simulation) -> f64 {
     }
     let state = simulation.world.lock();
     assert_eq!((state.deliveries, &state.violations), (total, &Vec::new()));
-    assert!(simulation.broker().subscription.shared().last_error().is_none());
+    assert!(simulation.broker().subscription.reporter().last_error().is_none());
     (state.time_per_message.unwrap() * u32::try_from(total).unwrap()).div_duration_f64(started.elapsed())
 }
 

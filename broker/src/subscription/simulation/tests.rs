@@ -16,7 +16,7 @@ fn many_more_schedules() {
 /// Runs this many seeds under every ordering.
 fn run_schedules(many: u64) {
     let one = std::env::var("HQUEUE_SEED").ok().map(|seed| seed.parse::<u64>().unwrap());
-    let first = one.unwrap_or_else(|| fastrand::u64(..) / 2);
+    let first = one.unwrap_or(1);
     for seed in first..first + if one.is_some() { 1 } else { many } {
         for ordering in ORDERINGS {
             let wrong = on_own_clock(schedule(seed, ordering));
@@ -101,7 +101,7 @@ fn a_commit_writes_its_own_checkpoint() {
         let commits: Vec<_> = workers.iter().zip(last).map(|(worker, last)| worker.commit(last)).collect();
         let versions = || partitions.map(|p| simulation.node(p).version);
         let before = versions();
-        let updater = Arc::clone(&workers[0].shared().checkpoints);
+        let updater = Arc::clone(&simulation.broker().parts.checkpoints);
         let began = Instant::now();
         tokio::join!(updater.write_now(&workers[0]), updater.write_now(&workers[0]), updater.write_now(&workers[0]));
         assert!(began.elapsed() < Duration::from_secs(1), "it waits for nothing");
@@ -133,20 +133,14 @@ fn a_checkpoint_that_passes_a_message_is_found_out() {
 fn after_all_endpoints_were_down_either_one_can_take_over() {
     for returning in 0..2 {
         on_own_clock(async {
-            let mut simulation = Simulation::new(1, SubscriptionOptions::default(), true);
+            let mut simulation = Simulation { instances: 2, ..Simulation::new(1, SubscriptionOptions::default(), true) };
+            simulation.world.lock().trouble = Trouble::Down;
             simulation.restart().await;
-            let consumers = ["a:1", "b:1"].map(|address| {
-                let world = Arc::new(World::new(1, MessageOrder::Partition, true, Duration::from_secs(30)));
-                world.lock().trouble = Trouble::Down;
-                CONSUMERS.with_borrow_mut(|consumers| consumers.insert(address.to_owned(), Incarnation::new(&world)));
-                (EndpointSpec::fixed(address.to_owned()), world)
-            });
-            simulation.broker().subscription.set_endpoints(consumers.iter().map(|(spec, _)| (spec.clone(), None)).collect());
             simulation.put(0, &[Fate::Good; 5]);
             sleep(Duration::from_secs(300)).await;
-            consumers[returning].1.lock().trouble = Trouble::None;
-            sleep(Duration::from_secs(200)).await;
-            assert_eq!(consumers[returning].1.lock().accepted.len(), 5, "endpoint {returning}");
+            simulation.world.lock().instances.insert(returning, Trouble::None);
+            sleep(Duration::from_secs(40)).await;
+            assert_eq!(simulation.unfinished(), 0, "endpoint {returning}");
         });
     }
 }

@@ -3,19 +3,19 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use hqueue_coordination::{BoxFuture, CoordinationError, Coordinator, Created, Node, NodeKind, Observed, SessionState};
-use hqueue_metadata::{Checkpoint, Ordering as MessageOrder};
-use hqueue_protocol::endpoint::CallError;
+use hqueue_metadata::{Checkpoint, Ordering as MessageOrder, Progress};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::clock::Clock;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, sleep};
 
-use crate::subscription::{DeadLetter, DeadLetterBox};
+use crate::subscription::{DeadLetter, DeadLetterBox, Retention};
+
+pub(super) const MAX_INSTANCES: usize = 3;
 
 /// How a consumer does not consume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,12 +58,22 @@ pub(super) struct State {
     pub(super) random: fastrand::Rng,
     pub(super) fates: BTreeMap<Place, Fate>,
     pub(super) trouble: Trouble,
-    /// The consumer's process is away until then.
-    away_until: Instant,
+    /// Instances whose trouble differs from that.
+    pub(super) instances: HashMap<usize, Trouble>,
+    pub(super) calls_to: HashMap<usize, usize>,
+    /// A proxy accepts every connection, and answers for a consumer that does not.
+    pub(super) has_proxy: bool,
+    pub(super) are_letters_down: bool,
+    /// A dead letter could not be stored, so later messages may overtake those that have failed.
+    may_overtake: bool,
+    /// Each instance's process is down until then.
+    pub(super) away_until: [Instant; MAX_INSTANCES],
+    /// How many messages had been accepted when a message first failed behind the proxy.
+    pub(super) first_failures: HashMap<Place, u32>,
     pub(super) accepted: HashMap<Place, u32>,
     pub(super) letters: HashSet<Place>,
     /// Failed alone in a call, and not because another ended the process.
-    blamed: HashSet<Place>,
+    pub(super) blamed: HashSet<Place>,
     pub(super) nodes: HashMap<String, (Vec<u8>, i32)>,
     /// So often a checkpoint may fall in a partition: it was moved back by somebody.
     pub(super) may_fall: HashMap<i16, u32>,
@@ -71,6 +81,8 @@ pub(super) struct State {
     finished_to: HashMap<i16, MessageId>,
     /// For each message, its lane and its predecessor in that lane. A lane is what the ordering policy keeps in order.
     pub(super) lanes: HashMap<Place, (Lane, Option<Place>)>,
+    /// The hash of each message's key.
+    pub(super) keys: HashMap<Place, u64>,
     pub(super) last_in_lane: HashMap<Lane, Place>,
     /// The server's thread pool. A connection occupies a thread until it is closed.
     pub(super) threads: Arc<Semaphore>,
@@ -89,8 +101,8 @@ pub(super) struct World {
     pub(super) call_timeout: Duration,
     /// Nothing but the consumer makes trouble.
     pub(super) calm: bool,
-    /// Rises when the consumer's process ends.
-    deaths: watch::Sender<u64>,
+    /// Rises when an instance's process ends.
+    pub(super) deaths: [watch::Sender<u64>; MAX_INSTANCES],
     ticks: AtomicI64,
 }
 
@@ -100,7 +112,13 @@ impl World {
             random: fastrand::Rng::with_seed(seed),
             fates: BTreeMap::new(),
             trouble: Trouble::None,
-            away_until: Instant::now(),
+            instances: HashMap::new(),
+            calls_to: HashMap::new(),
+            has_proxy: false,
+            are_letters_down: false,
+            may_overtake: false,
+            away_until: [Instant::now(); MAX_INSTANCES],
+            first_failures: HashMap::new(),
             accepted: HashMap::new(),
             letters: HashSet::new(),
             blamed: HashSet::new(),
@@ -108,6 +126,7 @@ impl World {
             may_fall: HashMap::new(),
             finished_to: HashMap::new(),
             lanes: HashMap::new(),
+            keys: HashMap::new(),
             last_in_lane: HashMap::new(),
             threads: Arc::new(Semaphore::new(1000)),
             time_per_message: None,
@@ -121,7 +140,7 @@ impl World {
             ordering,
             call_timeout,
             calm,
-            deaths: watch::Sender::new(0),
+            deaths: std::array::from_fn(|_| watch::Sender::new(0)),
             ticks: AtomicI64::new(1_000_000),
         }
     }
@@ -150,16 +169,17 @@ impl State {
         self.accepted = self.fates.keys().map(|place| (*place, 1)).collect();
     }
 
-    fn note(&mut self, what: String) {
+    pub(super) fn note(&mut self, what: String) {
         if self.violations.len() < 10 {
             self.violations.push(what);
         }
     }
 
-    fn accept(&mut self, places: &[Place]) {
+    pub(super) fn accept(&mut self, places: &[Place]) {
         for place in places {
             if let Some((_, Some(first))) = self.lanes.get(place)
                 && !self.is_finished(first)
+                && !(self.may_overtake && self.blamed.contains(first))
             {
                 self.note(format!("{place:?} was delivered before {first:?}"));
             }
@@ -168,7 +188,7 @@ impl State {
     }
 
     /// The first message that fails now, and how; `None` as failure: it is refused.
-    fn meets(&mut self, places: &[Place]) -> Option<(usize, Option<Failure>)> {
+    pub(super) fn meets(&mut self, places: &[Place]) -> Option<(usize, Option<Failure>)> {
         for (at, place) in places.iter().enumerate() {
             match self.fates.get_mut(place) {
                 None | Some(Fate::Good | Fate::Flaky(0, _)) => {}
@@ -204,7 +224,7 @@ pub(super) struct Incarnation {
     pub(super) world: Arc<World>,
     pub(super) lives: Arc<AtomicBool>,
     session: watch::Receiver<SessionState>,
-    busy_lanes: Arc<Mutex<HashSet<Lane>>>,
+    pub(super) busy_lanes: Arc<Mutex<HashSet<Lane>>>,
 }
 
 impl Incarnation {
@@ -214,7 +234,7 @@ impl Incarnation {
     }
 
     /// Nothing comes from a broker that was killed.
-    async fn alive(&self) {
+    pub(super) async fn alive(&self) {
         if !self.lives.load(Ordering::Relaxed) {
             std::future::pending::<()>().await;
         }
@@ -232,150 +252,10 @@ impl Incarnation {
     }
 }
 
-/// A connection to the consumer.
-#[derive(Debug)]
-pub(in crate::subscription) struct SimulatedCaller {
-    broker: Incarnation,
-    thread: Option<OwnedSemaphorePermit>,
-}
-
-impl SimulatedCaller {
-    pub(super) const fn new(broker: Incarnation) -> Self {
-        Self { broker, thread: None }
-    }
-
-    pub(in crate::subscription) const fn is_connected(&self) -> bool {
-        self.thread.is_some()
-    }
-
-    pub(in crate::subscription) async fn consume_shared(
-        &mut self,
-        batch: &Weak<Vec<StoredSlice>>,
-        written: &AtomicBool,
-    ) -> Result<i32, CallError> {
-        let batch = batch.upgrade().unwrap();
-        written.store(true, Ordering::Release);
-        self.consume(&batch).await
-    }
-
-    pub(in crate::subscription) async fn consume(&mut self, batch: &[StoredSlice]) -> Result<i32, CallError> {
-        let world = &self.broker.world;
-        if self.thread.is_none() {
-            let threads = Arc::clone(&world.lock().threads);
-            let unserved = CallError::Timeout { address: "simulated:1".to_owned(), after: world.call_timeout };
-            self.thread = timeout(world.call_timeout, threads.acquire_owned()).await.map_err(|_| unserved)?.ok();
-        }
-        let places: Vec<Place> =
-            batch.iter().flat_map(StoredSlice::messages).map(|m| m.map(|m| (m.partition, m.id)).unwrap()).collect();
-        let lanes: HashSet<Lane> = places.iter().filter_map(|place| Some(world.lock().lanes.get(place)?.0)).collect();
-        for lane in lanes.iter().filter(|lane| !self.broker.busy_lanes.lock().unwrap().insert(**lane)) {
-            world.lock().note(format!("{lane:?} is in two calls at once"));
-        }
-        let result = self.handle(&places).await;
-        self.broker.busy_lanes.lock().unwrap().retain(|lane| !lanes.contains(lane));
-        self.thread.take_if(|_| result.as_ref().is_err_and(|error| !error.is_answer()));
-        result
-    }
-
-    async fn handle(&self, places: &[Place]) -> Result<i32, CallError> {
-        let world = &self.broker.world;
-        let address = || "simulated:1".to_owned();
-        let mut deaths = world.deaths.subscribe();
-        let (trouble, is_away, takes) = {
-            let mut state = world.lock();
-            if places.is_empty() {
-                state.empty_calls += 1
-            } else {
-                state.calls += 1
-            }
-            state.deliveries += places.len();
-            let any_time = Duration::from_millis(state.random.u64(1..60));
-            let takes = state.time_per_message.map_or(any_time, |time| time * u32::try_from(places.len()).unwrap());
-            (state.trouble, state.away_until > Instant::now(), takes)
-        };
-        if trouble == Trouble::Down || is_away {
-            sleep(Duration::from_millis(1)).await;
-            return Err(CallError::Connect { address: address(), reason: "connection refused".to_owned() });
-        }
-        if trouble == Trouble::Hangs {
-            // An end without an answer is one attempt, and in the search for poison one is enough.
-            world.lock().blamed.extend((places.len() == 1).then(|| places[0]));
-            sleep(world.call_timeout).await;
-            return Err(CallError::Timeout { address: address(), after: world.call_timeout });
-        }
-        let ended = || CallError::Closed { address: address(), reason: "end of stream".to_owned() };
-        tokio::select! {
-            biased;
-            _ = deaths.changed() => return Err(ended()),
-            () = sleep(takes) => {}
-        }
-        self.broker.alive().await;
-        if places.is_empty() {
-            return Ok(0);
-        }
-        let failure = match self.answer(trouble, places) {
-            Ok(value) => return Ok(value),
-            Err(failure) => failure,
-        };
-        match failure {
-            Failure::MinusOne => Ok(-1),
-            Failure::Exception => Err(CallError::Exception { address: address(), text: "it failed".to_owned() }),
-            Failure::Dies => {
-                {
-                    let mut state = world.lock();
-                    let away = state.random.u64(0..3000);
-                    state.away_until = Instant::now() + Duration::from_millis(away);
-                }
-                world.deaths.send_modify(|deaths| *deaths += 1);
-                Err(ended())
-            }
-            Failure::Hangs => {
-                sleep(world.call_timeout.saturating_sub(takes)).await;
-                Err(CallError::Timeout { address: address(), after: world.call_timeout })
-            }
-        }
-    }
-
-    fn answer(&self, trouble: Trouble, places: &[Place]) -> Result<i32, Failure> {
-        let world = &self.broker.world;
-        let mut state = world.lock();
-        match trouble {
-            Trouble::FailsAll => {
-                state.blamed.extend((places.len() == 1).then(|| places[0]));
-                return Err(Failure::MinusOne);
-            }
-            Trouble::Busy => return Ok(-2),
-            _ => {}
-        }
-        let met = state.meets(places);
-        let good = met.map_or(places.len(), |(at, _)| at);
-        let says_how_far = state.time_per_message.is_none() && state.random.bool();
-        match met {
-            None if says_how_far && state.random.bool() => {
-                // Stops early, of its own accord.
-                let k = state.random.usize(1..=good);
-                state.accept(&places[..k]);
-                Ok(i32::try_from(k).unwrap())
-            }
-            None => {
-                state.accept(places);
-                Ok(0)
-            }
-            Some((at, Some(_) | None)) if at > 0 && says_how_far => {
-                state.accept(&places[..at]);
-                Ok(i32::try_from(at).unwrap())
-            }
-            Some((0, None)) => {
-                state.blamed.insert(places[0]);
-                Ok(-3)
-            }
-            // It is not the first one: the batch fails.
-            Some((_, None)) => Err(Failure::MinusOne),
-            Some((_, Some(failure))) => {
-                state.blamed.extend((places.len() == 1).then(|| places[0]));
-                Err(failure)
-            }
-        }
+impl Retention for Incarnation {
+    /// Nothing expires, but the clock sometimes suggests it.
+    fn time_left(&self, id: MessageId) -> Duration {
+        if self.world.calm || id.sequence != 3 { Duration::MAX } else { Duration::ZERO }
     }
 }
 
@@ -393,9 +273,13 @@ impl DeadLetterBox for Incarnation {
                 state.note(format!("a letter of {} messages", letter.message.count));
             }
             if !state.blamed.contains(&place) {
-                state.note(format!("{place:?} was dead-lettered, and never failed alone"));
+                let (fate, DeadLetter { attempts, error, .. }) = (state.fates[&place], &letter);
+                state.note(format!(
+                    "{place:?} ({fate:?}) was dead-lettered, and never failed alone: {attempts} attempts, {error}"
+                ));
             }
-            if fails && state.random.bool() {
+            state.may_overtake |= fails || state.are_letters_down;
+            if state.are_letters_down || (fails && state.random.bool()) {
                 return Err("the disk is full".to_owned());
             }
             state.letters.insert(place);
@@ -479,6 +363,13 @@ fn check_checkpoint(state: &mut State, path: &str, payload: &[u8], before: &[u8]
         && first <= new.id
     {
         state.note(format!("the checkpoint {} of partition {partition} passes {first}, which is not finished", new.id));
+    }
+    let progress = Progress::from_payload(payload, new.id);
+    let stored =
+        progress.finished.iter().flat_map(|range| state.fates.range((partition, *range.start())..=(partition, *range.end())));
+    let is_excepted = |place: &Place| progress.unfinished_keys.get(&state.keys[place]).is_some_and(|after| place.1 > *after);
+    if let Some(place) = stored.map(|(place, _)| *place).find(|place| !state.is_finished(place) && !is_excepted(place)) {
+        state.note(format!("{place:?} is stored as finished, and is not"));
     }
     if new.id < old.id {
         match state.may_fall.get_mut(&partition) {

@@ -8,13 +8,16 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::StoreError;
 use tokio::time::Instant;
 
-use super::SubscriptionWorker;
-use super::state::{Turn, WorkerState};
+use super::buffer::{Scan, ScanBuffer};
+use super::expiry;
+use super::state::{Turn, Update, WorkerState};
+use super::subscription_worker::SubscriptionWorker;
 use crate::partition::{Hole, MessageScanner};
-use crate::subscription::batch::Batch;
-use crate::subscription::buffer::{Scan, ScanBuffer};
-use crate::subscription::call_log::What;
+use crate::subscription::checkpoint::Urgency;
 use crate::subscription::delivery::{Action, Capacity, Effect, Event};
+use crate::subscription::endpoint::Batch;
+use crate::subscription::flow::TransitPermit;
+use crate::subscription::report::What;
 
 const STORE_ERROR_BACKOFF: Duration = Duration::from_secs(1);
 
@@ -31,21 +34,24 @@ impl<'a> BatchReader<'a> {
     }
 
     /// Requires the worker's turn. A turn has at most one read and one reload, which bounds its time and memory.
-    pub async fn next_batch(&self, endpoint: &Arc<str>) -> Option<Batch> {
-        let SubscriptionWorker { shared, partition, .. } = &**self.worker;
+    pub async fn next_batch(&self, endpoint: Arc<str>, memory: TransitPermit) -> Option<Batch> {
+        let (context, partition) = (&self.worker.context, self.worker.partition());
+        if expiry::is_check_due(&mut self.worker.state.lock()) {
+            Box::pin(self.worker.drop_expired()).await;
+        }
         let (mut has_read, mut has_reloaded) = (false, false);
         loop {
             let (action, epoch) = {
                 let (mut state, now) = (self.worker.state.lock(), Instant::now());
                 (state.turn, state.suspended_until) = (Turn::Running, None);
-                if state.is_closed || shared.is_suspended(*partition) {
+                if state.is_closed || !context.gate.is_open(partition) {
                     return None;
                 } else if state.redelivery.is_some() {
-                    return state.start_redelivery(self.capacity, endpoint);
+                    return state.start_redelivery(self.capacity, endpoint, memory);
                 }
                 let can_read = !has_read && state.can_read(now);
                 match state.delivery.poll(self.capacity, can_read, now)? {
-                    Action::Send(request) => return state.start_call(request, endpoint, None),
+                    Action::Send(request) => return state.start_call(request, endpoint, memory, None),
                     action => (action, state.epoch),
                 }
             };
@@ -60,7 +66,7 @@ impl<'a> BatchReader<'a> {
             if let Err(error) = result {
                 // `NotHeld` is a normal part of a handover.
                 if !matches!(error, StoreError::NotHeld { .. }) {
-                    shared.note_error(&format!("partition {partition} cannot be read: {error}"));
+                    context.reporter.note_error(&format!("partition {partition} cannot be read: {error}"));
                 }
                 let mut state = self.worker.state.lock();
                 (state.buffer, state.has_unread, state.suspended_until) =
@@ -72,25 +78,34 @@ impl<'a> BatchReader<'a> {
 
     /// Fills the buffer in the background if the worker is reading a backlog.
     pub fn prefetch(&self) {
-        let (shared, bytes) = (&self.worker.shared, self.capacity.bytes);
+        let (context, bytes) = (&self.worker.context, self.capacity.bytes);
         let state = self.worker.state.lock();
-        let messages = self.capacity.messages.min(state.delivery.span_left());
-        let is_useful = |buffer: &&Arc<ScanBuffer>| buffer.should_prefetch(messages, bytes) && shared.cache.has_room(2 * bytes);
+        let messages = self.capacity.messages.min(state.delivery.room());
+        let is_useful = |buffer: &&Arc<ScanBuffer>| buffer.should_prefetch(messages, bytes) && context.cache.has_room(2 * bytes);
         let Some(buffer) = state.buffer.as_ref().filter(is_useful).cloned() else { return };
         drop(state);
+        let Some(memory) = context.budget.try_reserve(bytes) else { return };
         let worker = Arc::clone(self.worker);
-        shared.scope.spawn(async move {
-            let _memory = worker.shared.budget.reserve(bytes).await;
+        context.scope.spawn(async move {
+            let _memory = memory;
             buffer.fill(messages, bytes).await;
-            worker.schedule(worker.state.lock());
+            worker.update(|_| ());
         });
     }
 
     async fn read(&self, messages: u32, epoch: u64) -> Result<(), StoreError> {
         let Some(buffer) = self.if_current(epoch, |state| self.begin_read(state)) else { return Ok(()) };
         let scan = buffer.next(messages, self.capacity.bytes).await?;
-        self.worker.shared.budget.record_read(self.capacity.bytes, scan.bytes() + buffer.bytes());
+        self.worker.context.budget.record_read(self.capacity.bytes, scan.bytes() + buffer.bytes());
+        // With `keep_unread`, a late checkpoint would make a full queue reject puts.
+        let is_lazy = scan.chunk.is_filtered
+            && scan.chunk.slices.is_empty()
+            && scan.holes.is_empty()
+            && !self.worker.context.unread.is_tracked();
         self.if_current(epoch, |state| {
+            if is_lazy {
+                state.urgency = Urgency::Lazy;
+            }
             if !scan.at_end {
                 (state.has_unread, state.linger_until) = (true, None);
             }
@@ -120,7 +135,8 @@ impl<'a> BatchReader<'a> {
     async fn reload(&self, ids: RangeInclusive<MessageId>, epoch: u64) -> Result<(), StoreError> {
         let (from, to) = ids.into_inner();
         let mut scanner = self.scanner(&self.worker.state.lock(), from, to.successor());
-        scanner.fill_cold(1, self.capacity.bytes).await?;
+        // A single message needs no read-ahead.
+        scanner.fill_cold(1, if from == to { 1 } else { self.capacity.bytes }).await?;
         let Scan { mut chunk, missing, holes, at_end, .. } = Scan::run(&mut scanner, u32::MAX, self.capacity.bytes).await?;
         chunk.end.id = if at_end { to } else { chunk.end.id.min(to) };
         self.if_current(epoch, |state| {
@@ -140,11 +156,11 @@ impl<'a> BatchReader<'a> {
     }
 
     fn scanner(&self, state: &WorkerState, from: MessageId, stop: MessageId) -> MessageScanner {
-        MessageScanner::new(Arc::clone(&self.worker.store), self.worker.partition, state.filter.clone(), from, stop)
+        MessageScanner::new(Arc::clone(&self.worker.context.store), self.worker.partition(), state.filter.clone(), from, stop)
     }
 
-    fn report(&self, state: &WorkerState, holes: Vec<Hole>, expired: u64, damaged: u64) {
-        holes.into_iter().for_each(|(from, to)| self.worker.note(What::Missed { from, to }));
-        self.worker.shared.count_missing(self.worker.partition, state.checkpoint.current().id, expired, damaged);
+    fn report(&self, state: &mut WorkerState, holes: Vec<Hole>, expired: u64, damaged: u64) {
+        holes.into_iter().for_each(|(from, to)| self.worker.context.note(self.worker.partition(), What::Missed { from, to }));
+        state.count_missing(&self.worker.context, self.worker.partition(), state.checkpoint.current().id, expired, damaged);
     }
 }

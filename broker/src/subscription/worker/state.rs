@@ -2,21 +2,43 @@
 
 use std::sync::Arc;
 
-use hqueue_metadata::Checkpoint;
+use hqueue_metadata::{Checkpoint, Progress};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::buffer::ScanBuffer;
+use super::pulls::Pulls;
 use crate::partition::TopicFilter;
-use crate::subscription::batch::Batch;
-use crate::subscription::budget::CacheAccount;
-use crate::subscription::buffer::ScanBuffer;
-use crate::subscription::checkpoint::CheckpointState;
-use crate::subscription::delivery::{CallId, Capacity, Delivery, Effect, Event, Request};
+use crate::subscription::checkpoint::{CheckpointState, Urgency};
+use crate::subscription::delivery::{CallId, Capacity, Delivery, Effect, Event, Obstacle, Request};
+use crate::subscription::endpoint::Batch;
+use crate::subscription::flow::{CacheAccount, TransitPermit};
 use crate::subscription::outcome::Redelivered;
-use crate::subscription::standing::InFlightCall;
+use crate::subscription::report::InFlightCall;
 use crate::time::Moment;
+
+/// Access to a worker's state.
+pub(super) trait Update {
+    fn update<T>(&self, change: impl FnOnce(&mut WorkerState) -> T) -> T;
+}
+
+/// A snapshot of a worker, for `status`.
+#[derive(Debug)]
+pub struct Summary {
+    pub obstacles: Vec<Obstacle>,
+    pub is_retrying: bool,
+    /// There are unread messages, but too many earlier ones are unfinished.
+    pub is_full: bool,
+    /// The limit that it has reached is `--max-span`.
+    pub is_span_full: bool,
+    /// A pull consumer has fetched or committed recently.
+    pub is_pulled: bool,
+}
+
+/// A message that an operator wants dead-lettered, and where to report whether that was stored.
+type Skip = (MessageId, oneshot::Sender<Result<(), String>>);
 
 /// A worker is in at most one endpoint's queue, and at most one sender reads from it at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +56,8 @@ pub(super) enum Turn {
 pub(super) struct WorkerState {
     pub(super) delivery: Delivery,
     pub(super) checkpoint: CheckpointState,
+    /// Of the change that is being made. It is reset when the change is recorded.
+    pub(super) urgency: Urgency,
     pub(super) turn: Turn,
     pub(super) filter: TopicFilter,
     /// Created by the first read, and dropped to free memory or to read from elsewhere.
@@ -43,8 +67,19 @@ pub(super) struct WorkerState {
     pub(super) has_unread: bool,
     /// Missing messages below this id have been reported.
     pub(super) reported_to: MessageId,
+    /// Expired messages that are counted, but that the worker has not reached.
+    pub(super) expired_ahead: u64,
+    pub(super) expiry_stored: Option<Instant>,
+    pub(super) pulls: Option<Box<Pulls>>,
     pub(super) calls: Vec<(CallId, InFlightCall)>,
     pub(super) redelivery: Option<Box<(StoredSlice, oneshot::Sender<Redelivered>)>>,
+    pub(super) skip: Option<Box<Skip>>,
+    pub(super) is_storing_letters: bool,
+    /// The last write of a dead letter failed or is overdue.
+    pub(super) are_letters_delayed: bool,
+    /// Stored with the checkpoint, so that a restart does not reset the guard.
+    pub(super) dead_in_a_row: u32,
+    pub(super) expiry_checked: Instant,
     pub(super) linger_until: Option<Instant>,
     /// Set by a store error.
     pub(super) suspended_until: Option<Instant>,
@@ -57,18 +92,27 @@ pub(super) struct WorkerState {
 }
 
 impl WorkerState {
-    pub(super) fn new(delivery: Delivery, checkpoint: Checkpoint, filter: TopicFilter) -> Self {
+    pub(super) fn new(delivery: Delivery, checkpoint: Checkpoint, filter: TopicFilter, dead_in_a_row: u32) -> Self {
         Self {
+            checkpoint: CheckpointState::new(checkpoint, (delivery.view().finished(), dead_in_a_row)),
             delivery,
-            checkpoint: CheckpointState::new(checkpoint),
+            urgency: Urgency::Prompt,
             turn: Turn::Idle,
             filter,
             buffer: None,
             epoch: 0,
             has_unread: false,
             reported_to: MessageId::MIN,
+            expired_ahead: 0,
+            expiry_stored: None,
+            pulls: None,
             calls: Vec::new(),
             redelivery: None,
+            skip: None,
+            is_storing_letters: false,
+            are_letters_delayed: false,
+            dead_in_a_row,
+            expiry_checked: Instant::now(),
             linger_until: None,
             suspended_until: None,
             rate_limited_until: None,
@@ -81,15 +125,58 @@ impl WorkerState {
 
     pub(super) fn handle(&mut self, event: Event<'_>) -> Option<Effect> {
         let drops_buffer = match event {
-            Event::Seek(_) | Event::Rescan | Event::Renumbered(_) => true,
+            Event::Seek(_) | Event::Rescan { .. } | Event::Renumbered(_) => true,
             Event::Evict => self.buffered_bytes() > 0,
             _ => false,
         };
+        if matches!(event, Event::Recovered | Event::Resume) {
+            self.dead_in_a_row = 0;
+        }
+        if matches!(event, Event::Seek(_) | Event::Renumbered(None)) {
+            self.expired_ahead = 0;
+        }
         if drops_buffer {
             (self.buffer, self.has_unread) = (None, true);
             self.epoch += 1;
         }
         self.delivery.handle(event, Instant::now())
+    }
+
+    pub(super) fn delay_letters(&mut self) {
+        self.are_letters_delayed = true;
+        self.handle(Event::DeadLettersDelayed);
+    }
+
+    /// Messages of a new topic may lie among the finished ones, so a new filter repeats those.
+    pub(super) fn rescan(&mut self, filter: TopicFilter) {
+        let repeats_finished = std::mem::replace(&mut self.filter, filter) != self.filter;
+        self.checkpoint.hurry();
+        self.handle(Event::Rescan { repeats_finished });
+    }
+
+    /// Returns an urgency if the caller has to queue the worker for a checkpoint write.
+    pub(super) fn record_progress(&mut self) -> Option<Urgency> {
+        let view = self.delivery.view();
+        self.skip.take_if(|skip| view.is_finished(skip.0, Some(0)));
+        let urgency = std::mem::replace(&mut self.urgency, Urgency::Prompt);
+        self.checkpoint.advance(self.delivery.checkpoint(), (view.finished(), self.dead_in_a_row), urgency)
+    }
+
+    pub(super) fn progress(&self) -> Progress {
+        let mut progress = self.delivery.progress();
+        (progress.topics, progress.dead_in_a_row) = (self.filter.fingerprint(), self.dead_in_a_row);
+        progress
+    }
+
+    pub(super) fn summary(&self, now: Instant) -> Summary {
+        let obstacles: Vec<Obstacle> = self.delivery.view().obstacles(now).collect();
+        Summary {
+            is_retrying: self.suspended_until.is_some() || self.checkpoint.current().attempts > 0 || !obstacles.is_empty(),
+            is_full: self.has_unread && self.delivery.room() == 0,
+            is_span_full: self.delivery.view().is_span_full(),
+            is_pulled: self.pulls.as_ref().is_some_and(|pulls| pulls.is_active()),
+            obstacles,
+        }
     }
 
     pub(super) fn can_read(&self, now: Instant) -> bool {
@@ -104,8 +191,8 @@ impl WorkerState {
     }
 
     /// Returns a deadline for which the caller has to start a timer.
-    pub(super) fn arm_timer(&mut self, now: Instant) -> Option<Instant> {
-        let deadlines = [self.linger_until, self.suspended_until, self.delivery.next_deadline(now)];
+    pub(super) fn arm_timer(&mut self, expiry: Option<Instant>, now: Instant) -> Option<Instant> {
+        let deadlines = [expiry, self.linger_until, self.suspended_until, self.delivery.next_deadline(now)];
         let next = deadlines.into_iter().flatten().filter(|at| *at > now).min()?;
         self.timer.is_none_or(|armed| next < armed).then(|| *self.timer.insert(next))
     }
@@ -124,23 +211,34 @@ impl WorkerState {
         }
     }
 
-    pub(super) fn start_redelivery(&mut self, capacity: Capacity, endpoint: &Arc<str>) -> Option<Batch> {
+    pub(super) fn start_redelivery(&mut self, capacity: Capacity, endpoint: Arc<str>, memory: TransitPermit) -> Option<Batch> {
         let (slice, requester) = *self.redelivery.take_if(|_| self.delivery.can_redeliver())?;
         let (slice, _) = slice.split_front(capacity.messages, capacity.bytes).ok()?;
-        let request = self.delivery.start_redelivery(slice);
-        self.start_call(request, endpoint, Some(requester))
+        let mut ids: Vec<MessageId> = slice.messages().flatten().map(|message| message.id).collect();
+        ids.sort_unstable();
+        let mut request = self.delivery.start_redelivery(slice);
+        // Dead letters are not adjacent, and the call carries none of the messages between them.
+        let between = ids.iter().zip(ids.iter().skip(1)).map(|(a, b)| a.successor()..=b.predecessor());
+        request.gaps = between.filter(|gap| !gap.is_empty()).collect();
+        let batch = self.start_call(request, endpoint, memory, Some(requester))?;
+        // With key ordering or none, they can also be out of order.
+        if let (Some((_, call)), Some(first), Some(last)) = (self.calls.last_mut(), ids.first(), ids.last()) {
+            (call.first, call.last) = (*first, *last);
+        }
+        Some(batch)
     }
 
     pub(super) fn start_call(
         &mut self,
-        request: Request,
-        endpoint: &Arc<str>,
+        mut request: Request,
+        endpoint: Arc<str>,
+        memory: TransitPermit,
         requester: Option<oneshot::Sender<Redelivered>>,
     ) -> Option<Batch> {
-        let Request { call, slices, attempts, gaps } = request;
-        let (first, last, is_redelivery) = (slices.first()?.first, slices.last()?.last, requester.is_some());
-        let batch = Batch::new(call, slices, requester);
-        let (messages, endpoint, began) = (batch.messages, Arc::clone(endpoint), Moment::now());
+        let (first, last, gaps) = (request.slices.first()?.first, request.slices.last()?.last, std::mem::take(&mut request.gaps));
+        let (is_redelivery, began) = (requester.is_some(), Moment::now());
+        let batch = Batch::new(request, memory, requester);
+        let Batch { call, messages, attempts, .. } = batch;
         self.calls.push((call, InFlightCall { first, last, gaps, messages, endpoint, began, attempts, is_redelivery }));
         Some(batch)
     }

@@ -1,0 +1,157 @@
+//! The life of one attached stream: its registration, and the reasons for ending it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_metadata::{MetadataError, RegistrationWriter};
+use hqueue_protocol::client::FrameStream;
+use tokio::sync::oneshot;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::share::Share;
+use super::{AttachContext, HEARTBEAT};
+use crate::catalog::{Change, Queue};
+use crate::cluster::Lease;
+use crate::memory::Grant;
+use crate::refusal::Refusal;
+use crate::subscription::{ConsumerName, Link};
+
+/// How often the grant and the assignment are checked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// Deleted znodes are looked for at every Nth check.
+const REPAIR_EVERY: u32 = 6;
+const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
+const REMOVAL_RETRY: Duration = Duration::from_secs(2);
+
+pub(super) struct Attachment {
+    pub(super) context: Arc<AttachContext>,
+    pub(super) id: i64,
+    pub(super) name: ConsumerName,
+    pub(super) queue: Arc<Queue>,
+    pub(super) link: Arc<Link>,
+    pub(super) writer: RegistrationWriter,
+    pub(super) authorize: Box<dyn Fn() -> Result<(), Refusal> + Send + Sync>,
+    pub(super) lease: Lease,
+    pub(super) metadata_session: i64,
+    pub(super) _memory: Grant,
+}
+
+/// Where the connection is to be sent, once the registration is written.
+type Ready = oneshot::Sender<Result<oneshot::Sender<FrameStream>, Refusal>>;
+
+impl Attachment {
+    pub(super) async fn run(self, share: Share, owners: Vec<String>, ready: Ready) {
+        let AttachContext { consumers, scope, .. } = &*self.context;
+        consumers.insert(self.id, self.name.clone(), Arc::clone(&self.link));
+        let (sender, stream) = oneshot::channel();
+        let written = self.write(share.partitions()).await;
+        // If the caller is gone, so is `sender`.
+        drop(ready.send(written.map(|()| sender).map_err(Refusal::from)));
+        if let Some(Ok(stream)) = scope.stop.run_until_cancelled(stream).await {
+            self.serve(stream, share, owners).await;
+        }
+        self.link.close(None);
+        self.withdraw();
+        scope.stop.run_until_cancelled(self.remove_nodes()).await;
+    }
+
+    async fn serve(&self, stream: FrameStream, share: Share, owners: Vec<String>) {
+        let (ConsumerName { queue, subscriber, consumer }, ended) = (&self.name, CancellationToken::new());
+        tracing::info!(queue, subscriber, consumer, "consumer attached");
+        let supervise = async {
+            let error = tokio::select! {
+                refusal = self.follow(share, owners) => Some(refusal),
+                () = self.lease.over() => Some(no_session()),
+                () = self.lease.other_than(Some(self.metadata_session)) => Some(no_session()),
+                () = self.stopped() => Some(Refusal::busy("the broker is stopping")),
+                () = self.detached() => None,
+            };
+            self.link.close(error);
+        };
+        let on_end = || {
+            ended.cancel();
+            self.withdraw();
+        };
+        let (reason, _) = tokio::join!(self.link.run(stream, Some(HEARTBEAT), on_end), ended.run_until_cancelled(supervise));
+        tracing::info!(queue, subscriber, consumer, reason, "consumer detached");
+    }
+
+    /// Keeps the znodes and the consumer's list of owners up to date, until the consumer may no longer receive.
+    async fn follow(&self, mut share: Share, mut owners: Vec<String>) -> Refusal {
+        let (mut is_stale, mut checks) = (false, 0);
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            if let Err(refusal) = (self.authorize)() {
+                return refusal;
+            } else if self.context.registry.get(self.name.queue.as_bytes()).is_none_or(|queue| queue.uid != self.queue.uid) {
+                return Refusal::no_queue(&self.name.queue);
+            }
+            is_stale |= share.refresh(&self.context);
+            let current = share.owners(&self.context);
+            if current != owners {
+                owners.clone_from(&current);
+                self.link.announce_owners(current);
+            }
+            checks = (checks + 1) % REPAIR_EVERY;
+            is_stale |= checks == 0 && !self.writer.missing().is_empty();
+            if is_stale {
+                // An added partition has no checkpoint at first, so a failure is normal.
+                let written = self.write(share.partitions()).await;
+                is_stale = written.inspect_err(|error| tracing::debug!("a registration is not written yet: {error}")).is_err();
+            }
+        }
+    }
+
+    async fn write(&self, partitions: &[i16]) -> Result<(), MetadataError> {
+        let cluster = self.context.placement.cluster();
+        let was_ours = |session| cluster.is_some_and(|cluster| cluster.claims.book.contains(session));
+        let written = self.writer.write(partitions, was_ours).await;
+        written.and(self.writer.retain(|partition| partitions.binary_search(&partition).is_ok()).await)
+    }
+
+    /// Waits until the consumer has asked to leave, its pushes have ended and their checkpoints are stored.
+    async fn detached(&self) {
+        self.link.detached().await;
+        self.withdraw();
+        let is_gone = || self.queue.subscription(&self.name.subscriber).map_or(true, |s| s.endpoint_of(self.id).is_none());
+        self.context.registry.wait_until(APPLY_TIMEOUT, is_gone).await;
+        self.drained().await;
+        self.context.checkpoints.flush().await;
+    }
+
+    async fn stopped(&self) {
+        let scope = &self.context.scope;
+        scope.stop.cancelled().await;
+        scope.abort.run_until_cancelled(self.drained()).await;
+    }
+
+    /// Every push ends within the call timeout.
+    async fn drained(&self) {
+        let Ok(subscription) = self.queue.subscription(&self.name.subscriber) else { return };
+        if let Some(endpoint) = subscription.endpoint_of(self.id).or_else(|| subscription.leaving_of(self.id)) {
+            endpoint.drained(subscription.options().call_timeout + APPLY_TIMEOUT).await;
+        }
+    }
+
+    /// Takes the consumer out of its subscription, without waiting for the znodes.
+    fn withdraw(&self) {
+        self.context.consumers.remove(self.id);
+        self.queue.inbox.waker(Change::Subscriber(self.name.subscriber.as_str().into())).wake();
+    }
+
+    /// The session may survive an outage, and its nodes with it.
+    async fn remove_nodes(&self) {
+        while let Err(error) = self.writer.remove().await {
+            tracing::debug!(subscriber = self.name.subscriber, "a registration is not removed yet: {error}");
+            if self.lease.last_session().is_some_and(|session| session != self.metadata_session) {
+                return;
+            }
+            sleep(REMOVAL_RETRY).await;
+        }
+    }
+}
+
+pub(super) fn no_session() -> Refusal {
+    Refusal::no_session("this broker is cut off from ZooKeeper")
+}

@@ -1,0 +1,98 @@
+//! Consumers that connect to the broker. Each stream is a registration of its own, in the partitions that are assigned to this broker.
+
+mod attachment;
+mod share;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_metadata::{AddressRecord, EndpointRecord, MetadataStore, TopicsRecord};
+use hqueue_protocol::generated::{TAttached, TRegistration};
+use hqueue_protocol::rpc;
+use hqueue_protocol::server::Session;
+use tokio::sync::oneshot;
+
+use self::attachment::{Attachment, no_session};
+use self::share::Share;
+use super::access::Caller;
+use super::enrollment::{Enrollment, Wanted};
+use crate::catalog::QueueRegistry;
+use crate::cluster::{Feature, Lease};
+use crate::placement::Placement;
+use crate::refusal::Refusal;
+use crate::subscription::{AttachedConsumers, CheckpointUpdater, ConsumerName};
+use crate::tasks::TaskScope;
+use crate::wire::to_i32;
+
+const HEARTBEAT: Duration = Duration::from_secs(1);
+
+/// What all attachments use.
+#[derive(Debug)]
+pub(super) struct AttachContext {
+    /// This broker's advertised address.
+    pub(super) address: String,
+    pub(super) metadata: MetadataStore,
+    pub(super) registry: Arc<QueueRegistry>,
+    pub(super) placement: Placement,
+    pub(super) checkpoints: Arc<CheckpointUpdater>,
+    pub(super) consumers: Arc<AttachedConsumers>,
+    pub(super) scope: TaskScope,
+}
+
+#[derive(Debug)]
+pub struct Attachments {
+    context: Arc<AttachContext>,
+    enrollment: Enrollment,
+}
+
+impl Attachments {
+    pub(super) fn new(context: AttachContext, enrollment: Enrollment) -> Self {
+        Self { context: Arc::new(context), enrollment }
+    }
+
+    /// On success, the connection becomes a stream after the reply.
+    pub async fn attach(&self, caller: Caller, session: &Session, args: rpc::AttachArgs) -> Result<TAttached, Refusal> {
+        let AttachContext { metadata, registry, placement, scope, .. } = &*self.context;
+        let lease = Lease::new(&**metadata.coordinator());
+        let metadata_session = lease.session().ok_or_else(no_session)?;
+        let (queue, id) = (registry.find(&args.queue_name).await?, fastrand::i64(1..));
+        let request = TRegistration {
+            address: Some(session.peer().to_string()),
+            transport: None,
+            protocol: None,
+            ..args.registration.clone()
+        };
+        let address = AddressRecord::from_registration(&request, id).map_err(Refusal::invalid)?;
+        let endpoint = EndpointRecord::attached(address, &args.consumer_id).map_err(Refusal::invalid)?;
+        let wanted = Wanted::parse(&queue, request)?;
+        placement.require(&[Feature::ATTACH]).await?;
+        let mut share = Share::new(Arc::clone(&queue), wanted.record.partitions.clone());
+        share.refresh(&self.context);
+        metadata.check_registration_fits(queue.name.as_str(), &wanted.name, share.partitions())?;
+        let tenant = caller.tenant(&args.queue_name);
+        let memory = self.enrollment.retained.registration(tenant, share.partitions().len(), &wanted.record.topics)?;
+        let _lock = self.enrollment.records.lock(&queue, &wanted.name).await?;
+        self.enrollment.create_or_extend(&queue, &wanted).await?;
+
+        let owners = share.owners(&self.context);
+        let name = ConsumerName { queue: queue.name.to_string(), subscriber: wanted.name, consumer: args.consumer_id.clone() };
+        let attachment = Attachment {
+            context: Arc::clone(&self.context),
+            writer: metadata.endpoint_registration(&name.queue, &name.subscriber, &endpoint, &TopicsRecord(wanted.record.topics)),
+            link: Arc::default(),
+            authorize: Box::new(move || caller.check(&args)),
+            id,
+            name,
+            queue: Arc::clone(&queue),
+            lease,
+            metadata_session,
+            _memory: memory,
+        };
+        // A task of its own, so that the znodes are removed even if this call is cancelled.
+        let (ready, registered) = oneshot::channel();
+        scope.spawn(attachment.run(share, owners.clone(), ready));
+        let stream = registered.await.map_err(|_| Refusal::busy("the broker is stopping"))??;
+        session.upgrade(stream);
+        Ok(TAttached::new(self.context.address.clone(), owners, to_i32(HEARTBEAT.as_millis())))
+    }
+}

@@ -1,0 +1,154 @@
+//! An hour of rates and lag in bounded memory.
+//!
+//! A frame holds one interval's figures for the queues and subscribers that were not idle. If there are too many, it keeps the busiest.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::AddAssign;
+
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use crate::time::Moment;
+
+pub const INTERVAL_MS: i64 = 10_000;
+const FRAMES: usize = 360;
+const SPAN_MS: i64 = 3_600_000;
+/// The history takes at most this fraction of the memory limit.
+const MEMORY_SHARE: usize = 128;
+const MAX_SERIES: usize = 2000;
+
+/// Identifies a queue or one of its subscribers within this process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Series(u64);
+
+impl Series {
+    pub(super) fn of(queue: Uuid, subscriber: Option<&str>) -> Self {
+        let mut hasher = DefaultHasher::new();
+        (queue, subscriber).hash(&mut hasher);
+        Self(hasher.finish())
+    }
+}
+
+/// Messages per second, and unconsumed messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Point {
+    pub published: f32,
+    pub delivered: f32,
+    pub lag: u64,
+}
+
+impl AddAssign for Point {
+    fn add_assign(&mut self, other: Self) {
+        self.published += other.published;
+        self.delivered += other.delivered;
+        self.lag = self.lag.saturating_add(other.lag);
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Sample {
+    /// The end of the interval. All brokers use the same multiples of [`INTERVAL_MS`].
+    pub time_ms: i64,
+    pub point: Point,
+}
+
+#[derive(Debug)]
+struct Frame {
+    total: Sample,
+    /// Sorted.
+    points: Box<[(Series, Point)]>,
+    /// A series that is absent was idle. Otherwise it is unknown.
+    is_complete: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct History {
+    frames: VecDeque<Frame>,
+    max_series: usize,
+}
+
+impl History {
+    pub(super) fn new(memory_limit: usize) -> Self {
+        let max_series = memory_limit / MEMORY_SHARE / FRAMES / size_of::<(Series, Point)>();
+        Self { frames: VecDeque::new(), max_series: max_series.min(MAX_SERIES) }
+    }
+
+    pub(super) fn record(&mut self, total: Sample, mut points: Vec<(Series, Point)>) {
+        points.retain(|(_, point)| *point != Point::default());
+        let is_complete = points.len() <= self.max_series;
+        if !is_complete {
+            let weight = |point: &Point| f64::from(point.published + point.delivered) + point.lag as f64;
+            points.sort_by(|(_, a), (_, b)| weight(b).total_cmp(&weight(a)));
+            points.truncate(self.max_series);
+        }
+        points.sort_by_key(|(series, _)| *series);
+        // The clock may have been set back.
+        self.frames.retain(|frame| (total.time_ms - SPAN_MS + 1..total.time_ms).contains(&frame.total.time_ms));
+        self.frames.push_back(Frame { total, points: points.into(), is_complete });
+    }
+
+    /// Oldest first. `None` selects the total.
+    pub(super) fn read(&self, series: Option<Series>, now: Moment) -> Vec<Sample> {
+        let sample = |frame: &Frame| {
+            let Some(series) = series else { return Some(frame.total) };
+            let found = frame.points.binary_search_by_key(&series, |(series, _)| *series).ok();
+            let point = found.and_then(|index| frame.points.get(index)).map(|(_, point)| *point);
+            Some(Sample { point: point.or(frame.is_complete.then(Point::default))?, ..frame.total })
+        };
+        self.frames.iter().filter(|frame| frame.total.time_ms > now.0 - SPAN_MS).filter_map(sample).collect()
+    }
+}
+
+/// Adds up the brokers' samples. An interval that a broker lacks although it has an earlier one is left out, as its sum would be too low.
+pub(super) fn merge(brokers: &[Vec<Sample>]) -> Vec<Sample> {
+    let mut sums = BTreeMap::<i64, (Point, usize)>::new();
+    for sample in brokers.iter().flatten() {
+        let (sum, count) = sums.entry(sample.time_ms).or_default();
+        *sum += sample.point;
+        *count += 1;
+    }
+    let expected =
+        |time_ms| brokers.iter().filter(|samples| samples.first().is_some_and(|first| first.time_ms <= time_ms)).count();
+    sums.into_iter()
+        .filter(|(time_ms, (_, count))| *count == expected(*time_ms))
+        .map(|(time_ms, (point, _))| Sample { time_ms, point })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn sample(interval: i64, lag: u64) -> Sample {
+        Sample { time_ms: interval * INTERVAL_MS, point: Point { lag, ..Point::default() } }
+    }
+
+    #[test]
+    fn an_hour_of_the_busiest_series_fits_its_share_of_memory() {
+        let (limit, mut history) = (64 << 20, History::new(64 << 20));
+        for interval in 1..=400 {
+            let busy = if interval == 400 { 2 } else { 200 };
+            history.record(sample(interval, 7), (0..busy).map(|n| (Series(n), sample(0, n).point)).collect());
+        }
+        let bytes: usize = history.frames.iter().map(|frame| size_of_val(&*frame.points)).sum();
+        assert!(history.frames.len() == FRAMES && bytes <= limit / MEMORY_SHARE, "{bytes}");
+        let read = |series| history.read(series, Moment(400 * INTERVAL_MS));
+        assert_eq!(read(None), (41..=400).map(|interval| sample(interval, 7)).collect::<Vec<_>>());
+        assert_eq!(read(Some(Series(199)))[358..], [sample(399, 199), sample(400, 0)]);
+        assert_eq!(read(Some(Series(1))), [sample(400, 1)]);
+    }
+
+    #[test]
+    fn times_still_rise_after_the_clock_is_set_back() {
+        let mut history = History::new(64 << 20);
+        [1, 2, 3, 2].into_iter().zip(1..).for_each(|(interval, lag)| history.record(sample(interval, lag), Vec::new()));
+        assert_eq!(history.read(None, Moment(0)), [sample(1, 1), sample(2, 4)]);
+    }
+
+    #[test]
+    fn an_interval_needs_every_broker_that_had_started() {
+        let brokers = [(1..=4).map(|interval| sample(interval, 1)).collect(), vec![sample(2, 10), sample(4, 10)], Vec::new()];
+        assert_eq!(merge(&brokers), [sample(1, 1), sample(2, 11), sample(4, 11)]);
+    }
+}

@@ -1,0 +1,212 @@
+//! `publishMany`: the requests of each partition form a lane, and the lanes run concurrently.
+//!
+//! A lane stores one step at a time, so that nothing follows a failure. Consecutive requests without deduplication or a delay share a
+//! step.
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use hqueue_protocol::generated::{TErrorCode, TErrorReason, TPublishResult};
+use hqueue_protocol::limits::MAX_PUBLISH_REQUESTS;
+use hqueue_protocol::stored::{PublishOutcome, PublishPart, PutBatch, with_key_header};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::outbox::Outbox;
+use super::place::{DeferredPut, Transport};
+use super::select::select;
+use super::{Producer, key_copy_limit};
+use crate::api::RequestContext;
+use crate::api::forward::needs_publish;
+use crate::api::put_order::Stage;
+use crate::catalog::Queue;
+use crate::limit::Limit;
+use crate::refusal::Refusal;
+
+/// Requests share a step up to this size.
+const STEP_BYTES: usize = 1 << 20;
+/// A call with this many requests is always admitted, so that large ones cannot lock out ordinary producers.
+const SMALL_CALL: u32 = 1024;
+
+/// The requests for one partition.
+#[derive(Default)]
+struct Lane {
+    /// Each request's index in the call, and its number of messages.
+    requests: Vec<(usize, usize)>,
+    /// Each put, and how many requests it covers.
+    steps: Vec<(DeferredPut, usize)>,
+    /// Why the request after the last step is invalid.
+    invalid: Option<Refusal>,
+}
+
+impl Producer {
+    /// Like [`publish`](Self::publish) for each part. Once a part fails, the later ones for its partition fail without being stored.
+    pub fn publish_many(
+        &self,
+        context: RequestContext,
+        name: &[u8],
+        parts: Vec<PublishPart>,
+    ) -> impl Future<Output = Result<Vec<PublishOutcome>, Refusal>> + Send + use<> {
+        let permit = match check_call(&parts).and_then(|()| self.admit(parts.len())) {
+            Ok(permit) => permit,
+            Err(refusal) => {
+                self.count_rejected(context, name);
+                return ready(Err(refusal)).right_future();
+            }
+        };
+        self.with_queue(context, name, move |producer, queue| producer.start_lanes(context, &queue, parts).map(Ok))
+            .inspect(move |_| drop(permit))
+            .left_future()
+    }
+
+    /// A call cannot wait for room, since its decoded requests are what takes the memory.
+    fn admit(&self, requests: usize) -> Result<Option<OwnedSemaphorePermit>, Refusal> {
+        let busy = |_| {
+            Limit::PublishRequests.busy(None, "not stored: too many large batches are in progress; retry, or send smaller ones")
+        };
+        let large = u32::try_from(requests).ok().filter(|requests| *requests > SMALL_CALL);
+        large.map(|requests| Arc::clone(&self.bulk).try_acquire_many_owned(requests).map_err(busy)).transpose()
+    }
+
+    fn start_lanes(
+        &self,
+        context: RequestContext,
+        queue: &Arc<Queue>,
+        parts: Vec<PublishPart>,
+    ) -> impl Future<Output = Vec<PublishOutcome>> + Send + use<> {
+        let (count, outbox) = (parts.len(), Arc::new(Outbox::new(Arc::clone(queue))));
+        let select_for =
+            |part: &PublishPart| select(queue, context.origin, part.partition, &part.options, part.batch.as_ref().ok());
+        let selections: Vec<_> = parts.iter().map(select_for).collect();
+        // Requests for any partition join a lane now if there are others whose order they could disturb.
+        let has = |selected: bool| selections.iter().any(|(partition, _)| partition.is_some() == selected);
+        let any = (has(true) && has(false)).then(|| self.pick(context.origin, queue, None, &[]).ok()).flatten();
+        let mut lanes = BTreeMap::<Option<i16>, Lane>::new();
+        for (index, (part, (selected, former))) in parts.into_iter().zip(selections).enumerate() {
+            let PublishPart { partition, options, batch, .. } = part;
+            let (requested, transport) = (selected.or(any), Transport::Together(Arc::clone(&outbox)));
+            let lane = lanes.entry(requested).or_default();
+            lane.requests.push((index, batch.as_ref().map_or(0, PutBatch::count)));
+            if lane.invalid.is_none() {
+                let added = batch.map_err(Refusal::from).and_then(|batch| {
+                    options.check(partition).map_err(Refusal::invalid)?;
+                    self.check_supported(&options)?;
+                    lane.add(DeferredPut { origin: context.origin, requested, former, batch, options, transport, ticket: None })
+                });
+                lane.invalid = added.err();
+            }
+        }
+        let lanes: FuturesUnordered<_> =
+            lanes.into_iter().map(|(partition, lane)| self.start_lane(context, Arc::clone(queue), partition, lane)).collect();
+        async move {
+            let mut outcomes = Vec::with_capacity(count);
+            outbox.run(lanes.map(|lane| outcomes.extend(lane)).collect::<()>()).await;
+            outcomes.sort_unstable_by_key(|(index, _)| *index);
+            outcomes.into_iter().map(|(_, outcome)| outcome).collect()
+        }
+    }
+
+    /// Every step has its place in the connection's order when this returns.
+    fn start_lane(
+        &self,
+        context: RequestContext,
+        queue: Arc<Queue>,
+        partition: Option<i16>,
+        lane: Lane,
+    ) -> impl Future<Output = Vec<(usize, PublishOutcome)>> + Send + use<> {
+        let Lane { requests, steps, invalid } = lane;
+        let start = |(number, (mut put, covered)): (usize, (DeferredPut, usize))| {
+            if number == 0 {
+                return (self.start(context, Arc::clone(&queue), put).left_future(), covered);
+            }
+            put.ticket = Some(self.order.join(context.peer, queue.name.as_str().as_bytes(), Stage::Partition(partition)));
+            // Created on its first poll, so that waiting steps stay small.
+            let (producer, queue) = (self.clone(), Arc::clone(&queue));
+            (async move { producer.deliver(queue, put, None).boxed().await }.right_future(), covered)
+        };
+        let steps: Vec<_> = steps.into_iter().enumerate().map(start).collect();
+        async move {
+            let (mut outcomes, mut requests) = (Vec::with_capacity(requests.len()), requests.into_iter());
+            let (mut failure, mut counted) = (invalid.map(|refusal| (refusal, 1)), 0);
+            for (step, covered) in steps {
+                match step.await {
+                    Ok(receipt) => split(receipt.into(), requests.by_ref().take(covered), &mut outcomes),
+                    Err(refusal) => {
+                        (failure, counted) = (Some((refusal, covered)), 1);
+                        break;
+                    }
+                }
+            }
+            if let Some((refusal, covered)) = failure {
+                queue.puts.refused.fetch_add(requests.len() as u64 - counted, Relaxed);
+                let refusals = std::iter::repeat_n(refusal, covered).chain(std::iter::repeat_with(earlier_failed));
+                outcomes.extend(requests.zip(refusals).map(|((index, _), refusal)| (index, Err((refusal.into(), partition)))));
+            }
+            outcomes
+        }
+    }
+}
+
+impl Lane {
+    /// Adds a valid request, and sets its key header.
+    fn add(&mut self, mut put: DeferredPut) -> Result<(), Refusal> {
+        // The partition is selected, so the owner needs only the header.
+        let key = put.options.key.take();
+        let size = put.batch.byte_len() + put.batch.count() * key.as_ref().map_or(0, Vec::len);
+        if let Some((last, covered)) = self.steps.last_mut()
+            && !needs_publish(&last.options)
+            && !needs_publish(&put.options)
+            && last.batch.byte_len() + size <= STEP_BYTES
+        {
+            // Cannot fail halfway: the messages are valid and far below the size limits.
+            last.batch.append(&put.batch, key.as_deref())?;
+            *covered += 1;
+            return Ok(());
+        }
+        if let Some(key) = key {
+            put.batch = with_key_header(&put.batch, &key)?;
+        }
+        self.steps.push((put, 1));
+        Ok(())
+    }
+}
+
+/// Gives each request of a step its share of the ids.
+fn split(
+    mut result: TPublishResult,
+    requests: impl Iterator<Item = (usize, usize)>,
+    outcomes: &mut Vec<(usize, PublishOutcome)>,
+) {
+    let mut ids = result.ids.take().into_iter().flatten();
+    let share =
+        |(index, messages)| (index, Ok(TPublishResult { ids: Some(ids.by_ref().take(messages).collect()), ..result.clone() }));
+    outcomes.extend(requests.map(share));
+}
+
+fn earlier_failed() -> Refusal {
+    Refusal::busy("not stored, because an earlier request for its partition failed").because(TErrorReason::EARLIER_FAILED)
+}
+
+/// Applies the limits of a whole call.
+fn check_call(parts: &[PublishPart]) -> Result<(), Refusal> {
+    if parts.len() > MAX_PUBLISH_REQUESTS {
+        return Err(Refusal::new(TErrorCode::TOO_LARGE, format!("a call can have at most {MAX_PUBLISH_REQUESTS} requests")));
+    }
+    let (mut message_bytes, mut copies) = (0, 0_usize);
+    for (batch, key) in parts.iter().filter_map(|part| Some((part.batch.as_ref().ok()?, &part.options.key))) {
+        message_bytes += batch.byte_len();
+        if let Some(key) = key.as_ref().filter(|_| batch.count() > 1) {
+            copies = copies.saturating_add(batch.count().saturating_mul(key.len()));
+        }
+    }
+    let limit = key_copy_limit(message_bytes);
+    if copies > limit {
+        return Err(Refusal::invalid(format!(
+            "the copies of the keys have {copies} bytes, and the limit is {limit}; use shorter keys or smaller batches"
+        )));
+    }
+    Ok(())
+}

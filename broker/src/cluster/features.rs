@@ -1,0 +1,106 @@
+//! The features that an older broker would mishandle, and the release that introduced each.
+
+use std::fmt;
+use std::time::Duration;
+
+use hqueue_metadata::{AddressRecord, Connections, Ordering, SubscriptionConfig, VersionRecord, is_webhook};
+use hqueue_protocol::dial::split_tls;
+
+/// The longest backoff that 0.1.0 accepts in a subscription.
+const OLD_MAX_BACKOFF: Duration = Duration::from_secs(3600);
+/// The most connections that the first release accepts in a registration.
+const OLD_MAX_CONNECTIONS: u16 = 16;
+
+/// Releases, oldest first. The first two both have the version 0.1.0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Release {
+    First,
+    Second,
+    V0_1_1,
+}
+
+impl Release {
+    /// The newest known release that `version` includes, or `None` if the version does not identify one.
+    pub(super) fn of_version(version: &str) -> Option<Self> {
+        let mut numbers = version.split(['.', '-', '+']).map(|number| number.parse::<u32>().ok());
+        let version = [numbers.next()??, numbers.next()??, numbers.next()??];
+        (version >= [0, 1, 1]).then_some(Self::V0_1_1)
+    }
+
+    pub(super) fn of_record(record: &VersionRecord) -> Self {
+        Self::of_version(&record.version).unwrap_or(if record.first_release { Self::First } else { Self::Second })
+    }
+}
+
+impl fmt::Display for Release {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::First => "the first release of 0.1.0",
+            Self::Second => "0.1.0",
+            Self::V0_1_1 => "0.1.1",
+        })
+    }
+}
+
+/// Something that a cluster rejects until every broker supports it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Feature {
+    pub(super) name: &'static str,
+    pub(super) since: Release,
+}
+
+impl Feature {
+    pub const ADOPT: Self = Self::new("create --adopt", Release::Second);
+    pub const ALTER: Self = Self::new("alter", Release::Second);
+    pub const CONNECTIONS: Self = Self::new("the connections option", Release::Second);
+    pub const DECOMMISSION: Self = Self::new("decommission", Release::Second);
+    pub const DEDUP_WINDOW: Self = Self::new("a dedup window", Release::Second);
+    pub const DELAYED_PUTS: Self = Self::new("delayed puts", Release::Second);
+    pub const ENDPOINT_CHANGES: Self = Self::new("changes to a subscriber's addresses, topics or secrets", Release::Second);
+    pub const IDEMPOTENCY_KEYS: Self = Self::new("idempotency keys", Release::Second);
+    pub const KEY_ORDERING: Self = Self::new("key ordering", Release::Second);
+    pub const TLS_ENDPOINTS: Self = Self::new("tls:// endpoints", Release::Second);
+    pub const WEBHOOKS: Self = Self::new("webhooks", Release::Second);
+    pub const ATTACH: Self = Self::new("attached consumers", Release::V0_1_1);
+    pub const LONG_HANDOVERS: Self = Self::new("puts during a handover", Release::V0_1_1);
+    pub const LONG_BACKOFF: Self = Self::new("a backoff of more than 1h", Release::V0_1_1);
+    pub const TRACE_CONTEXT: Self = Self::new("retries with another trace context", Release::V0_1_1);
+    pub const WEBHOOK_HEADERS: Self = Self::new("webhook headers", Release::V0_1_1);
+
+    const fn new(name: &'static str, since: Release) -> Self {
+        Self { name, since }
+    }
+
+    /// The features that a change of options starts to use. Those already in use do not prevent other changes.
+    pub fn of_options(old: &SubscriptionConfig, new: &SubscriptionConfig) -> Vec<Self> {
+        let uses = [
+            (Self::KEY_ORDERING, new.ordering == Ordering::Key && old.ordering != Ordering::Key),
+            (Self::CONNECTIONS, new.connections != old.connections),
+            (Self::WEBHOOKS, new.webhook_format != old.webhook_format),
+            (Self::LONG_BACKOFF, new.retry_max > OLD_MAX_BACKOFF && old.retry_max <= OLD_MAX_BACKOFF),
+        ];
+        uses.into_iter().filter_map(|(feature, is_used)| is_used.then_some(feature)).collect()
+    }
+
+    pub fn of_address(address: &str) -> Option<Self> {
+        if is_webhook(address) { Some(Self::WEBHOOKS) } else { split_tls(address).0.then_some(Self::TLS_ENDPOINTS) }
+    }
+
+    pub fn of_registration(record: &AddressRecord) -> Vec<Self> {
+        let is_old = matches!(record.connections, None | Some(Connections::Fixed(..=OLD_MAX_CONNECTIONS)));
+        Self::of_address(&record.address).into_iter().chain((!is_old).then_some(Self::CONNECTIONS)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn later_versions_support_everything() {
+        for version in [env!("CARGO_PKG_VERSION"), "0.1.10", "0.2.0-rc1", "1.0.0"] {
+            assert_eq!(Release::of_version(version), Some(Release::V0_1_1), "{version}");
+        }
+        assert_eq!(["0.1.0", "", "1", "next"].map(Release::of_version), [None; 4]);
+    }
+}

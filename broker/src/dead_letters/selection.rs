@@ -1,0 +1,132 @@
+//! Reads the dead letters that a command names, from a dead-letter queue that this broker owns.
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+
+use hqueue_protocol::generated::{TDeadLetterID, TMessage};
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::StoredSlice;
+
+use super::store;
+use crate::catalog::Queue;
+use crate::catalog::letter_format::{self, Key};
+use crate::partition::MessageScanner;
+use crate::refusal::Refusal;
+use crate::wire::to_i32;
+
+const READ_MESSAGES: u32 = 5_000;
+const READ_BYTES: usize = 2 << 20;
+/// Named letters are often neighbors, so a read takes this much extra for each one that is left, up to `MAX_READ_AHEAD`.
+const READ_AHEAD: usize = 1 << 10;
+const MAX_READ_AHEAD: usize = 64 << 10;
+
+#[derive(Debug)]
+pub(super) struct Letter {
+    /// Its id in the dead-letter queue.
+    pub stored_id: MessageId,
+    pub key: Key,
+    pub message: TMessage,
+}
+
+/// Some or all of one subscriber's dead letters, up to those that exist when it is created.
+#[derive(Debug)]
+pub struct Selection<'a> {
+    pub(super) letters: &'a Queue,
+    pub(super) subscriber: &'a str,
+    /// Empty means all.
+    wanted: HashSet<(i16, MessageId)>,
+    /// Where the wanted letters that have not been read are stored.
+    places: BTreeSet<MessageId>,
+    resumed_at: Option<MessageId>,
+    /// No selected letter is stored before this id.
+    pub(super) start: MessageId,
+    scanner: MessageScanner,
+}
+
+impl<'a> Selection<'a> {
+    /// Without `ids` it selects all. `resumed_at` excludes those that were stored before that id.
+    pub fn new(
+        letters: &'a Queue,
+        subscriber: &'a str,
+        ids: &[TDeadLetterID],
+        resumed_at: Option<MessageId>,
+    ) -> Result<Self, Refusal> {
+        let read = |id: &TDeadLetterID| {
+            let at = id.id.as_ref()?;
+            Some((id.partition?, MessageId::new(at.timestamp?, at.sequence_i_d?)))
+        };
+        let wanted: Option<HashSet<_>> = ids.iter().map(read).collect();
+        let wanted = wanted.ok_or_else(|| Refusal::invalid("a dead letter is identified by its partition and its id"))?;
+        let end = letters.store.committed(0)?.last.map_or(MessageId::MIN, MessageId::successor);
+        let oldest = letters.letters.as_ref().and_then(|index| index.oldest(subscriber)).unwrap_or(end);
+        let (filter, start) = (letters.filter(vec![subscriber.into()]), oldest.max(resumed_at.unwrap_or(oldest)));
+        let scanner = MessageScanner::new(Arc::clone(&letters.store), 0, filter, start, end);
+        let place = |&(partition, id)| letters.letters.as_ref()?.id_of(&Key { subscriber: subscriber.into(), partition, id });
+        let places = wanted.iter().filter_map(place).filter(|at| (start..end).contains(at)).collect();
+        Ok(Self { letters, subscriber, wanted, places, resumed_at, start, scanner })
+    }
+
+    /// Removes the selected dead letters, and returns how many there were.
+    pub async fn remove(mut self) -> Result<i32, Refusal> {
+        let mut removed = 0;
+        loop {
+            let keys: Vec<Key> = self.next().await?.into_iter().map(|letter| letter.key).collect();
+            if keys.is_empty() {
+                return Ok(to_i32(removed));
+            }
+            store::remove(self.letters, &keys).await?;
+            removed += keys.len();
+        }
+    }
+
+    pub(super) const fn resumed_at(&self) -> Option<MessageId> {
+        self.resumed_at
+    }
+
+    /// The next dead letters, oldest first. Empty at the end.
+    pub(super) async fn next(&mut self) -> Result<Vec<Letter>, Refusal> {
+        if !self.wanted.is_empty() {
+            return self.next_named().await;
+        }
+        loop {
+            self.scanner.fill_cold(READ_MESSAGES, READ_BYTES).await?;
+            let slices = self.scanner.take(READ_MESSAGES, READ_BYTES)?;
+            let letters: Vec<Letter> = self.selected(&slices).map(|(letter, _)| letter).collect();
+            if slices.is_empty() || !letters.is_empty() {
+                return Ok(letters);
+            }
+        }
+    }
+
+    /// Reads only where the index says that the wanted letters are.
+    async fn next_named(&mut self) -> Result<Vec<Letter>, Refusal> {
+        let (mut letters, mut bytes) = (Vec::new(), 0);
+        while bytes < READ_BYTES
+            && letters.len() < READ_MESSAGES as usize
+            && let Some(place) = self.places.pop_first()
+        {
+            self.scanner.reset(place, None);
+            self.scanner.fill_cold(1, 1 + (self.places.len() * READ_AHEAD).min(MAX_READ_AHEAD)).await?;
+            let slices = self.scanner.take(u32::MAX, usize::MAX)?;
+            for (letter, size) in self.selected(&slices) {
+                letters.push(letter);
+                bytes += size;
+            }
+            self.places = self.places.split_off(&self.scanner.scanned_to());
+        }
+        Ok(letters)
+    }
+
+    /// The selected letters among these messages, each with its stored size.
+    fn selected(&self, slices: &[StoredSlice]) -> impl Iterator<Item = (Letter, usize)> {
+        slices.iter().flat_map(StoredSlice::messages).flatten().filter_map(|stored| {
+            let message = letter_format::decode(&stored).ok()?;
+            let key = letter_format::key(&message).filter(|key| self.selects(key))?;
+            Some((Letter { stored_id: stored.id, key, message }, stored.raw.len()))
+        })
+    }
+
+    fn selects(&self, key: &Key) -> bool {
+        key.subscriber == self.subscriber.as_bytes() && (self.wanted.is_empty() || self.wanted.contains(&(key.partition, key.id)))
+    }
+}

@@ -1,0 +1,136 @@
+//! The limits that reject a client's work, with a counter and a rate-limited log line for each.
+
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use hqueue_protocol::generated::TErrorCode;
+use parking_lot::Mutex;
+
+use crate::refusal::Refusal;
+
+const MAX_QUEUES: usize = 10_000;
+/// Per queue.
+const MAX_SUBSCRIBERS: usize = 10_000;
+/// Per filter.
+const MAX_TOPICS: usize = 10_000;
+/// Per message.
+const MAX_HEADERS: usize = 1000;
+/// A decoded list takes many times its size on the wire, so calls without messages are kept small.
+const MAX_COMMAND_BYTES: usize = 1 << 20;
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Limit {
+    Queues,
+    Subscribers,
+    Topics,
+    Headers,
+    RequestSize,
+    IdempotencyKeys,
+    PublishRequests,
+    Replies,
+    Polls,
+    Scanners,
+    Registrations,
+    Connections,
+    HttpConnections,
+    HttpRequests,
+    HttpBodies,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Tally {
+    total: u64,
+    logged: Option<(Instant, u64)>,
+}
+
+/// Like the memory that most limits protect, the counters belong to the process.
+static TALLIES: Mutex<[Tally; Limit::ALL.len()]> = Mutex::new([Tally { total: 0, logged: None }; Limit::ALL.len()]);
+
+impl Limit {
+    /// In the order of declaration, with their labels.
+    const ALL: [(Self, &str); 15] = [
+        (Self::Queues, "queues"),
+        (Self::Subscribers, "subscribers"),
+        (Self::Topics, "topics"),
+        (Self::Headers, "headers"),
+        (Self::RequestSize, "request_size"),
+        (Self::IdempotencyKeys, "idempotency_keys"),
+        (Self::PublishRequests, "publish_requests"),
+        (Self::Replies, "replies"),
+        (Self::Polls, "polls"),
+        (Self::Scanners, "scanners"),
+        (Self::Registrations, "registrations"),
+        (Self::Connections, "connections"),
+        (Self::HttpConnections, "http_connections"),
+        (Self::HttpRequests, "http_requests"),
+        (Self::HttpBodies, "http_bodies"),
+    ];
+
+    /// The label and the number of rejections of each limit.
+    pub fn totals() -> impl Iterator<Item = (&'static str, u64)> {
+        let tallies = *TALLIES.lock();
+        Self::ALL.into_iter().zip(tallies).map(|((_, label), tally)| (label, tally.total))
+    }
+
+    /// Counts and logs a rejection that the client may retry.
+    pub fn busy(self, peer: Option<SocketAddr>, message: impl Display) -> Refusal {
+        self.reject(peer, Refusal::busy(message))
+    }
+
+    /// Counts and logs a rejection.
+    pub fn reject(self, peer: Option<SocketAddr>, refusal: Refusal) -> Refusal {
+        let (index, now) = (self as usize, Instant::now());
+        let suppressed = TALLIES.lock().get_mut(index).and_then(|tally| {
+            tally.total += 1;
+            let is_due = tally.logged.is_none_or(|(at, _)| now >= at + LOG_INTERVAL);
+            is_due.then(|| tally.total - 1 - tally.logged.replace((now, tally.total)).map_or(0, |(_, total)| total))
+        });
+        if let (Some(suppressed), Some((_, limit))) = (suppressed, Self::ALL.get(index)) {
+            let peer = peer.map(tracing::field::display);
+            tracing::warn!(limit, peer, suppressed, "rejected at a limit: {refusal}");
+        }
+        refusal
+    }
+
+    fn check(self, count: usize, max: usize, what: &str) -> Result<(), Refusal> {
+        if count <= max {
+            return Ok(());
+        }
+        Err(self.reject(None, Refusal::new(TErrorCode::TOO_LARGE, format!("too many {what}: {count}, the limit is {max}"))))
+    }
+}
+
+pub fn check_queues(count: usize) -> Result<(), Refusal> {
+    Limit::Queues.check(count, MAX_QUEUES, "queues")
+}
+
+pub fn check_subscribers(count: usize) -> Result<(), Refusal> {
+    Limit::Subscribers.check(count, MAX_SUBSCRIBERS, "subscribers of one queue")
+}
+
+pub fn check_filter(topics: Option<&[Vec<u8>]>) -> Result<(), Refusal> {
+    Limit::Topics.check(topics.map_or(0, <[_]>::len), MAX_TOPICS, "topics in one filter")
+}
+
+pub fn check_headers(count: usize) -> Result<(), Refusal> {
+    Limit::Headers.check(count, MAX_HEADERS, "headers in one message")
+}
+
+pub fn check_command(bytes: usize) -> Result<(), Refusal> {
+    Limit::RequestSize.check(bytes, MAX_COMMAND_BYTES, "bytes in a call that is not a put")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_limit_counts_under_its_own_label() {
+        assert!(Limit::ALL.iter().enumerate().all(|(index, (limit, _))| *limit as usize == index));
+        assert_eq!(check_queues(MAX_QUEUES), Ok(()));
+        assert_eq!(check_queues(MAX_QUEUES + 1).unwrap_err().message, "too many queues: 10001, the limit is 10000");
+        assert_eq!(Limit::totals().next(), Some(("queues", 1)));
+    }
+}

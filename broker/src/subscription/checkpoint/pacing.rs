@@ -1,0 +1,103 @@
+//! Decides which changed checkpoints are written in each round, and when to stop reading them back. It does no I/O.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// The minimum time between rounds.
+pub(super) const INTERVAL: Duration = Duration::from_secs(1);
+/// The most writes per round to a metadata store that other brokers share.
+pub(super) const SHARED_WRITES: usize = 250;
+/// How long a [`Urgency::Lazy`] change waits at least.
+const LAZY_DELAY: Duration = Duration::from_secs(10);
+const LAZY_WRITES: usize = 25;
+/// Up to this many writes per interval, each node stays watched, which costs a read per write.
+const WATCHED_WRITES: usize = 25;
+/// How long a node may go unwatched after a write, in addition to the wait for its next turn.
+const UNWATCHED: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Urgency {
+    Prompt,
+    /// The checkpoint has only passed messages of other topics, so losing it repeats no delivery.
+    Lazy,
+}
+
+#[derive(Debug)]
+pub(super) struct Pacing<T> {
+    max_writes: usize,
+    prompt: VecDeque<T>,
+    lazy: VecDeque<(Instant, T)>,
+    /// The start of the current interval and its writes.
+    interval: (Instant, usize),
+    busy_until: Instant,
+}
+
+impl<T> Pacing<T> {
+    pub(super) const fn new(max_writes: usize, now: Instant) -> Self {
+        Self { max_writes, prompt: VecDeque::new(), lazy: VecDeque::new(), interval: (now, 0), busy_until: now }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.prompt.is_empty() && self.lazy.is_empty()
+    }
+
+    pub(super) fn push(&mut self, item: T, urgency: Urgency, now: Instant) {
+        match urgency {
+            Urgency::Prompt => self.prompt.push_back(item),
+            Urgency::Lazy => self.lazy.push_back((now + LAZY_DELAY, item)),
+        }
+    }
+
+    /// The writes of one round, oldest first.
+    pub(super) fn take_round(&mut self, now: Instant) -> Vec<(T, Urgency)> {
+        let lazy = self.lazy.iter().take(LAZY_WRITES).take_while(|(due, _)| *due <= now).count();
+        self.take(self.prompt.len().min(self.max_writes - lazy), lazy)
+    }
+
+    pub(super) fn take_all(&mut self) -> Vec<(T, Urgency)> {
+        self.take(self.prompt.len(), self.lazy.len())
+    }
+
+    /// Counts a write. Returns for how long its node need not be watched, or `None` if there are few writes.
+    pub(super) fn count_write(&mut self, now: Instant) -> Option<Duration> {
+        let (start, writes) = if now < self.interval.0 + INTERVAL { self.interval } else { (now, 0) };
+        self.interval = (start, writes + 1);
+        if writes >= WATCHED_WRITES {
+            self.busy_until = now + 2 * INTERVAL;
+        }
+        let rounds = u32::try_from(self.prompt.len() / self.max_writes).unwrap_or(u32::MAX);
+        (now < self.busy_until).then(|| UNWATCHED + 2 * INTERVAL * rounds)
+    }
+
+    fn take(&mut self, prompt: usize, lazy: usize) -> Vec<(T, Urgency)> {
+        let lazy = self.lazy.drain(..lazy).map(|(_, item)| (item, Urgency::Lazy));
+        self.prompt.drain(..prompt).map(|item| (item, Urgency::Prompt)).chain(lazy).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rounds_are_bounded_and_everything_has_its_turn() {
+        let now = Instant::now();
+        let mut pacing = Pacing::new(SHARED_WRITES, now);
+        (0..1000).for_each(|n| pacing.push(n, if n < 900 { Urgency::Prompt } else { Urgency::Lazy }, now));
+        let mut round = |at| pacing.take_round(at).into_iter().map(|(n, _)| n).collect::<Vec<_>>();
+        assert_eq!(round(now), Vec::from_iter(0..250));
+        assert_eq!(round(now + LAZY_DELAY), Vec::from_iter((250..475).chain(900..925)));
+        assert_eq!(pacing.take_all().len(), 500);
+        assert!(pacing.is_empty());
+    }
+
+    #[test]
+    fn nodes_stay_watched_unless_there_are_many_writes() {
+        let now = Instant::now();
+        let mut pacing = Pacing::<()>::new(SHARED_WRITES, now);
+        let mut watched = |second, writes| (0..writes).filter(|_| pacing.count_write(now + INTERVAL * second).is_none()).count();
+        assert_eq!([(0, 25), (1, 25), (2, 200), (3, 200), (9, 3)].map(|(at, writes)| watched(at, writes)), [25, 25, 25, 0, 3]);
+    }
+}

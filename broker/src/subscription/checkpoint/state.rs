@@ -1,0 +1,160 @@
+//! A partition's checkpoint, and how it relates to the stored node.
+
+use hqueue_metadata::Checkpoint;
+use hqueue_protocol::id::MessageId;
+
+use super::pacing::Urgency;
+
+/// Changes whenever the progress that is stored with the checkpoint does.
+pub type Revision = (u64, u32);
+
+/// A pulling consumer's commit, which is acknowledged once it is stored.
+#[derive(Clone, Copy, Debug)]
+pub struct Commit {
+    pub id: MessageId,
+    /// The node's version at the time of the commit.
+    version: i32,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct CheckpointState {
+    current: Checkpoint,
+    /// The last write that was attempted.
+    written: Option<Checkpoint>,
+    revision: Revision,
+    /// The most urgent change that is not stored.
+    change: Option<Urgency>,
+    /// The last write left out some of the finished ranges.
+    is_partial: bool,
+    /// Whether the worker is in the updater's queue of each urgency.
+    is_queued: [bool; 2],
+    /// The node was deleted or belongs to another worker, and must not be written.
+    is_detached: bool,
+}
+
+impl CheckpointState {
+    pub const fn new(stored: Checkpoint, revision: Revision) -> Self {
+        Self {
+            current: stored,
+            written: None,
+            revision,
+            change: None,
+            is_partial: false,
+            is_queued: [false; 2],
+            is_detached: false,
+        }
+    }
+
+    pub const fn current(&self) -> Checkpoint {
+        self.current
+    }
+
+    /// Records progress. Returns an urgency if the caller has to queue the worker for a write.
+    pub fn advance(&mut self, progress: Checkpoint, revision: Revision, urgency: Urgency) -> Option<Urgency> {
+        let next = Checkpoint { began: self.current.began, version: self.current.version, ..progress };
+        if std::mem::replace(&mut self.revision, revision) != revision {
+            self.change = Some(Urgency::Prompt);
+        }
+        if std::mem::replace(&mut self.current, next) != next && self.change != Some(Urgency::Prompt) {
+            self.change = Some(urgency);
+        }
+        self.change.filter(|urgency| !self.set_queued(*urgency, true))
+    }
+
+    /// Asks for another write if the last one was partial.
+    pub const fn complete(&mut self) {
+        if self.is_partial {
+            self.change = Some(Urgency::Prompt);
+        }
+    }
+
+    /// Makes a lazy write that is waiting a prompt one.
+    pub fn hurry(&mut self) {
+        self.change = self.change.and(Some(Urgency::Prompt));
+    }
+
+    pub const fn set_partial(&mut self, is_partial: bool) {
+        self.is_partial = is_partial;
+    }
+
+    /// Returns the previous value.
+    pub(super) const fn set_queued(&mut self, urgency: Urgency, is_queued: bool) -> bool {
+        let [prompt, lazy] = &mut self.is_queued;
+        std::mem::replace(if matches!(urgency, Urgency::Prompt) { prompt } else { lazy }, is_queued)
+    }
+
+    /// `is_stored`: the new checkpoint was read from the node.
+    pub fn move_to(&mut self, to: Checkpoint, is_stored: bool) {
+        let version = if is_stored { to.version } else { self.current.version };
+        self.current = self.current.moved_to(Checkpoint { version, ..to });
+        self.change = if is_stored { self.change } else { Some(Urgency::Prompt) };
+    }
+
+    /// Returns true if someone else wrote the node. If it is our latest write, reports up to where messages are no longer needed.
+    pub fn observe(&mut self, node: Checkpoint, on_stored: impl FnOnce(MessageId)) -> bool {
+        // A watch can report our write before its reply arrives, or the reply can be lost.
+        if self.written.is_some_and(|written| Checkpoint { version: node.version, ..written } == node) {
+            self.current.version = self.current.version.max(node.version);
+        }
+        if node.version == self.current.version && !self.is_detached {
+            on_stored(node.id.min(self.current.id));
+        }
+        node.version > self.current.version
+    }
+
+    pub const fn commit(&self, id: MessageId) -> Commit {
+        Commit { id, version: self.current.version }
+    }
+
+    /// Whether the node covers the commit, or the checkpoint has been moved back since.
+    pub fn is_stored(&self, commit: Commit) -> bool {
+        let is_confirmed = |written: Checkpoint| self.current.version > written.version;
+        let covers = |written: Checkpoint| written.id >= commit.id && written.version >= commit.version && is_confirmed(written);
+        let is_clean = self.change.is_none() && self.written.is_none_or(is_confirmed);
+        !self.is_detached && (self.current.id < commit.id || is_clean || self.written.is_some_and(covers))
+    }
+
+    pub const fn detach(&mut self) {
+        self.is_detached = true;
+    }
+
+    /// Passes the node to a replacement worker.
+    pub const fn hand_over(&mut self) -> Self {
+        let next = Self { is_queued: [false; 2], ..*self };
+        self.detach();
+        next
+    }
+
+    pub(super) fn mark_dirty(&mut self) -> bool {
+        self.change = Some(Urgency::Prompt);
+        !self.set_queued(Urgency::Prompt, true)
+    }
+
+    pub fn begin_write(&mut self, is_owned: bool) -> Option<Checkpoint> {
+        let checkpoint = (self.change.take().is_some() && !self.is_detached).then_some(self.current)?;
+        self.change = (!is_owned).then_some(Urgency::Prompt);
+        self.written = if is_owned { Some(checkpoint) } else { self.written };
+        Some(checkpoint)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(timestamp: i64) -> Checkpoint {
+        Checkpoint::at(MessageId::new(timestamp, 0))
+    }
+
+    #[test]
+    fn a_lazy_change_stays_lazy_until_something_else_changes() {
+        let mut state = CheckpointState::new(at(1), (0, 0));
+        assert_eq!(state.advance(at(2), (0, 0), Urgency::Lazy), Some(Urgency::Lazy));
+        assert_eq!(state.advance(at(3), (0, 0), Urgency::Lazy), None);
+        assert_eq!(state.advance(at(3), (0, 0), Urgency::Prompt), None);
+        assert!(!state.is_stored(state.commit(at(3).id)));
+        assert_eq!(state.advance(at(4), (0, 0), Urgency::Prompt), Some(Urgency::Prompt));
+        assert_eq!(state.begin_write(true), Some(at(4)));
+        assert_eq!(state.begin_write(true), None);
+    }
+}

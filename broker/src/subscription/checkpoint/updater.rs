@@ -1,0 +1,192 @@
+//! Stores the workers' progress in the metadata store.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use futures_util::stream::{self, StreamExt};
+use hqueue_coordination::{CoordinationError, SharedCoordinator};
+use hqueue_metadata::{Checkpoint, Progress};
+use hqueue_protocol::generated::TErrorCode;
+use parking_lot::{MappedMutexGuard, Mutex};
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep_until};
+
+use super::pacing::{INTERVAL, Pacing, SHARED_WRITES, Urgency};
+use super::state::CheckpointState;
+use crate::refusal::Refusal;
+use crate::tasks::TaskScope;
+
+/// A full disk or an outage fails the writes of all partitions at once.
+const WARNING_INTERVAL: Duration = Duration::from_secs(5);
+/// The ZooKeeper client allows 48 requests in flight.
+const CONCURRENT_WRITES: usize = 32;
+/// Periodic writes stay small, because a busy partition has one every second. What they leave out is repeated after a crash.
+const MAX_PERIODIC_BYTES: usize = 4096;
+const MAX_FINAL_BYTES: usize = 60_000;
+
+/// A checkpoint that is about to be stored.
+#[derive(Debug)]
+pub struct Write {
+    pub path: String,
+    pub checkpoint: Checkpoint,
+    pub progress: Progress,
+    pub is_owned: bool,
+    /// The partition is about to stop or move, so that no later write follows.
+    pub is_final: bool,
+}
+
+/// Whatever has a checkpoint node.
+pub trait Checkpointed: Debug + Send + Sync + 'static {
+    fn checkpoint_state(&self) -> MappedMutexGuard<'_, CheckpointState>;
+
+    /// Held during a write.
+    fn write_lock(&self) -> &tokio::sync::Mutex<()>;
+
+    /// `None` if nothing has changed.
+    fn begin_write(&self) -> Option<Write>;
+
+    /// Reports the content of the node. Returns true if someone else wrote it, in which case delivery continues there.
+    fn seen(self: Arc<Self>, node: Checkpoint) -> bool;
+
+    /// Continues from a checkpoint that someone else has stored.
+    fn moved(self: Arc<Self>, node: Checkpoint);
+}
+
+/// Writes the changed checkpoints of all subscriptions of a broker. It runs a task only while there are any.
+#[derive(Debug)]
+pub struct CheckpointUpdater {
+    coordinator: SharedCoordinator,
+    scope: TaskScope,
+    queue: Mutex<Pacing<Arc<dyn Checkpointed>>>,
+    is_running: AtomicBool,
+    /// When the last flush ended. Locked during a flush.
+    last_flush: tokio::sync::Mutex<Option<Instant>>,
+    writes: Semaphore,
+    last_warning: Mutex<Option<Instant>>,
+    /// Of the last write.
+    last_error: Mutex<Option<CoordinationError>>,
+}
+
+impl CheckpointUpdater {
+    /// `is_shared`: other brokers use the metadata store too, so the rate of periodic writes is limited.
+    #[must_use]
+    pub fn new(coordinator: SharedCoordinator, is_shared: bool, scope: TaskScope) -> Self {
+        let writes = Semaphore::new(CONCURRENT_WRITES);
+        Self {
+            coordinator,
+            scope,
+            queue: Mutex::new(Pacing::new(if is_shared { SHARED_WRITES } else { usize::MAX }, Instant::now())),
+            is_running: false.into(),
+            last_flush: None.into(),
+            writes,
+            last_warning: None.into(),
+            last_error: None.into(),
+        }
+    }
+
+    /// Writes the worker's checkpoint when its turn comes.
+    pub fn enqueue(self: &Arc<Self>, worker: Arc<dyn Checkpointed>, urgency: Urgency) {
+        self.queue.lock().push(worker, urgency, Instant::now());
+        if !self.is_running.swap(true, Ordering::AcqRel) {
+            let updater = Arc::clone(self);
+            self.scope.spawn(async move { updater.run().await });
+        }
+    }
+
+    /// Writes every checkpoint that has changed.
+    pub async fn flush(self: &Arc<Self>) {
+        self.write_round(true).await;
+    }
+
+    async fn write_round(self: &Arc<Self>, is_flush: bool) {
+        let mut last_flush = self.last_flush.lock().await;
+        let workers = if is_flush { self.queue.lock().take_all() } else { self.queue.lock().take_round(Instant::now()) };
+        workers.iter().for_each(|(worker, urgency)| _ = worker.checkpoint_state().set_queued(*urgency, false));
+        let writes: Vec<_> = workers.into_iter().map(|(worker, _)| self.store(worker)).collect();
+        stream::iter(writes).buffer_unordered(CONCURRENT_WRITES).count().await;
+        *last_flush = Some(Instant::now());
+    }
+
+    /// Writes one checkpoint if it has changed. A failed write is retried in the background.
+    pub async fn write_now(self: &Arc<Self>, worker: &Arc<impl Checkpointed>) {
+        self.store(Arc::clone(worker) as _).await;
+    }
+
+    /// The error for a command whose checkpoint is not stored, if a full disk is the cause.
+    pub fn disk_full(&self, what: &str) -> Option<Refusal> {
+        let error = self.last_error.lock().clone().filter(|error| matches!(error, CoordinationError::NoSpace(_)))?;
+        Some(Refusal::new(TErrorCode::NO_SPACE, format!("{what}: {error}")))
+    }
+
+    async fn store(self: &Arc<Self>, worker: Arc<dyn Checkpointed>) {
+        let _in_order = worker.write_lock().lock().await;
+        let _permit = self.writes.acquire().await;
+        let Some(write) = worker.begin_write() else { return };
+        let is_settled = write.is_owned && self.write(&worker, write).await;
+        if !is_settled && worker.checkpoint_state().mark_dirty() {
+            self.enqueue(Arc::clone(&worker), Urgency::Prompt);
+        }
+    }
+
+    async fn run(self: &Arc<Self>) {
+        loop {
+            let last_flush = *self.last_flush.lock().await;
+            // Shutdown does its own final flush.
+            if let Some(at) = last_flush
+                && self.scope.stop.run_until_cancelled(sleep_until(at + INTERVAL)).await.is_none()
+            {
+                return;
+            }
+            self.write_round(false).await;
+            self.is_running.store(false, Ordering::Release);
+            // Workers that were queued during the flush did not start a task.
+            if self.queue.lock().is_empty() || self.is_running.swap(true, Ordering::AcqRel) {
+                return;
+            }
+        }
+    }
+
+    /// Returns false if the write has to be retried.
+    async fn write(&self, worker: &Arc<dyn Checkpointed>, write: Write) -> bool {
+        let Write { path, checkpoint, progress, is_final, .. } = write;
+        let (payload, is_complete) = progress.to_payload(checkpoint, if is_final { MAX_FINAL_BYTES } else { MAX_PERIODIC_BYTES });
+        worker.checkpoint_state().set_partial(!is_complete && !is_final);
+        let unwatched = self.queue.lock().count_write(Instant::now());
+        let set = match unwatched {
+            Some(time) => self.coordinator.set_unwatched(&path, &payload, checkpoint.version, time),
+            None => self.coordinator.set(&path, &payload, Some(checkpoint.version)),
+        };
+        let result = match set.await {
+            Ok(version) => {
+                Arc::clone(worker).seen(Checkpoint { version, ..checkpoint });
+                Ok(true)
+            }
+            Err(CoordinationError::NoNode(_) | CoordinationError::Closed) => Ok(true),
+            Err(CoordinationError::BadVersion { .. }) => self.resolve_conflict(worker, &path).await,
+            Err(error) => Err(error),
+        };
+        *self.last_error.lock() = result.as_ref().err().cloned();
+        let Err(error) = &result else { return result.unwrap_or(false) };
+        let mut last_warning = self.last_warning.lock();
+        if last_warning.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+            *last_warning = Some(Instant::now());
+            tracing::warn!(path, "checkpoint not written, tried again: {error}");
+        }
+        false
+    }
+
+    /// Someone else's write wins. Returns false if the conflict was with an earlier attempt of our own.
+    async fn resolve_conflict(&self, worker: &Arc<dyn Checkpointed>, path: &str) -> Result<bool, CoordinationError> {
+        let node = self.coordinator.get(path).await?;
+        // A missing or invalid node is handled by the reconciler.
+        let Some(Ok(node)) = node.map(|node| Checkpoint::from_payload(&node.payload, node.version)) else { return Ok(true) };
+        if node.version >= worker.checkpoint_state().current().version {
+            return Ok(Arc::clone(worker).seen(node));
+        }
+        tracing::info!(path, "the checkpoint was recreated by hand, at {}", node.id);
+        Arc::clone(worker).moved(node);
+        Ok(true)
+    }
+}

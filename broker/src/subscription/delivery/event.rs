@@ -1,0 +1,158 @@
+//! The inputs and outputs of the state machine.
+
+use std::ops::RangeInclusive;
+
+use hqueue_metadata::{Checkpoint, SubscriptionOptions};
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::StoredSlice;
+use tokio::time::Instant;
+
+pub type CallId = u64;
+
+/// A point between two messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Position {
+    /// The id before this point.
+    pub id: MessageId,
+    /// The running number of the message after it, if known.
+    pub number: Option<u64>,
+}
+
+/// Consecutive output of the scanner.
+#[derive(Debug)]
+pub struct Chunk {
+    pub slices: Vec<StoredSlice>,
+    /// Every matching message up to here is in this chunk or an earlier one.
+    pub end: Position,
+    /// Messages may have been skipped, so running numbers cannot be derived from `end`.
+    pub is_filtered: bool,
+    /// The running number after the messages that were found to be expired.
+    pub expired_to: Option<u64>,
+}
+
+#[derive(Debug)]
+pub enum Event<'a> {
+    /// The result of [`Action::Read`].
+    Read(Chunk),
+    /// The result of [`Action::Reload`].
+    Reloaded {
+        from: MessageId,
+        chunk: Chunk,
+    },
+    /// The result of [`Action::Send`]. `ids` lists the call's messages, except with [`Reply::All`].
+    Completed {
+        call: CallId,
+        reply: Reply,
+        ids: &'a [MessageId],
+        error: &'a str,
+    },
+    /// The first `count` of a call's `ids` were consumed. The call completes with the rest, of which there is at least one.
+    Acknowledged {
+        call: CallId,
+        count: u32,
+        ids: &'a [MessageId],
+    },
+    /// The dead letter of this message is stored, or the message no longer exists.
+    DeadLettered(MessageId),
+    /// Dead letters cannot be stored at the moment, so later messages stop waiting for them.
+    DeadLettersDelayed,
+    /// Every message below this id has expired.
+    Expired(MessageId),
+    /// The checkpoint was moved. Calls in flight no longer affect it.
+    Seek(Checkpoint),
+    /// What was read is outdated. Reading restarts at the checkpoint once the calls in flight have completed.
+    Rescan {
+        repeats_finished: bool,
+    },
+    /// The running number of the message after the checkpoint has changed.
+    Renumbered(Option<u64>),
+    /// An operator asked to retry everything from the first attempt.
+    Resume,
+    /// The partition may have another endpoint.
+    Rerouted,
+    /// The partition's endpoint has consumed a message.
+    Recovered,
+    /// This many attempts of a message turned out to be part of an outage.
+    Refunded {
+        id: MessageId,
+        attempts: u32,
+    },
+    Reconfigured(&'a SubscriptionOptions),
+    /// Message bodies have to be dropped to free memory.
+    Evict,
+}
+
+/// What the end of a call means for its messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reply {
+    All,
+    /// Only the first N were consumed.
+    First(u32),
+    /// `has_evidence`: see [`Failure`].
+    Busy {
+        has_evidence: bool,
+    },
+    /// The first message was permanently rejected.
+    Rejected,
+    Failed(Failure),
+    /// The call says nothing about its messages, which can be sent again at once.
+    Inconclusive,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Failure {
+    /// It counts toward `--max-attempts`.
+    pub is_attempt: bool,
+    /// The endpoint has been seen working since [`Suspicion::since`], so the cause is probably the message.
+    pub has_evidence: bool,
+    /// Dead-lettering is suspended, because the consumer fails on every message.
+    pub is_outage: bool,
+}
+
+/// The earlier failures of a call's first message.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Suspicion {
+    /// Failed calls that it has led, whether or not they were attempts.
+    pub failures: u32,
+    /// When it first failed, or last failed with evidence.
+    pub since: Option<Instant>,
+}
+
+/// A consequence of an event that the worker has to report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Effect {
+    /// A message has used up its attempts and becomes a dead letter.
+    Poison,
+    Blocked(MessageId),
+    /// This many pending messages have disappeared from the store.
+    Lost(u64),
+}
+
+/// What the next call can carry.
+#[derive(Clone, Copy, Debug)]
+pub struct Capacity {
+    pub messages: u32,
+    pub bytes: usize,
+    /// The number of connections that this partition could use.
+    pub connections: u32,
+}
+
+#[derive(Debug)]
+pub enum Action {
+    /// Read up to this many new messages.
+    Read(u32),
+    /// Read earlier messages again.
+    Reload(RangeInclusive<MessageId>),
+    Send(Request),
+}
+
+#[derive(Debug, Default)]
+pub struct Request {
+    pub call: CallId,
+    pub slices: Vec<StoredSlice>,
+    /// Earlier attempts of the first message.
+    pub attempts: u32,
+    pub suspicion: Suspicion,
+    /// Ids between the slices that belong to other calls.
+    pub gaps: Vec<RangeInclusive<MessageId>>,
+}

@@ -1,0 +1,156 @@
+//! A run of unfinished messages, and its delivery state.
+
+use bytes::Bytes;
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::StoredSlice;
+use tokio::time::Instant;
+
+use super::event::{CallId, Position, Suspicion};
+
+/// The delivery state of an unfinished message.
+///
+/// ```text
+///            +------------------ Backoff <--+ failed, busy
+///            v                              |
+/// read --> Ready --> InFlight --------------+--> consumed
+///            ^                              |
+///            +--- resume ------- Blocked <--+--> DeadLettering --> stored
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MessageState {
+    Ready,
+    InFlight(CallId),
+    Backoff { until: Instant, wake: Wake },
+    DeadLettering,
+    Blocked,
+}
+
+/// What ends a backoff early. Nothing does after an attempt.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Wake {
+    /// The partition gets another endpoint.
+    pub on_reroute: bool,
+    /// Its endpoint consumes another message.
+    pub on_recovery: bool,
+}
+
+/// The worst result of the calls that have carried a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum History {
+    Clean,
+    /// The consumer was busy.
+    Deferred,
+    /// The call failed, possibly because of this message.
+    Suspect,
+}
+
+/// The record of a message that has led an unsuccessful call.
+#[derive(Clone, Debug, Default)]
+pub struct Trouble {
+    /// Failures that count toward `--max-attempts`.
+    pub attempts: u32,
+    pub suspicion: Suspicion,
+    /// Failures since the last attempt.
+    pub uncounted: u32,
+    /// Consecutive busy replies.
+    pub deferrals: u32,
+    /// It is sent alone.
+    pub is_isolated: bool,
+    /// An operator has asked to dead-letter it if the call in flight does not consume it.
+    pub must_skip: bool,
+}
+
+/// Adjacent messages with the same key and state.
+#[derive(Clone, Debug)]
+pub struct Run {
+    pub first: MessageId,
+    pub last: MessageId,
+    pub count: u32,
+    /// The number of messages read before this run.
+    pub offset: u64,
+    /// The checkpoint once every earlier run is finished.
+    pub start: Position,
+    /// The hash of the ordering key, or 0.
+    pub key: u64,
+    /// It has an ordering key, and no earlier run has the same one.
+    pub is_first_of_key: bool,
+    /// The key itself, kept for runs that have led a call.
+    pub key_name: Option<Box<[u8]>>,
+    pub body: Option<Bytes>,
+    pub state: MessageState,
+    pub history: History,
+    /// A run that has this is a single message.
+    pub trouble: Option<Box<Trouble>>,
+}
+
+impl Run {
+    pub fn new(slice: StoredSlice, key: u64, start: Position, offset: u64) -> Self {
+        let StoredSlice { bytes, count, first, last } = slice;
+        Self {
+            first,
+            last,
+            count,
+            offset,
+            start,
+            key,
+            is_first_of_key: false,
+            key_name: None,
+            body: Some(bytes),
+            state: MessageState::Ready,
+            history: History::Clean,
+            trouble: None,
+        }
+    }
+
+    pub fn slice(&self) -> Option<StoredSlice> {
+        Some(StoredSlice { bytes: self.body.clone()?, count: self.count, first: self.first, last: self.last })
+    }
+
+    pub fn loaded_bytes(&self) -> usize {
+        self.body.as_ref().map_or(0, Bytes::len)
+    }
+
+    pub fn attempts(&self) -> u32 {
+        self.trouble.as_ref().map_or(0, |trouble| trouble.attempts)
+    }
+
+    pub fn suspicion(&self) -> Suspicion {
+        self.trouble.as_ref().map(|trouble| trouble.suspicion).unwrap_or_default()
+    }
+
+    pub fn is_isolated(&self) -> bool {
+        self.trouble.as_ref().is_some_and(|trouble| trouble.is_isolated)
+    }
+
+    /// Takes back attempts, and ends the backoff that they caused.
+    pub fn refund(&mut self, attempts: u32) {
+        if let (Some(trouble), MessageState::Backoff { .. } | MessageState::Ready | MessageState::InFlight(_)) =
+            (&mut self.trouble, self.state)
+        {
+            trouble.attempts = trouble.attempts.saturating_sub(attempts);
+        }
+        if matches!(self.state, MessageState::Backoff { .. }) {
+            self.state = MessageState::Ready;
+        }
+    }
+
+    /// Drops the first `count` messages, of which `last` is the last.
+    pub fn advance(&mut self, count: u32, last: MessageId, next: MessageId) {
+        self.first = next;
+        self.count = self.count.saturating_sub(count);
+        self.offset += u64::from(count);
+        self.start = Position { id: last, number: self.start.number.map(|number| number + u64::from(count)) };
+    }
+}
+
+/// Takes the next messages with ids below `end` from a stack of slices.
+pub fn pop_before(stack: &mut Vec<StoredSlice>, end: MessageId) -> Option<StoredSlice> {
+    let slice = stack.pop_if(|slice| slice.first < end)?;
+    if slice.last < end {
+        return Some(slice);
+    }
+    let count = slice.messages().flatten().take_while(|message| message.id < end).count();
+    let (front, rest) = slice.split_front(u32::try_from(count).ok()?, usize::MAX).ok()?;
+    stack.extend(rest);
+    Some(front)
+}

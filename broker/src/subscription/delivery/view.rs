@@ -1,0 +1,105 @@
+//! Questions about the state of delivery, for the checkpoint, `status` and `explain`.
+
+use std::time::Duration;
+
+use hqueue_metadata::Progress;
+use hqueue_protocol::id::MessageId;
+use tokio::time::Instant;
+
+use super::ordering::OrderingPolicy;
+use super::pending::Pending;
+use super::restored::Restored;
+use super::retry::RetryState;
+use super::run::{History, MessageState, Run, Trouble};
+
+/// A message that has failed or was deferred, and delays those that are ordered after it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Obstacle {
+    pub id: MessageId,
+    pub state: MessageState,
+    pub attempts: u32,
+    /// Failures since the last attempt that did not count as one.
+    pub uncounted: u32,
+    /// It has not failed; the consumer was busy.
+    pub is_deferred: bool,
+    /// The remaining backoff.
+    pub wait: Option<Duration>,
+    /// Its key, under key ordering.
+    pub key: Option<Box<[u8]>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct View<'a> {
+    pub(super) policy: OrderingPolicy,
+    pub(super) pending: &'a Pending,
+    pub(super) retry: &'a RetryState,
+    pub(super) restored: Option<&'a Restored>,
+}
+
+impl<'a> View<'a> {
+    /// The number of finished messages after the checkpoint.
+    pub fn finished(self) -> u64 {
+        self.pending.finished() + self.restored.map_or(0, Restored::count)
+    }
+
+    /// The number of messages that have been read and are not finished.
+    pub fn unfinished(self) -> u64 {
+        self.pending.unfinished()
+    }
+
+    /// What is finished after the checkpoint.
+    pub fn progress(self) -> Progress {
+        let mut progress = Progress::default();
+        if self.pending.finished() > 0 || self.restored.is_some() {
+            progress.unfinished_keys = self.pending.waiting_keys();
+            (progress.finished, progress.count) = (self.pending.gaps(&progress.unfinished_keys), self.finished());
+            progress.dead = self.pending.aside().iter().map(|run| run.first).collect();
+            progress.dead.sort_unstable();
+            self.restored.inspect(|restored| restored.extend(&mut progress, self.pending.end().id));
+        }
+        progress
+    }
+
+    /// `key` is the hash of the message's key, if known.
+    pub fn is_finished(self, id: MessageId, key: Option<u64>) -> bool {
+        if id > self.pending.end().id {
+            return self.restored.is_some_and(|restored| restored.is_finished(id, || key));
+        }
+        self.pending.run_of(id).is_none() && self.aside(id).is_none() && !self.pending.parked().holds(id, key)
+    }
+
+    /// Whether the last message read is `--max-span` ahead of the checkpoint.
+    pub fn is_span_full(self) -> bool {
+        self.policy.span_left(self.pending) == 0
+    }
+
+    /// Every obstacle, starting with those that delay other messages, oldest first.
+    pub fn obstacles(self, now: Instant) -> impl Iterator<Item = Obstacle> + 'a {
+        self.pending.runs().iter().chain(self.pending.aside()).filter_map(move |run| self.as_obstacle(run, now))
+    }
+
+    /// The obstacle that delays a message, which may be the message itself.
+    pub fn obstacle_for(self, id: MessageId, key: Option<u64>, now: Instant) -> Option<Obstacle> {
+        let head = self.aside(id).or_else(|| self.policy.head_for(self.pending.runs(), self.pending.run_of(id), key));
+        self.as_obstacle(head?, now)
+    }
+
+    fn aside(self, id: MessageId) -> Option<&'a Run> {
+        self.pending.aside().iter().find(|run| run.first == id)
+    }
+
+    fn as_obstacle(self, run: &Run, now: Instant) -> Option<Obstacle> {
+        let wait = self.retry.not_before(run).filter(|at| *at > now).map(|at| at - now);
+        let is_busy = |trouble: &Trouble| trouble.deferrals > 0 && trouble.suspicion.failures == 0;
+        let is_deferred = run.history == History::Deferred || run.trouble.as_deref().is_some_and(is_busy);
+        (run.trouble.is_some() || is_deferred || wait.is_some()).then(|| Obstacle {
+            id: run.first,
+            state: run.state,
+            attempts: run.attempts(),
+            uncounted: run.trouble.as_ref().map_or(0, |trouble| trouble.uncounted),
+            is_deferred,
+            wait,
+            key: run.key_name.clone(),
+        })
+    }
+}

@@ -1,0 +1,63 @@
+//! The messages of one call.
+
+use std::sync::{Arc, Weak};
+
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::StoredSlice;
+use tokio::sync::oneshot;
+
+use crate::subscription::delivery::{CallId, Request, Suspicion};
+use crate::subscription::flow::TransitPermit;
+use crate::subscription::outcome::Redelivered;
+use crate::subscription::transport::Bodies;
+
+#[derive(Debug)]
+pub struct Batch {
+    pub call: CallId,
+    pub messages: u32,
+    pub bytes: usize,
+    /// The first message, with its earlier attempts and failures.
+    pub first: MessageId,
+    pub attempts: u32,
+    pub suspicion: Suspicion,
+    /// For a redriven dead letter: where to report the result.
+    pub requester: Option<oneshot::Sender<Redelivered>>,
+    bodies: Option<Arc<Bodies>>,
+    ids: Vec<MessageId>,
+}
+
+impl Batch {
+    pub fn new(request: Request, mut memory: TransitPermit, requester: Option<oneshot::Sender<Redelivered>>) -> Self {
+        let Request { call, slices, attempts, suspicion, .. } = request;
+        let messages = slices.iter().map(|slice| slice.count).sum();
+        let bytes = slices.iter().map(|slice| slice.bytes.len()).sum();
+        let first = slices.first().map_or(MessageId::MIN, |slice| slice.first);
+        memory.shrink_to(bytes);
+        let bodies = Some(Bodies::new(slices, memory));
+        Self { call, messages, bytes, first, attempts, suspicion, requester, bodies, ids: Vec::new() }
+    }
+
+    pub fn slices(&self) -> &[StoredSlice] {
+        self.bodies.as_ref().map_or(&[], |bodies| &bodies.slices)
+    }
+
+    /// A handle for the transport that does not keep the bodies alive.
+    pub fn share(&self) -> Weak<Bodies> {
+        self.bodies.as_ref().map(Arc::downgrade).unwrap_or_default()
+    }
+
+    /// Removes the first `count` messages, and frees all bodies.
+    pub fn skip(&mut self, count: u32) {
+        self.ids = self.free_bodies().get(count as usize..).unwrap_or_default().to_vec();
+        self.messages = self.messages.saturating_sub(count);
+        (self.first, self.attempts, self.suspicion) = (self.ids.first().copied().unwrap_or(self.first), 0, Suspicion::default());
+    }
+
+    /// Frees the bodies and returns the ids, which are all that is needed to apply a reply.
+    pub fn free_bodies(&mut self) -> &[MessageId] {
+        if let Some(bodies) = self.bodies.take() {
+            self.ids = bodies.slices.iter().flat_map(StoredSlice::messages).flatten().map(|message| message.id).collect();
+        }
+        &self.ids
+    }
+}

@@ -1,0 +1,140 @@
+//! The tasks of a subscription's endpoints: one per busy connection, and those that open, test and close connections.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+
+use super::pool::{Connection, Job, Start};
+use super::sender::{MessageSender, SenderContext};
+use super::server::Endpoint;
+use super::source::Source;
+use crate::subscription::delivery::Event;
+
+/// How often `auto` reviews its extra connections.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(2);
+
+#[derive(Debug)]
+pub struct Dispatcher {
+    pub context: SenderContext,
+}
+
+impl Dispatcher {
+    /// Adds a source to the ready queue of its endpoint, unless it has none or is suspended. The caller then has to release its own
+    /// lock and [`dispatch`](Self::dispatch).
+    pub fn enqueue(&self, source: Arc<dyn Source>) -> Option<Arc<Endpoint>> {
+        self.context.gate.is_open(source.partition()).then(|| self.context.group.enqueue(source))?
+    }
+
+    /// Starts a sender or opens a connection, if ready sources need one.
+    pub fn dispatch(self: &Arc<Self>, endpoint: &Arc<Endpoint>) {
+        let Some(start) = endpoint.pool().dispatch() else { return };
+        let (dispatcher, endpoint) = (Arc::clone(self), Arc::clone(endpoint));
+        match start {
+            Start::Sender(connection) => {
+                let connection = connection.unwrap_or_else(|| endpoint.connection());
+                self.context.scope.spawn(dispatcher.run(endpoint, connection));
+            }
+            Start::Probe => self.context.scope.spawn(async move {
+                endpoint.closed.run_until_cancelled(dispatcher.add_connection(&endpoint)).await;
+            }),
+        }
+    }
+
+    /// Runs for as long as the endpoint has ready sources, or is down.
+    async fn run(self: Arc<Self>, endpoint: Arc<Endpoint>, mut connection: Connection) {
+        let dispatch = || self.dispatch(&endpoint);
+        loop {
+            if endpoint.closed.is_cancelled() {
+                endpoint.close();
+            }
+            let Some((job, next)) = endpoint.pool().next_job(connection) else { break };
+            connection = next;
+            match job {
+                Job::Serve { source, capacity } => {
+                    dispatch();
+                    let transport = &mut *connection.transport;
+                    let sender = MessageSender { context: &self.context, endpoint: &endpoint, transport, dispatch: &dispatch };
+                    sender.serve(source, capacity).await;
+                }
+                Job::Recover => _ = Box::pin(endpoint.closed.run_until_cancelled(self.recover(&endpoint, &mut connection))).await,
+            }
+        }
+        endpoint.sender_exited.notify_waiters();
+        dispatch();
+        if endpoint.pool().begin_idle_timer() {
+            self.context.scope.spawn(close_when_unused(endpoint));
+        }
+    }
+
+    /// Waits as long as the endpoint has asked for. Otherwise pings it, and backs off if that fails.
+    async fn recover(&self, endpoint: &Arc<Endpoint>, connection: &mut Connection) {
+        let SenderContext { group, reporter, .. } = &self.context;
+        let retry_now = endpoint.retry_now.notified();
+        let deferred_until = endpoint.pool().health.deferred_until(Instant::now());
+        if let Some(until) = deferred_until {
+            let _ = timeout_at(until, retry_now).await;
+            return group.review(endpoint);
+        }
+        let error = match connection.transport.ping().await {
+            Ok(is_proof) => {
+                // A call that breaks an idle connection is resent at once. If this one were kept during a backoff, a handler that
+                // fails by closing it would get each attempt twice.
+                if endpoint.pool().ready().is_empty() {
+                    *connection = endpoint.connection();
+                }
+                endpoint.pool().on_ping_answered(is_proof);
+                return group.review(endpoint);
+            }
+            Err(error) => error,
+        };
+        let is_sole = group.is_sole();
+        let (backoff, has_answered) = {
+            let health = &mut endpoint.pool().health;
+            (health.on_ping_failed(is_sole, fastrand::f64()), health.has_answered())
+        };
+        // Once an endpoint is known to speak Thrift, the error that began the outage is more useful than a failed detection.
+        if !(error.is_undetected && has_answered && reporter.last_error().is_some()) {
+            reporter.note_error(&error.reason);
+        }
+        group.review(endpoint);
+        // Another endpoint's backoff may have ended in the meantime.
+        group.reroute();
+        let waiting = endpoint.pool().ready().clone();
+        waiting.into_iter().for_each(|source| source.notify(Event::Evict));
+        let _ = timeout(backoff, retry_now).await;
+    }
+
+    /// Opens an extra connection. For `auto`, the first such task stays to review the extra connections until none is left.
+    async fn add_connection(self: &Arc<Self>, endpoint: &Arc<Endpoint>) {
+        self.probe(endpoint, true).await;
+        if !endpoint.pool().begin_reviews() {
+            return;
+        }
+        loop {
+            sleep(REVIEW_INTERVAL).await;
+            if !endpoint.pool().close_idle() {
+                return;
+            }
+            // Check that the server could still serve another broker or subscription.
+            if endpoint.pool().begin_probe() {
+                self.probe(endpoint, false).await;
+            }
+        }
+    }
+
+    /// A failure is not an attempt, and does not affect the endpoint's health.
+    async fn probe(self: &Arc<Self>, endpoint: &Arc<Endpoint>, keep: bool) {
+        let mut connection = endpoint.connection();
+        let is_served = connection.transport.probe().await;
+        endpoint.pool().end_probe(is_served, (is_served && keep).then_some(connection));
+        self.dispatch(endpoint);
+    }
+}
+
+async fn close_when_unused(endpoint: Arc<Endpoint>) {
+    while !endpoint.closed.is_cancelled() {
+        let Some(next_check) = endpoint.pool().close_last() else { return };
+        endpoint.closed.run_until_cancelled(sleep_until(next_check)).await;
+    }
+}

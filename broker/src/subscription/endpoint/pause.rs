@@ -1,0 +1,23 @@
+//! Pauses a subscription at the request of its endpoint.
+
+use hqueue_metadata::{MetadataError, MetadataStore, SubscriptionRecord, WebhookUrl, paths};
+
+use super::server::Endpoint;
+use crate::subscription::report::Reporter;
+
+/// Pauses it on every broker, unless it has moved to another address.
+pub async fn pause(metadata: &MetadataStore, reporter: &Reporter, endpoint: &Endpoint, reason: &str) {
+    let (queue, subscriber) = (&reporter.queue, &reporter.name);
+    let is_ours = |address: &String| WebhookUrl::parse(address).is_ok_and(|url| url.to_string() == *endpoint.address);
+    let pause = |record: &mut SubscriptionRecord| {
+        if !endpoint.closed.is_cancelled() && record.addresses.iter().any(is_ours) {
+            (record.paused, record.pause_reason) = (true, Some(reason.to_owned()));
+        }
+        Ok::<_, MetadataError>(())
+    };
+    match metadata.update(&paths::subscriber(queue, subscriber), pause).await {
+        Ok(Some(stored)) if stored.record.paused => tracing::warn!(queue, subscriber, "paused by its webhook: {reason}"),
+        Ok(_) => {}
+        Err(error) => tracing::warn!(queue, subscriber, "{reason}, but the pause cannot be stored: {error}"),
+    }
+}

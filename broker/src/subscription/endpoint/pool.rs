@@ -1,0 +1,377 @@
+//! Matches an endpoint's ready sources with its connections.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_metadata::SubscriptionOptions;
+use tokio::time::Instant;
+
+use super::source::Source;
+use crate::subscription::delivery::Capacity;
+use crate::subscription::flow::{BatchSizer, Burst, ConcurrencyLimit, Sample};
+use crate::subscription::health::{Guard, Health, State, Trial};
+use crate::subscription::outcome::Outcome;
+use crate::subscription::transport::{Multiplexing, Transport};
+
+/// `auto` closes extra connections that were unused for this long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
+/// It closes the last one later, so that a single-threaded server can serve its other clients.
+const LAST_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// A call is overdue after this long, or after four times as long as the last successful one.
+const MIN_OVERDUE: Duration = Duration::from_millis(500);
+const INITIAL_WRITE_GRACE: Duration = Duration::from_millis(200);
+
+#[derive(Debug)]
+pub struct Connection {
+    pub transport: Box<dyn Transport>,
+    is_new: bool,
+}
+
+impl Connection {
+    pub fn new(transport: Box<dyn Transport>) -> Self {
+        Self { transport, is_new: true }
+    }
+}
+
+/// A task that the endpoint has to start.
+#[derive(Debug)]
+pub enum Start {
+    /// A sender on an idle connection, or on the endpoint's first one.
+    Sender(Option<Connection>),
+    /// A probe of an extra connection.
+    Probe,
+}
+
+/// What a sender does next.
+#[derive(Debug)]
+pub enum Job {
+    Serve {
+        source: Arc<dyn Source>,
+        capacity: Capacity,
+    },
+    /// Wait until the endpoint takes calls again.
+    Recover,
+}
+
+/// A call in flight.
+#[derive(Debug)]
+pub struct Ticket {
+    pub trial: Trial,
+    messages: u32,
+    bytes: usize,
+    is_overdue: bool,
+    /// It is on a new connection that was not probed.
+    pub is_unprobed: bool,
+}
+
+#[derive(Debug)]
+pub struct Pool {
+    pub health: Health,
+    pub guard: Guard,
+    /// The log says that the endpoint is unhealthy.
+    pub is_reported: bool,
+    reviewed_state: State,
+    /// Bounded by the number of partitions, since a source is queued at most once.
+    ready: VecDeque<Arc<dyn Source>>,
+    /// Most recently used last.
+    idle: Vec<(Connection, Instant)>,
+    senders: u32,
+    /// Senders that are serving a source.
+    serving: u32,
+    overdue: u32,
+    /// Overdue calls on unprobed connections. The server may have no thread for them until we close another connection.
+    starved: u32,
+    multiplexing: Multiplexing,
+    /// A stream is checked as soon as it is registered, so that both sides learn early if it does not work.
+    is_greeting: bool,
+    burst: Burst,
+    hosts: u32,
+    is_probing: bool,
+    is_reviewed: bool,
+    has_idle_timer: bool,
+    is_closed: bool,
+    concurrency: ConcurrencyLimit,
+    sizer: BatchSizer,
+    last_call_time: Option<Duration>,
+    write_grace: Duration,
+}
+
+impl Pool {
+    pub fn new(options: &SubscriptionOptions, concurrency: ConcurrencyLimit, multiplexing: Multiplexing) -> Self {
+        let is_stream = multiplexing == Multiplexing::Stream;
+        Self {
+            health: Health::new(options).expecting_ping(is_stream),
+            guard: Guard::new(options),
+            is_reported: false,
+            reviewed_state: State::Healthy,
+            ready: VecDeque::new(),
+            idle: Vec::new(),
+            senders: 0,
+            serving: 0,
+            overdue: 0,
+            starved: 0,
+            multiplexing,
+            is_greeting: is_stream,
+            burst: Burst::default(),
+            hosts: 1,
+            is_probing: false,
+            is_reviewed: false,
+            has_idle_timer: false,
+            is_closed: false,
+            concurrency: match multiplexing {
+                Multiplexing::None => concurrency,
+                Multiplexing::Sequential => concurrency.for_round_trips(),
+                Multiplexing::Stream => concurrency.for_stream(),
+            },
+            sizer: BatchSizer::new(options.call_timeout),
+            last_call_time: None,
+            write_grace: INITIAL_WRITE_GRACE,
+        }
+    }
+
+    pub fn push(&mut self, source: Arc<dyn Source>) {
+        self.ready.push_back(source);
+    }
+
+    pub const fn ready(&self) -> &VecDeque<Arc<dyn Source>> {
+        &self.ready
+    }
+
+    /// Removes the ready sources of these partitions.
+    pub fn take_ready(&mut self, matches: impl Fn(i16) -> bool) -> VecDeque<Arc<dyn Source>> {
+        let taken;
+        (taken, self.ready) = self.ready.drain(..).partition(|source| matches(source.partition()));
+        taken
+    }
+
+    /// The previous and the current state, if they differ.
+    pub fn state_change(&mut self) -> Option<(State, State)> {
+        let now = self.health.state(Instant::now());
+        Some((std::mem::replace(&mut self.reviewed_state, now), now)).filter(|(before, now)| before != now)
+    }
+
+    pub fn open(&self) -> u32 {
+        let open = self.senders + count(self.idle.len());
+        if self.multiplexing == Multiplexing::Stream { open.min(1) } else { open }
+    }
+
+    pub const fn has_senders(&self) -> bool {
+        self.senders > 0
+    }
+
+    /// Returns the ready sources.
+    pub fn close(&mut self) -> VecDeque<Arc<dyn Source>> {
+        self.is_closed = true;
+        self.idle.clear();
+        std::mem::take(&mut self.ready)
+    }
+
+    pub fn dispatch(&mut self) -> Option<Start> {
+        if self.is_closed || !(self.is_work_waiting() || self.is_greeting()) || self.senders >= self.allowed() {
+            return None;
+        }
+        if !self.idle.is_empty() || self.multiplexing == Multiplexing::Stream || (self.senders == 0 && !self.is_probing) {
+            self.senders += 1;
+            return Some(Start::Sender(self.idle.pop().map(|(connection, _)| connection)));
+        }
+        ((self.health.has_answered() || !self.concurrency.is_auto()) && self.begin_probe()).then_some(Start::Probe)
+    }
+
+    /// Takes back the connection and returns `None` if the sender should exit.
+    pub fn next_job(&mut self, mut connection: Connection) -> Option<(Job, Connection)> {
+        if self.starved > 0 {
+            connection.transport.make_room();
+        }
+        if !self.is_closed && self.is_usable(&mut connection) {
+            if let Some(job) = self.find_job() {
+                return Some((job, Connection { is_new: false, ..connection }));
+            }
+            let now = Instant::now();
+            if self.open() <= self.concurrency.ceiling(now) {
+                self.idle.push((connection, now));
+            }
+        }
+        self.senders -= 1;
+        None
+    }
+
+    fn find_job(&mut self) -> Option<Job> {
+        let (allowed, now) = (self.allowed(), Instant::now());
+        if self.senders > allowed {
+            return None;
+        }
+        if !self.health.takes_calls(now) {
+            // Work is routed away from an unhealthy endpoint, so it has to be pinged without any.
+            return (self.health.state(now) == State::Down || !self.ready.is_empty() || self.is_greeting())
+                .then_some(Job::Recover);
+        }
+        let connections = self.limit(0).div_ceil(count(self.ready.len()).max(1));
+        let source = self.ready.pop_front()?;
+        self.serving += 1;
+        // A large batch saves a sequential transport nothing.
+        let messages = self.sizer.size(self.is_sequential() || self.concurrency.is_ramping_up() || self.health.is_serial(now));
+        Some(Job::Serve { source, capacity: Capacity { messages, bytes: self.sizer.max_bytes(), connections } })
+    }
+
+    /// Ends a [`Job::Serve`]. Comes before the source is requeued, so that no second sender is started for it.
+    pub fn end_job(&mut self) {
+        self.serving -= 1;
+    }
+
+    /// `None` if the endpoint has failed or was closed while the batch was being read.
+    pub fn begin_call(&mut self, messages: u32, bytes: usize) -> Option<Ticket> {
+        let now = Instant::now();
+        let must_wait = !self.health.takes_calls(now) || (self.health.is_serial(now) && self.senders > 1);
+        (!self.is_closed && !must_wait).then(|| Ticket {
+            trial: self.health.begin(now),
+            messages,
+            bytes,
+            is_overdue: false,
+            is_unprobed: false,
+        })
+    }
+
+    /// Under `auto`, a call that hangs does not count against the limit, so that other partitions and keys continue.
+    pub fn check_overdue(&mut self, ticket: &mut Ticket) {
+        if !ticket.is_overdue
+            && self.last_call_time.is_some_and(|usual| ticket.trial.started.elapsed() > MIN_OVERDUE.max(usual * 4))
+        {
+            ticket.is_overdue = true;
+            self.overdue += 1;
+            if ticket.is_unprobed {
+                self.starved += 1;
+                self.idle.clear();
+            }
+        }
+    }
+
+    /// Whether to abandon a blocked write. The grace period doubles each time, so that a slow network still gets through.
+    pub fn should_abandon_write(&mut self, ticket: &Ticket) -> bool {
+        let is_late = ticket.trial.started.elapsed() >= self.write_grace;
+        if is_late {
+            self.write_grace *= 2;
+        }
+        is_late
+    }
+
+    /// Adapts the batch size and the number of connections.
+    pub fn end_call(&mut self, ticket: &Ticket, outcome: &Outcome, hosts: u32) {
+        let (now, started) = (Instant::now(), ticket.trial.started);
+        self.overdue -= u32::from(ticket.is_overdue);
+        self.starved -= u32::from(ticket.is_overdue && ticket.is_unprobed);
+        self.hosts = hosts;
+        match *outcome {
+            Outcome::Consumed(messages) => {
+                let sample = Sample { started, messages, in_flight: self.health.calls(), waiting: self.waiting() };
+                self.concurrency.record(sample, now);
+                if self.multiplexing == Multiplexing::Stream {
+                    self.burst.record(now - started, sample.in_flight, sample.waiting > 0);
+                }
+                // A partial reply does not tell how many messages the handler spent its time on.
+                if messages == ticket.messages || self.is_sequential() {
+                    self.sizer.on_success(messages, now - started);
+                }
+                self.last_call_time = Some(now - started);
+                self.write_grace = self.write_grace.min(INITIAL_WRITE_GRACE.max((now - started) * 2));
+            }
+            Outcome::Doubtful { doubt, .. } => {
+                if doubt.can_ping || doubt.has_timed_out {
+                    self.idle.clear();
+                }
+                if doubt.may_be_too_large {
+                    self.sizer.on_too_large(ticket.messages);
+                }
+            }
+            Outcome::Unsent(_) => self.idle.clear(),
+            Outcome::TooLarge(_) => self.sizer.on_size_rejected(ticket.bytes),
+            Outcome::Failed(_) | Outcome::Rejected(_) | Outcome::Busy { .. } | Outcome::Gone(_) => {}
+        }
+    }
+
+    pub fn on_ping_answered(&mut self, is_proof: bool) {
+        self.health.on_ping_answered(is_proof, Instant::now());
+        self.concurrency.on_recovered();
+        self.is_greeting = false;
+    }
+
+    /// Probes run one at a time, so that at most one unserved socket is left in the server's backlog.
+    pub fn begin_probe(&mut self) -> bool {
+        !self.health.needs_ping() && !std::mem::replace(&mut self.is_probing, true)
+    }
+
+    pub fn end_probe(&mut self, is_served: bool, connection: Option<Connection>) {
+        let now = Instant::now();
+        self.is_probing = false;
+        self.idle.extend(connection.filter(|_| !self.is_closed).map(|connection| (connection, now)));
+        if !is_served {
+            self.concurrency.on_probe_failed(self.open(), now);
+            self.idle.truncate(self.concurrency.ceiling(now).saturating_sub(self.senders) as usize);
+        }
+    }
+
+    /// Returns true if the caller has to call [`close_idle`](Self::close_idle) periodically, until that returns false.
+    pub fn begin_reviews(&mut self) -> bool {
+        self.concurrency.is_auto() && self.open() > 1 && !std::mem::replace(&mut self.is_reviewed, true)
+    }
+
+    /// Closes extra connections that are unused. Returns whether any extra ones remain.
+    pub fn close_idle(&mut self) -> bool {
+        let unused = self.idle.partition_point(|(_, since)| since.elapsed() >= IDLE_TIMEOUT);
+        self.idle.drain(..unused.min(self.open().saturating_sub(1) as usize));
+        self.is_reviewed = self.open() > 1;
+        self.is_reviewed
+    }
+
+    /// Returns true if the caller has to call [`close_last`](Self::close_last) until that returns `None`.
+    pub fn begin_idle_timer(&mut self) -> bool {
+        self.concurrency.is_auto() && self.senders == 0 && !std::mem::replace(&mut self.has_idle_timer, true)
+    }
+
+    /// Closes all connections if the endpoint has been unused for long enough. Otherwise returns when to check again.
+    pub fn close_last(&mut self) -> Option<Instant> {
+        self.idle.retain(|(_, since)| since.elapsed() < LAST_IDLE_TIMEOUT);
+        let last_used = if self.senders > 0 { Some(Instant::now()) } else { self.idle.last().map(|(_, since)| *since) };
+        self.has_idle_timer = last_used.is_some();
+        last_used.map(|at| at + LAST_IDLE_TIMEOUT)
+    }
+
+    fn is_work_waiting(&self) -> bool {
+        self.waiting() > 0
+    }
+
+    /// Ready sources that no sender is about to take.
+    fn waiting(&self) -> u32 {
+        count(self.ready.len()).saturating_sub(self.senders - self.serving)
+    }
+
+    const fn is_greeting(&self) -> bool {
+        self.is_greeting && self.health.needs_ping()
+    }
+
+    fn is_sequential(&self) -> bool {
+        self.multiplexing == Multiplexing::Sequential
+    }
+
+    fn allowed(&self) -> u32 {
+        self.limit(self.burst.size())
+    }
+
+    fn limit(&self, burst: u32) -> u32 {
+        let mut limit = self.concurrency.limit();
+        if self.concurrency.is_auto() {
+            limit = limit.max(self.hosts).max(burst) + self.overdue.min(limit);
+        }
+        if limit == 1 || self.health.is_serial(Instant::now()) { 1 } else { limit.min(self.concurrency.ceiling(Instant::now())) }
+    }
+
+    /// Only an endpoint's sole connection may reconnect without a probe.
+    fn is_usable(&self, connection: &mut Connection) -> bool {
+        let is_sole = if self.health.needs_ping() { self.senders == 1 } else { self.open() == 1 && !self.is_probing };
+        connection.is_new || is_sole || connection.transport.is_connected()
+    }
+}
+
+fn count(n: usize) -> u32 {
+    u32::try_from(n).unwrap_or(u32::MAX)
+}

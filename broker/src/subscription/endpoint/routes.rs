@@ -1,0 +1,84 @@
+//! Maps a subscription's partitions to its endpoints.
+
+use std::sync::Arc;
+
+use super::server::Endpoint;
+use super::spread;
+use crate::subscription::health::State;
+use crate::subscription::transport::{EndpointSpec, Takes};
+
+#[derive(Debug, Default)]
+pub struct Routes {
+    /// Sorted by spec.
+    endpoints: Vec<(Arc<Endpoint>, Takes)>,
+    /// The index of each partition's endpoint. Empty unless there are several.
+    table: Vec<Option<usize>>,
+}
+
+impl Routes {
+    pub fn endpoints(&self) -> impl Iterator<Item = &Arc<Endpoint>> {
+        self.endpoints.iter().map(|(endpoint, _)| endpoint)
+    }
+
+    /// Whether a healthy endpoint other than this one accepts the partition.
+    pub fn has_substitute(&self, partition: i16, endpoint: &Arc<Endpoint>) -> bool {
+        let is_other = |other: &Arc<Endpoint>| !Arc::ptr_eq(other, endpoint) && other.state() == State::Healthy;
+        self.endpoints.iter().any(|(other, takes)| accepts(takes, partition) && is_other(other))
+    }
+
+    /// Replaces the endpoints, keeping those whose spec is unchanged. Returns the removed ones, or `None` if nothing changed.
+    pub fn update(
+        &mut self,
+        mut specs: Vec<(EndpointSpec, Takes)>,
+        partitions: i16,
+        mut create: impl FnMut(EndpointSpec) -> Endpoint,
+    ) -> Option<Vec<Arc<Endpoint>>> {
+        specs.sort();
+        specs.dedup_by(|a, b| a.0 == b.0);
+        let covers_all = self.table.is_empty() || self.table.len() == (0..partitions).len();
+        if covers_all
+            && specs.iter().map(|(spec, takes)| (spec, takes)).eq(self.endpoints.iter().map(|(e, takes)| (&e.spec, takes)))
+        {
+            return None;
+        }
+        let mut removed: Vec<_> = self.endpoints.drain(..).map(|(endpoint, _)| endpoint).collect();
+        for (spec, takes) in specs {
+            let existing = removed.iter().position(|endpoint| endpoint.spec == spec);
+            self.endpoints.push((existing.map_or_else(|| Arc::new(create(spec)), |index| removed.swap_remove(index)), takes));
+        }
+        let names: Vec<&str> = self.endpoints().map(|endpoint| &*endpoint.address).collect();
+        let takes = |index: usize, partition| self.endpoints.get(index).is_some_and(|(_, takes)| accepts(takes, partition));
+        self.table = if names.len() > 1 { spread::spread(partitions, &names, takes) } else { Vec::new() };
+        Some(removed)
+    }
+
+    /// The partition's assigned endpoint, or a healthier substitute while that one is unhealthy.
+    pub fn of(&self, partition: i16) -> Option<&Arc<Endpoint>> {
+        self.choose(partition, |_, endpoint| endpoint.state())
+    }
+
+    /// [`of`](Self::of) as it is now, for a caller that holds the lock of a pool.
+    pub fn snapshot<'a>(&'a self) -> impl Fn(i16) -> Option<&'a Arc<Endpoint>> {
+        let states: Vec<State> = self.endpoints().map(|endpoint| endpoint.state()).collect();
+        move |partition| self.choose(partition, |index, _| states.get(index).copied().unwrap_or(State::Down))
+    }
+
+    fn choose(&self, partition: i16, state: impl Fn(usize, &Endpoint) -> State) -> Option<&Arc<Endpoint>> {
+        let candidates = self.endpoints.iter().enumerate().filter(|(_, (_, takes))| accepts(takes, partition));
+        let mut candidates = candidates.map(|(index, (endpoint, _))| (index, endpoint));
+        if self.table.is_empty() {
+            return candidates.next().map(|(_, endpoint)| endpoint);
+        }
+        let own = (*self.table.get(usize::try_from(partition).ok()?)?)?;
+        let (assigned, _) = self.endpoints.get(own)?;
+        if state(own, assigned) <= State::Probing {
+            return Some(assigned);
+        }
+        let best = candidates.min_by_key(|(index, e)| (state(*index, e), *index != own, !spread::rank(partition, &e.address)));
+        best.map(|(_, endpoint)| endpoint)
+    }
+}
+
+fn accepts(takes: &Takes, partition: i16) -> bool {
+    takes.as_ref().is_none_or(|partitions| partitions.binary_search(&partition).is_ok())
+}

@@ -1,0 +1,194 @@
+//! Takes a batch from a ready source, sends it on one connection, and reports the outcome.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use hqueue_metadata::MetadataStore;
+use tokio::time::{Instant, sleep};
+
+use super::batch::Batch;
+use super::group::EndpointGroup;
+use super::pause::pause;
+use super::pool::Ticket;
+use super::server::Endpoint;
+use super::source::Source;
+use crate::subscription::delivery::Capacity;
+use crate::subscription::flow::{DeliveryBudget, Limits, Room, TransitTurn};
+use crate::subscription::gate::Gate;
+use crate::subscription::outcome::Outcome;
+use crate::subscription::report::Reporter;
+use crate::subscription::transport::{Call, Multiplexing, Transport};
+use crate::tasks::TaskScope;
+use crate::trace;
+
+/// A call that takes longer than this gives up its memory.
+const SLOW_CALL: Duration = Duration::from_millis(100);
+/// A sequential call needs its batch until the last request, and may keep it this long unless memory is short.
+const SLOW_SEQUENTIAL_CALL: Duration = Duration::from_secs(1);
+
+/// What the senders of one subscription share.
+#[derive(Debug)]
+pub struct SenderContext {
+    pub group: EndpointGroup,
+    pub limits: Limits,
+    pub budget: Arc<DeliveryBudget>,
+    pub turn: TransitTurn,
+    pub gate: Arc<Gate>,
+    pub reporter: Arc<Reporter>,
+    pub metadata: MetadataStore,
+    pub scope: TaskScope,
+}
+
+/// A connection, lent to one source for one call.
+pub struct MessageSender<'a> {
+    pub context: &'a SenderContext,
+    pub endpoint: &'a Arc<Endpoint>,
+    pub transport: &'a mut dyn Transport,
+    /// Starts another sender if the endpoint allows one.
+    pub dispatch: &'a (dyn Fn() + Sync),
+}
+
+impl MessageSender<'_> {
+    /// Makes at most one call.
+    pub async fn serve(mut self, source: Arc<dyn Source>, capacity: Capacity) {
+        let (SenderContext { group, gate, reporter, limits, .. }, endpoint) = (self.context, self.endpoint);
+        let (partition, capacity) = (source.partition(), limits.restrict(capacity));
+        let Some((mut batch, [mut window, _subscription_window])) = prepare(self.context, endpoint, &source, capacity).await
+        else {
+            endpoint.pool().end_job();
+            return source.end_turn();
+        };
+        // Delays a handover of the partition until the reply has been applied.
+        let ownership = gate.ownership.enter_call(partition).filter(|_| gate.is_open(partition));
+        let Some(mut ticket) = ownership.as_ref().and_then(|_| endpoint.pool().begin_call(batch.messages, batch.bytes)) else {
+            endpoint.pool().end_job();
+            Arc::clone(&source).cancel(batch, None);
+            return source.end_turn();
+        };
+        Arc::clone(&source).end_turn();
+        if ticket.trial.is_probe {
+            // Only one partition waits for the result of a probe.
+            group.reroute();
+        }
+        let next = endpoint.pool().ready().front().cloned();
+        next.unwrap_or_else(|| Arc::clone(&source)).prefetch(capacity);
+
+        gate.ownership.add_traffic(partition, batch.messages.into(), batch.bytes as u64);
+        trace::pushed(&reporter.queue, &reporter.name, &endpoint.address, batch.slices());
+        let (mut outcome, acknowledged) = self.call(partition, &mut batch, &mut ticket).await;
+        // A redrive sends the rest again, and then learns of the failure.
+        if acknowledged > 0 && batch.requester.is_some() {
+            outcome = Outcome::Consumed(acknowledged);
+        }
+        reporter.counters.record_call(&outcome, ticket.trial.started.elapsed());
+        if !matches!(outcome, Outcome::Rejected(_) | Outcome::Busy { .. } | Outcome::Gone(_)) {
+            window.ended(matches!(outcome, Outcome::Consumed(_)));
+        }
+        self.conclude(&source, batch, &ticket, &outcome, acknowledged);
+        if let Outcome::Gone(reason) = &outcome {
+            Box::pin(pause(&self.context.metadata, reporter, endpoint, reason)).await;
+        }
+    }
+
+    fn conclude(&self, source: &Arc<dyn Source>, mut batch: Batch, ticket: &Ticket, outcome: &Outcome, acknowledged: u32) {
+        let (group, endpoint, partition) = (&self.context.group, self.endpoint, source.partition());
+        if let Outcome::Consumed(count) = outcome {
+            group.on_consumed(endpoint, ticket, &batch, *count);
+        } else if acknowledged > 0 {
+            group.on_consumed(endpoint, ticket, &batch, acknowledged);
+            Arc::clone(source).acknowledge(&mut batch, acknowledged);
+        }
+        let (verdict, first) = (group.judge(endpoint, partition, ticket, &batch, outcome), batch.first);
+        endpoint.pool().end_job();
+        let is_poison = Arc::clone(source).complete(batch, outcome, verdict);
+        if !matches!(outcome, Outcome::Consumed(_)) {
+            group.on_failed(endpoint, source, is_poison.then_some((partition, first)));
+        }
+        group.review(endpoint);
+    }
+
+    /// Returns the outcome, and how many messages were acknowledged before it.
+    async fn call(&mut self, partition: i16, batch: &mut Batch, ticket: &mut Ticket) -> (Outcome, u32) {
+        let (SenderContext { gate, budget, turn, scope, .. }, endpoint) = (self.context, self.endpoint);
+        let may_continue =
+            || !endpoint.closed.is_cancelled() && gate.is_open(partition) && endpoint.pool().health.takes_calls(Instant::now());
+        let call = Call {
+            bodies: batch.share(),
+            partition,
+            messages: batch.messages,
+            attempt: batch.attempts.saturating_add(1),
+            may_continue: &may_continue,
+            may_free: false.into(),
+            acknowledged: 0.into(),
+        };
+        ticket.is_unprobed = self.transport.is_unproven();
+        let mut sending = self.transport.send(&call);
+        let (mut interval, mut is_freed) = (SLOW_CALL, false);
+        let outcome = loop {
+            tokio::select! {
+                biased;
+                outcome = &mut sending => break outcome,
+                () = scope.abort.cancelled() => break Outcome::Unsent("the broker stopped during the call".to_owned()),
+                () = sleep(interval) => {}
+            }
+            turn.set_slow(true);
+            if call.bodies.strong_count() == 0 {
+                interval *= 2;
+            } else if !is_freed && call.may_free.load(Ordering::Acquire) {
+                is_freed = endpoint.connector.multiplexing() != Multiplexing::Sequential
+                    || ticket.trial.started.elapsed() >= SLOW_SEQUENTIAL_CALL
+                    || budget.is_contended();
+                if is_freed {
+                    batch.free_bodies();
+                }
+            } else if budget.is_contended()
+                && call.bodies.upgrade().is_some_and(|bodies| !bodies.is_framed.load(Ordering::Relaxed))
+                && endpoint.pool().should_abandon_write(ticket)
+            {
+                // The handler cannot have seen an incomplete request.
+                break Outcome::Unsent(format!(
+                    "{} is not reading its request, and the broker needs the memory",
+                    endpoint.address
+                ));
+            }
+            endpoint.pool().check_overdue(ticket);
+            (self.dispatch)();
+        };
+        turn.set_slow(ticket.trial.started.elapsed() >= SLOW_CALL);
+        (outcome, call.acknowledged.load(Ordering::Acquire))
+    }
+}
+
+/// Gets the source's next batch, once the windows, the memory budget and the rate limits allow it. Also returns its room in the
+/// windows of the endpoint and the subscription.
+async fn prepare(
+    context: &SenderContext,
+    endpoint: &Endpoint,
+    source: &Arc<dyn Source>,
+    mut capacity: Capacity,
+) -> Option<(Batch, [Room; 2])> {
+    let mut is_paid = false;
+    loop {
+        // Narrowest limit first, so that waiting for it takes nothing from others.
+        let acquire = async {
+            let narrow = endpoint.window.room(capacity.messages, capacity.bytes).await;
+            let wide = context.limits.window.room(narrow.messages(), narrow.bytes()).await;
+            (context.budget.reserve_in_turn(&context.turn, wide.bytes()).await, [narrow, wide])
+        };
+        let (memory, mut rooms) = endpoint.closed.run_until_cancelled(acquire).await?;
+        let [_, wide] = &rooms;
+        (capacity.messages, capacity.bytes) = (wide.messages(), wide.bytes());
+        let batch = Arc::clone(source).next_batch(capacity, Arc::clone(&endpoint.address), memory).await?;
+        rooms.iter_mut().for_each(|room| room.fit(batch.messages, batch.bytes));
+        let wait = if is_paid { Duration::ZERO } else { context.limits.pace(batch.messages, batch.bytes) };
+        if wait.is_zero() {
+            return Some((batch, rooms));
+        }
+        // Hold no memory during the wait, and then take a batch of the size that was paid for.
+        (capacity.messages, capacity.bytes, is_paid) = (batch.messages, batch.bytes, true);
+        Arc::clone(source).cancel(batch, Some(wait));
+        drop(rooms);
+        endpoint.closed.run_until_cancelled(sleep(wait)).await?;
+    }
+}

@@ -1,0 +1,49 @@
+//! What senders take their work from.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_coordination::BoxFuture;
+
+use super::batch::Batch;
+use crate::subscription::delivery::{Capacity, Event, Reply};
+use crate::subscription::flow::TransitPermit;
+use crate::subscription::outcome::Outcome;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Verdict {
+    pub reply: Reply,
+    /// Dead letters since the last success.
+    pub dead_in_a_row: u32,
+}
+
+/// One partition of a subscription. It is in at most one ready queue, and whoever takes it from there has its turn.
+pub trait Source: Debug + Send + Sync {
+    fn partition(&self) -> i16;
+
+    /// Requires the turn.
+    fn next_batch(
+        self: Arc<Self>,
+        capacity: Capacity,
+        endpoint: Arc<str>,
+        memory: TransitPermit,
+    ) -> BoxFuture<'static, Option<Batch>>;
+
+    /// Reads ahead in the background, if that is useful.
+    fn prefetch(self: Arc<Self>, capacity: Capacity);
+
+    /// The source queues itself again if it has more to send.
+    fn end_turn(self: Arc<Self>);
+
+    /// Takes back a batch that was not sent, perhaps because of a rate limit. The caller keeps the turn.
+    fn cancel(self: Arc<Self>, batch: Batch, rate_limit: Option<Duration>);
+
+    /// Finishes the first `count` messages of a call that then failed, and removes them from the batch.
+    fn acknowledge(self: Arc<Self>, batch: &mut Batch, count: u32);
+
+    /// Applies the end of a call. Returns true if its message has used up its attempts and becomes a dead letter.
+    fn complete(self: Arc<Self>, batch: Batch, outcome: &Outcome, verdict: Verdict) -> bool;
+
+    fn notify(self: Arc<Self>, event: Event<'_>);
+}

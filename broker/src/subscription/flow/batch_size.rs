@@ -1,0 +1,120 @@
+//! Adapts the batch size to the measured handler time, and to the largest request that the endpoint takes.
+
+use std::time::Duration;
+
+const INITIAL: u32 = 10;
+const MAX_GROWTH: u32 = 8;
+/// Calls aim to take the call timeout divided by this.
+const TIMEOUT_DIVISOR: u32 = 10;
+/// The target while quick feedback matters more than efficiency.
+const SHORT_CALL: Duration = Duration::from_millis(100);
+const NOISY_CALL: Duration = Duration::from_millis(500);
+/// A learned byte limit rises by an eighth after this many successful calls, in case it was too low or the server has changed.
+const CALLS_PER_RAISE: u32 = 256;
+
+#[derive(Clone, Copy, Debug)]
+pub struct BatchSizer {
+    timeout: Duration,
+    size: u32,
+    short_size: u32,
+    /// Set by a call that was too large, and raised slowly.
+    ceiling: u32,
+    /// The duration of the last call with a single message, which no smaller batch can improve on.
+    floor: Duration,
+    max_bytes: usize,
+    calls_since_raise: u32,
+}
+
+impl BatchSizer {
+    pub const fn new(timeout: Duration) -> Self {
+        Self {
+            timeout,
+            size: INITIAL,
+            short_size: INITIAL,
+            ceiling: u32::MAX,
+            floor: Duration::ZERO,
+            max_bytes: usize::MAX,
+            calls_since_raise: 0,
+        }
+    }
+
+    pub const fn max_bytes(&self) -> usize {
+        self.max_bytes
+    }
+
+    pub fn size(&self, keep_short: bool) -> u32 {
+        if keep_short { self.size.min(self.short_size) } else { self.size }
+    }
+
+    pub fn on_success(&mut self, messages: u32, took: Duration) {
+        self.calls_since_raise = (self.calls_since_raise + 1) % CALLS_PER_RAISE;
+        if self.calls_since_raise == 0 {
+            self.max_bytes = self.max_bytes.saturating_add(self.max_bytes / 8 + 1);
+        }
+        self.floor = if messages == 1 { took } else { self.floor.min(took) };
+        // A handler with a high fixed cost per call needs a target above that cost, or it would be stuck with single messages.
+        let target = (self.timeout / TIMEOUT_DIVISOR).max((self.floor * 3).min((self.floor + self.timeout) / 2));
+        let fitting = |time: Duration| {
+            u32::try_from((time.as_nanos() * u128::from(messages)).div_ceil(took.as_nanos().max(1))).unwrap_or(u32::MAX)
+        };
+        // Round up to grow and down to shrink, so that small sizes can move in both directions.
+        let size = fitting(target).saturating_sub((took > target).into());
+        // Short calls are noisy, so they take the size below the initial one only if the timeout is at risk.
+        let safe = fitting(self.timeout * 3 / 4).saturating_sub(1);
+        let least = if took < NOISY_CALL { INITIAL.min(safe / 2) } else { 0 };
+        let size = size.clamp(least, safe);
+        self.ceiling = self.ceiling.saturating_add(self.ceiling / 8 + 1);
+        self.size = size.min(self.size.max(messages.saturating_mul(MAX_GROWTH))).clamp(1, self.ceiling);
+        self.short_size = fitting(SHORT_CALL).max(INITIAL);
+    }
+
+    /// The endpoint said that a batch of this many stored bytes is too large.
+    pub fn on_size_rejected(&mut self, bytes: usize) {
+        (self.max_bytes, self.calls_since_raise) = (self.max_bytes.min(bytes / 2).max(1), 0);
+    }
+
+    /// A call timed out, or the server dropped it for its size.
+    pub fn on_too_large(&mut self, messages: u32) {
+        if messages > 1 {
+            self.ceiling = messages / 2;
+            self.size = self.ceiling.min(INITIAL);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The batch sizes of 40 calls, none of which may time out.
+    fn sizes(per_call_ms: u64, per_message_us: u64) -> Vec<u32> {
+        let timeout = Duration::from_secs(30);
+        let mut sizer = BatchSizer::new(timeout);
+        let call = |_| {
+            let size = sizer.size(false).min(1000);
+            let took = Duration::from_millis(per_call_ms) + Duration::from_micros(per_message_us) * size;
+            assert!(took < timeout, "{size} messages take {took:?}");
+            sizer.on_success(size, took);
+            size
+        };
+        (0..40).map(call).collect()
+    }
+
+    #[test]
+    fn a_fast_handler_reaches_full_batches_on_the_fourth_call() {
+        assert_eq!(sizes(1, 1)[..4], [10, 80, 640, 1000]);
+    }
+
+    #[test]
+    fn a_slow_handler_stays_well_inside_the_timeout() {
+        assert!(sizes(0, 50_000)[1..].iter().all(|size| *size == 60));
+        assert!(sizes(0, 2_000_000)[1..].iter().all(|size| *size <= 3));
+    }
+
+    #[test]
+    fn a_fixed_cost_per_call_still_gets_full_batches() {
+        for per_call_ms in [500, 2000, 5000, 10_000] {
+            assert_eq!(sizes(per_call_ms, 10).last(), Some(&1000), "{per_call_ms} ms");
+        }
+    }
+}

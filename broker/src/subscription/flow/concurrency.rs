@@ -1,0 +1,258 @@
+//! Decides how many connections an endpoint may use.
+//!
+//! With `--connections auto`, calls are measured in rounds. If work was waiting although all allowed connections were busy, the limit
+//! is raised for a trial round. The new limit stays if throughput improved, or if partitions waited less at the same throughput;
+//! otherwise it is reverted, and tried again later.
+
+use std::time::Duration;
+
+use hqueue_metadata::MAX_CONNECTIONS;
+use tokio::time::Instant;
+
+use crate::backoff;
+
+const MIN_ROUND: Duration = Duration::from_millis(20);
+/// Faster handlers are limited by CPU, where more connections only make the batches smaller.
+const MIN_CALL_TIME: Duration = Duration::from_millis(1);
+const MIN_MESSAGE_TIME: Duration = Duration::from_micros(50);
+/// The exception is a backlog of small messages, where a few connections hide the round trips. The gain is too noisy to measure.
+const BACKLOG_BATCH: u32 = 1000;
+const BACKLOG_CONNECTIONS: u32 = 4;
+/// Each added connection must deliver this fraction of what an existing one did.
+const MIN_EFFICIENCY: f64 = 0.15;
+/// Even a fast handler gets a trial if partitions wait this long for a connection.
+const MIN_QUEUEING: Duration = Duration::from_millis(1);
+/// Such a trial has to cut the delay to this fraction, and may lose no more than the second one of the throughput.
+const MAX_DELAY_RATIO: f64 = 0.8;
+const MAX_THROUGHPUT_LOSS: f64 = 0.1;
+/// A stream starts with this many calls, so that a few slow partitions do not hold up the others.
+const STREAM_CALLS: u32 = 8;
+const TRIAL_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+const CEILING_BACKOFF: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(600));
+
+/// A successful call.
+#[derive(Clone, Copy, Debug)]
+pub struct Sample {
+    pub started: Instant,
+    pub messages: u32,
+    /// Calls in flight when it ended, including itself.
+    pub in_flight: u32,
+    /// Partitions that were waiting for a connection.
+    pub waiting: u32,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Round {
+    calls: u32,
+    messages: u32,
+    in_flight: u32,
+    waiting: u32,
+    time: Duration,
+    backlog_calls: u32,
+    was_saturated: bool,
+}
+
+impl Round {
+    fn concurrency(self) -> f64 {
+        f64::from(self.in_flight) / f64::from(self.calls)
+    }
+
+    /// By Little's law, which unlike counting completions is accurate for short rounds.
+    fn throughput(self) -> f64 {
+        self.concurrency() * f64::from(self.messages) / self.time.as_secs_f64()
+    }
+
+    fn call_time(self) -> Duration {
+        self.time / self.calls
+    }
+
+    /// How long a partition waited for a connection, by the same law.
+    fn queueing(self) -> Duration {
+        self.call_time().mul_f64(f64::from(self.waiting) / f64::from(self.in_flight.max(1)))
+    }
+
+    /// From being ready to the reply.
+    fn delay(self) -> Duration {
+        self.queueing() + self.call_time()
+    }
+
+    fn is_backlog(self) -> bool {
+        self.backlog_calls * 2 > self.calls
+    }
+
+    fn improves_on(self, earlier: Self) -> bool {
+        let (added, gain) = (self.concurrency() / earlier.concurrency() - 1.0, self.throughput() / earlier.throughput() - 1.0);
+        // Much longer calls mean that the queue has only moved into the server.
+        let waits_less = self.delay() <= earlier.delay().mul_f64(MAX_DELAY_RATIO) && self.call_time() <= earlier.call_time() * 2;
+        gain >= added.max(0.0) * MIN_EFFICIENCY || (waits_less && gain >= -MAX_THROUGHPUT_LOSS)
+    }
+
+    fn is_worth_scaling(self, min_message_time: Duration) -> bool {
+        let is_slow = self.time >= (MIN_CALL_TIME * self.calls).max(min_message_time * self.messages);
+        self.was_saturated && (is_slow || (self.queueing() >= MIN_QUEUEING && !self.is_backlog()))
+    }
+}
+
+#[derive(Debug)]
+pub struct ConcurrencyLimit {
+    is_auto: bool,
+    min_message_time: Duration,
+    limit: u32,
+    round: Round,
+    round_started: Instant,
+    /// During a trial: the previous limit and its last round.
+    baseline: Option<(u32, Round)>,
+    failed_trials: u32,
+    next_trial: Instant,
+    /// What the server was found to serve, and until when that is assumed.
+    ceiling: Option<(u32, Instant)>,
+    failed_probes: u32,
+}
+
+impl ConcurrencyLimit {
+    pub fn new(limit: u32, is_auto: bool, now: Instant) -> Self {
+        Self {
+            is_auto,
+            min_message_time: MIN_MESSAGE_TIME,
+            limit,
+            round: Round::default(),
+            round_started: now,
+            baseline: None,
+            failed_trials: 0,
+            next_trial: now,
+            ceiling: None,
+            failed_probes: 0,
+        }
+    }
+
+    /// Each message costs a round trip, so even a fast handler can gain from more connections.
+    pub const fn for_round_trips(self) -> Self {
+        Self { min_message_time: Duration::ZERO, ..self }
+    }
+
+    pub fn for_stream(self) -> Self {
+        Self { limit: if self.is_auto { self.limit.max(STREAM_CALLS) } else { self.limit }, ..self }
+    }
+
+    pub const fn is_auto(&self) -> bool {
+        self.is_auto
+    }
+
+    pub const fn limit(&self) -> u32 {
+        self.limit
+    }
+
+    /// The most connections that may be open.
+    pub fn ceiling(&self, now: Instant) -> u32 {
+        self.ceiling.filter(|(_, until)| now < *until).map_or(MAX_CONNECTIONS.into(), |(ceiling, _)| ceiling)
+    }
+
+    /// The limit is rising quickly, and short calls let it rise sooner.
+    pub const fn is_ramping_up(&self) -> bool {
+        self.baseline.is_some() && self.failed_trials == 0
+    }
+
+    pub fn record(&mut self, sample: Sample, now: Instant) {
+        if !self.is_auto || sample.started < self.round_started {
+            return;
+        }
+        self.round.calls += 1;
+        self.round.messages = self.round.messages.saturating_add(sample.messages);
+        self.round.in_flight += sample.in_flight;
+        self.round.waiting = self.round.waiting.saturating_add(sample.waiting);
+        self.round.time += now - sample.started;
+        self.round.backlog_calls += u32::from(sample.messages >= BACKLOG_BATCH);
+        self.round.was_saturated |= sample.waiting > 0 && sample.in_flight >= self.limit;
+        if self.round.calls >= sample.in_flight && now - self.round_started >= MIN_ROUND {
+            self.end_round(now);
+        }
+    }
+
+    /// The server did not serve another connection beside `open` others. `auto` then leaves one of those to other clients.
+    pub fn on_probe_failed(&mut self, open: u32, now: Instant) {
+        self.failed_probes += u32::from(self.ceiling.is_none_or(|(_, until)| now >= until));
+        let until = now + backoff::delay(CEILING_BACKOFF.0, CEILING_BACKOFF.1, self.failed_probes, 0.5);
+        self.ceiling = Some((open.saturating_sub(self.is_auto.into()).max(1), until));
+    }
+
+    /// Probes that failed during an outage say nothing about the server's capacity.
+    pub fn on_recovered(&mut self) {
+        (self.ceiling, self.failed_probes) = (None, 0);
+    }
+
+    fn end_round(&mut self, now: Instant) {
+        let round = std::mem::take(&mut self.round);
+        self.round_started = now;
+        match self.baseline.take() {
+            Some((_, earlier)) if round.improves_on(earlier) => self.failed_trials = 0,
+            Some((limit, _)) => {
+                self.limit = limit;
+                self.failed_trials += 1;
+                self.next_trial = now + backoff::delay(TRIAL_BACKOFF.0, TRIAL_BACKOFF.1, self.failed_trials, 0.5);
+            }
+            None => {}
+        }
+        if round.is_worth_scaling(self.min_message_time) && now >= self.next_trial && self.limit < self.ceiling(now) {
+            self.baseline = Some((self.limit, round));
+            self.limit = (self.limit * if self.failed_trials == 0 { 4 } else { 2 }).min(MAX_CONNECTIONS.into());
+        } else if round.was_saturated && round.is_backlog() {
+            self.limit = self.limit.max(BACKLOG_CONNECTIONS);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The median number of calls in flight to a server with this many threads.
+    fn settles_at(threads: u32, partitions: u32, call_time: Duration, messages: u32) -> u32 {
+        let mut now = Instant::now();
+        let mut limit = ConcurrencyLimit::new(1, true, now);
+        let mut seen = Vec::new();
+        for _ in 0..500 {
+            let in_flight = limit.limit().min(partitions);
+            let sample = Sample { started: now, messages, in_flight, waiting: partitions - in_flight };
+            now += call_time * in_flight / in_flight.min(threads);
+            (0..in_flight).for_each(|_| limit.record(sample, now));
+            seen.push(in_flight);
+        }
+        seen.sort_unstable();
+        seen[seen.len() / 2]
+    }
+
+    #[test]
+    fn grows_only_while_throughput_improves() {
+        for (threads, partitions, expected) in [(1, 32, 1), (4, 32, 4), (20, 500, 32), (64, 18, 18), (64, 1, 1), (999, 999, 256)]
+        {
+            assert_eq!(
+                settles_at(threads, partitions, Duration::from_millis(50), 10),
+                expected,
+                "{threads} threads, {partitions} partitions"
+            );
+        }
+    }
+
+    #[test]
+    fn an_instant_handler_gets_connections_until_partitions_stop_waiting() {
+        let instant = Duration::from_micros(300);
+        assert_eq!(settles_at(64, 3, instant, 10), 1);
+        assert_eq!(settles_at(64, 32, instant, 10), 16);
+        assert_eq!(settles_at(1, 32, instant, 10), 1, "more connections would only move the queue into the server");
+        assert_eq!(settles_at(64, 32, instant, 1000), 4, "a backlog is limited by CPU");
+    }
+
+    #[test]
+    fn a_shorter_wait_counts_although_the_rate_is_fixed() {
+        let round = |in_flight, waiting, messages| Round {
+            calls: 1,
+            messages,
+            in_flight,
+            waiting,
+            time: Duration::from_micros(200),
+            ..Round::default()
+        };
+        assert!(round(4, 100, 1).improves_on(round(1, 200, 4)));
+        assert!(!round(4, 790, 1).improves_on(round(1, 200, 4)));
+    }
+}

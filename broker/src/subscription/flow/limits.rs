@@ -1,0 +1,47 @@
+//! The limits that apply to a subscription as a whole.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_metadata::SubscriptionOptions;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::rate::Bucket;
+use super::window::Window;
+use crate::subscription::delivery::Capacity;
+
+#[derive(Debug)]
+pub struct Limits {
+    pub window: Arc<Window>,
+    batch_messages: u32,
+    batch_bytes: usize,
+    /// Messages and bytes. `None` without a rate limit.
+    rates: Option<Mutex<(Bucket, Bucket)>>,
+}
+
+impl Limits {
+    pub fn new(options: &SubscriptionOptions, now: Instant) -> Self {
+        // A batch holds at most one second of a rate limit.
+        let within = |limit: u32, rate: u32| if rate == 0 { limit } else { limit.min(rate) };
+        let rates = (Bucket::new(options.rate_messages, now), Bucket::new(options.rate_bytes, now));
+        Self {
+            window: Window::new(options.window_messages, options.window_bytes as usize),
+            batch_messages: within(options.batch_messages, options.rate_messages),
+            batch_bytes: within(options.batch_bytes, options.rate_bytes) as usize,
+            rates: (options.rate_messages > 0 || options.rate_bytes > 0).then(|| Mutex::new(rates)),
+        }
+    }
+
+    /// Reduces the batch that an endpoint would take to what the options allow.
+    pub fn restrict(&self, wanted: Capacity) -> Capacity {
+        Capacity { messages: wanted.messages.min(self.batch_messages), bytes: wanted.bytes.min(self.batch_bytes), ..wanted }
+    }
+
+    /// Charges a batch to the rate limits, and returns how long to wait before sending it.
+    pub fn pace(&self, messages: u32, bytes: usize) -> Duration {
+        let Some(rates) = &self.rates else { return Duration::ZERO };
+        let (mut rates, now) = (rates.lock(), Instant::now());
+        rates.0.take(messages.into(), now).max(rates.1.take(bytes as u64, now))
+    }
+}

@@ -1,0 +1,16 @@
+//! Flow control: how much may be sent, how fast, and over how many connections.
+
+mod batch_size;
+mod budget;
+mod burst;
+mod concurrency;
+mod limits;
+mod rate;
+mod window;
+
+pub use batch_size::BatchSizer;
+pub use budget::{CacheAccount, DeliveryBudget, TransitPermit, TransitTurn};
+pub use burst::Burst;
+pub use concurrency::{ConcurrencyLimit, Sample};
+pub use limits::Limits;
+pub use window::{Room, Window};

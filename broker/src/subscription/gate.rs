@@ -1,0 +1,44 @@
+//! Whether calls may start.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use tokio_util::sync::CancellationToken;
+
+use crate::cluster::Ownership;
+
+#[derive(Debug)]
+pub struct Gate {
+    pub ownership: Arc<Ownership>,
+    queue_disabled: Arc<AtomicBool>,
+    paused: AtomicBool,
+    stop: CancellationToken,
+}
+
+impl Gate {
+    pub const fn new(ownership: Arc<Ownership>, queue_disabled: Arc<AtomicBool>, stop: CancellationToken) -> Self {
+        Self { ownership, queue_disabled, paused: AtomicBool::new(false), stop }
+    }
+
+    pub fn is_disabled(&self) -> bool {
+        self.queue_disabled.load(Ordering::Acquire)
+    }
+
+    pub fn is_paused(&self) -> bool {
+        self.paused.load(Ordering::Acquire)
+    }
+
+    /// Returns the previous value.
+    pub(super) fn set_paused(&self, paused: bool) -> bool {
+        self.paused.swap(paused, Ordering::AcqRel)
+    }
+
+    /// The broker is stopping, or is giving up the partition.
+    pub fn is_leaving(&self, partition: i16) -> bool {
+        self.stop.is_cancelled() || self.ownership.held(partition).is_none() || self.ownership.is_draining(partition)
+    }
+
+    pub fn is_open(&self, partition: i16) -> bool {
+        !(self.is_disabled() || self.is_paused() || self.is_leaving(partition))
+    }
+}

@@ -1,0 +1,270 @@
+//! The health of one endpoint.
+//!
+//! ```text
+//!              two failures in a row             backoff ends
+//!   Healthy ---------------------------> Suspect <----------> Probing --- consumed ---> Healthy
+//!      |                                            fails        ^
+//!      +--- unreachable, or Retry-After --> Down --- ping -------+
+//! ```
+//!
+//! A failure is held against either its message or the endpoint. There is evidence against the message if the endpoint has been seen
+//! working since that message's previous failure.
+
+use std::time::Duration;
+
+use hqueue_metadata::SubscriptionOptions;
+use tokio::time::Instant;
+
+use crate::backoff;
+use crate::subscription::outcome::{Doubt, Outcome};
+
+/// After this many consecutive failures, other endpoints are preferred. A timeout is enough by itself.
+const UNHEALTHY_AFTER: u32 = 2;
+/// The longest wait between probes of an endpoint whose partitions could go elsewhere.
+const MAX_PROBE_DELAY: Duration = Duration::from_secs(30);
+/// After [`Outcome::Gone`], calls wait this long for the pause to take effect.
+const PAUSE_DELAY: Duration = Duration::from_secs(10);
+
+/// Best first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum State {
+    Healthy,
+    /// It gets its own partitions back, and the next call decides.
+    Probing,
+    /// It gets messages only if no endpoint is better.
+    Suspect,
+    /// It gets no messages.
+    Down,
+}
+
+/// A call in flight.
+#[derive(Clone, Copy, Debug)]
+pub struct Trial {
+    pub started: Instant,
+    pub is_probe: bool,
+}
+
+/// What the end of a call says about its first message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Finding {
+    Nothing,
+    /// It failed, and so may any other message.
+    Unproven,
+    /// It failed although the endpoint works.
+    Evidence,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Health {
+    retry: (Duration, Duration),
+    /// Consecutive failures that no message is blamed for.
+    failures: u32,
+    /// When it was last seen working: the start of a call that consumed something, or a ping that its handler answered.
+    proof: Option<Instant>,
+    /// There has been such proof since the last doubtful failure. One crash fails many calls, but counts for one at most.
+    was_alive: bool,
+    has_answered: bool,
+    needs_ping: bool,
+    not_before: Option<Instant>,
+    /// When an unhealthy endpoint is tried again. `None` means now.
+    probe_at: Option<Instant>,
+    is_probe_in_flight: bool,
+    /// Failed pings and probes.
+    rounds: u32,
+    calls: u32,
+    /// Calls have overlapped since the last time that none was in flight.
+    overlapped: bool,
+    serial_calls_left: u32,
+}
+
+impl Health {
+    pub fn new(options: &SubscriptionOptions) -> Self {
+        Self { retry: (options.retry_min, options.retry_max), ..Self::default() }
+    }
+
+    pub const fn expecting_ping(self, needs_ping: bool) -> Self {
+        Self { needs_ping, ..self }
+    }
+
+    /// How many calls are still made one at a time, to find a message that crashes the consumer.
+    pub const fn serial_calls(&self) -> u32 {
+        self.serial_calls_left
+    }
+
+    /// Continues that search for a consumer that has registered anew after its crash.
+    pub fn continue_serial(&mut self, calls: u32) {
+        self.serial_calls_left = self.serial_calls_left.max(calls);
+    }
+
+    /// Continues from the endpoint that this one replaces. It starts out healthy, because it is only pinged once it has work.
+    pub fn inherit(&mut self, former: &Self) {
+        let failures = former.failures.min(UNHEALTHY_AFTER - 1);
+        *self = Self { retry: self.retry, failures, is_probe_in_flight: false, calls: 0, overlapped: false, ..*former };
+    }
+
+    pub fn state(&self, now: Instant) -> State {
+        if self.deferred_until(now).is_some() {
+            State::Down
+        } else if self.failures < UNHEALTHY_AFTER {
+            State::Healthy
+        } else if self.needs_ping {
+            State::Down
+        } else if self.is_probe_in_flight || self.probe_at.is_some_and(|at| at > now) {
+            State::Suspect
+        } else {
+            State::Probing
+        }
+    }
+
+    /// It has to answer a ping before it gets more messages.
+    pub const fn needs_ping(&self) -> bool {
+        self.needs_ping
+    }
+
+    /// The end of the wait that the endpoint has asked for.
+    pub fn deferred_until(&self, now: Instant) -> Option<Instant> {
+        self.not_before.filter(|until| *until > now)
+    }
+
+    pub fn takes_calls(&self, now: Instant) -> bool {
+        !self.needs_ping && self.deferred_until(now).is_none()
+    }
+
+    /// Only one connection may be used.
+    pub fn is_serial(&self, now: Instant) -> bool {
+        self.serial_calls_left > 0 || !self.takes_calls(now)
+    }
+
+    /// Its last call failed, and no message was blamed.
+    pub const fn is_failing(&self) -> bool {
+        self.failures > 0
+    }
+
+    pub const fn has_answered(&self) -> bool {
+        self.has_answered
+    }
+
+    /// Calls in flight.
+    pub const fn calls(&self) -> u32 {
+        self.calls
+    }
+
+    /// Ends the backoff, because the other endpoints have failed.
+    pub const fn probe_now(&mut self) {
+        (self.probe_at, self.rounds) = (None, 0);
+    }
+
+    /// Also ends a wait that the endpoint has asked for.
+    pub const fn resume(&mut self) {
+        self.probe_now();
+        self.not_before = None;
+    }
+
+    /// `is_proof`: the handler itself answered, and not only a proxy or the operating system.
+    pub fn on_ping_answered(&mut self, is_proof: bool, now: Instant) {
+        (self.has_answered, self.needs_ping) = (true, false);
+        if is_proof {
+            (self.proof, self.was_alive) = (Some(now), true);
+        }
+    }
+
+    /// Returns how long to wait before the next ping. `jitter` is uniform in 0..1.
+    pub fn on_ping_failed(&mut self, is_sole: bool, jitter: f64) -> Duration {
+        (self.failures, self.rounds) = (self.failures.saturating_add(1), self.rounds.saturating_add(1));
+        self.probe_at = None;
+        self.delay(if is_sole { backoff::MAX_OUTAGE_DELAY } else { MAX_PROBE_DELAY }, jitter)
+    }
+
+    pub fn begin(&mut self, now: Instant) -> Trial {
+        let is_probe = self.state(now) == State::Probing;
+        self.is_probe_in_flight |= is_probe;
+        self.calls += 1;
+        self.overlapped |= self.calls > 1;
+        Trial { started: now, is_probe }
+    }
+
+    /// The call has consumed a message. It may still fail on a later one.
+    pub fn on_consumed(&mut self, trial: Trial) {
+        (self.proof, self.was_alive, self.has_answered) = (self.proof.max(Some(trial.started)), true, true);
+        (self.failures, self.rounds, self.probe_at) = (0, 0, None);
+    }
+
+    /// `since` is when the first message was last suspected, and `waiting` is the length of the ready queue.
+    pub(super) fn end(
+        &mut self,
+        trial: Trial,
+        outcome: &Outcome,
+        since: Option<Instant>,
+        waiting: usize,
+        now: Instant,
+    ) -> Finding {
+        let overlapped = self.overlapped;
+        self.calls -= 1;
+        self.overlapped &= self.calls > 0;
+        self.is_probe_in_flight &= !trial.is_probe;
+        match outcome {
+            Outcome::Unsent(_) => {
+                self.needs_ping = true;
+                self.fail(trial, 1, now);
+                return Finding::Nothing;
+            }
+            Outcome::Doubtful { doubt, .. } => return self.doubt(trial, *doubt, since, overlapped.then_some(waiting), now),
+            Outcome::Busy { wait, .. } => self.not_before = self.not_before.max(wait.map(|wait| now + wait)),
+            Outcome::Gone(_) => self.not_before = self.not_before.max(Some(now + PAUSE_DELAY)),
+            Outcome::Consumed(_) | Outcome::Failed(_) | Outcome::Rejected(_) | Outcome::TooLarge(_) => {}
+        }
+        self.has_answered = true;
+        self.serial_calls_left = self.serial_calls_left.saturating_sub(1);
+        if matches!(outcome, Outcome::Consumed(_) | Outcome::Rejected(_) | Outcome::TooLarge(_)) {
+            self.failures = 0;
+            Finding::Nothing
+        } else if self.has_worked(since) {
+            Finding::Evidence
+        } else {
+            self.fail(trial, 1, now);
+            Finding::Unproven
+        }
+    }
+
+    /// `waiting` is set if the call overlapped others.
+    fn doubt(&mut self, trial: Trial, doubt: Doubt, since: Option<Instant>, waiting: Option<usize>, now: Instant) -> Finding {
+        let was_alive = std::mem::take(&mut self.was_alive);
+        // Later calls succeeded in the meantime, so only this one hung.
+        if was_alive && doubt.has_timed_out && self.has_worked(Some(trial.started)) {
+            return Finding::Evidence;
+        }
+        let has_evidence = was_alive && self.has_worked(since);
+        self.needs_ping |= doubt.can_ping;
+        if doubt.can_ping || !has_evidence {
+            self.fail(trial, if doubt.has_timed_out { UNHEALTHY_AFTER } else { 1 }, now);
+        }
+        // A message that crashes its consumer ends every call in flight, and the restarted consumer answers pings. So calls are
+        // then made one at a time, until one fails alone or every candidate has had its turn.
+        if let Some(waiting) = waiting.filter(|_| doubt.can_ping) {
+            let candidates = u32::try_from(waiting).unwrap_or(u32::MAX).saturating_add(self.calls + 1);
+            self.serial_calls_left = self.serial_calls_left.max(candidates);
+            return Finding::Nothing;
+        }
+        if was_alive {
+            self.serial_calls_left = 0;
+        }
+        if has_evidence { Finding::Evidence } else { Finding::Unproven }
+    }
+
+    fn has_worked(&self, since: Option<Instant>) -> bool {
+        since.is_some() && self.proof > since
+    }
+
+    fn fail(&mut self, trial: Trial, weight: u32, now: Instant) {
+        let was_healthy = self.failures < UNHEALTHY_AFTER;
+        self.failures = self.failures.saturating_add(weight);
+        if self.failures >= UNHEALTHY_AFTER && (was_healthy || trial.is_probe) {
+            self.rounds = self.rounds.saturating_add(1);
+            self.probe_at = Some(now + self.delay(MAX_PROBE_DELAY, 0.5));
+        }
+    }
+
+    fn delay(&self, at_most: Duration, jitter: f64) -> Duration {
+        backoff::delay(self.retry.0, self.retry.1.min(at_most), self.rounds, jitter)
+    }
+}

@@ -1,0 +1,82 @@
+//! What a subscription is built from.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use hqueue_metadata::{MetadataStore, SubscriptionConfig};
+use hqueue_storage::store::QueueStore;
+use tokio::time::Instant;
+
+use super::checkpoint::{CheckpointUpdater, Unread};
+use super::endpoint::{Dispatcher, EndpointGroup, SenderContext};
+use super::flow::{CacheAccount, DeliveryBudget, Limits, TransitTurn};
+use super::gate::Gate;
+use super::letter::SharedDeadLetterBox;
+use super::report::{CallLog, Reporter};
+use super::transport::{AttachedConsumers, Transports};
+use super::worker::{LetterGate, Retention, WorkerContext};
+use crate::cluster::Ownership;
+use crate::partition::{CommitWaiters, TopicFilter};
+use crate::tasks::TaskScope;
+
+/// The parts that all subscriptions of a broker share.
+#[derive(Debug)]
+pub struct BrokerParts {
+    pub metadata: MetadataStore,
+    pub checkpoints: Arc<CheckpointUpdater>,
+    pub letters: SharedDeadLetterBox,
+    pub budget: Arc<DeliveryBudget>,
+    pub calls: Arc<CallLog>,
+    pub transports: Arc<dyn Transports>,
+    pub attached: Arc<AttachedConsumers>,
+    pub scope: TaskScope,
+}
+
+/// The parts that belong to the queue.
+#[derive(Clone, Debug)]
+pub struct QueueParts {
+    pub name: String,
+    pub store: Arc<dyn QueueStore>,
+    pub retention: Arc<dyn Retention>,
+    pub waiters: Arc<CommitWaiters>,
+    pub disabled: Arc<AtomicBool>,
+    pub ownership: Arc<Ownership>,
+    pub unread: Arc<Unread>,
+}
+
+/// Builds everything that depends on the options.
+pub(super) fn assemble(
+    broker: &BrokerParts,
+    queue: &QueueParts,
+    options: SubscriptionConfig,
+    filter: TopicFilter,
+    gate: Arc<Gate>,
+    reporter: Arc<Reporter>,
+) -> Arc<WorkerContext> {
+    let context = SenderContext {
+        group: EndpointGroup::new(&options, Arc::clone(&reporter)),
+        limits: Limits::new(&options, Instant::now()),
+        budget: Arc::clone(&broker.budget),
+        turn: TransitTurn::default(),
+        gate: Arc::clone(&gate),
+        reporter: Arc::clone(&reporter),
+        metadata: broker.metadata.clone(),
+        scope: broker.scope.clone(),
+    };
+    Arc::new(WorkerContext {
+        options,
+        filter: filter.into(),
+        store: Arc::clone(&queue.store),
+        retention: Arc::clone(&queue.retention),
+        dispatcher: Arc::new(Dispatcher { context }),
+        gate,
+        reporter,
+        budget: Arc::clone(&broker.budget),
+        cache: CacheAccount::new(Arc::clone(&broker.budget)),
+        checkpoints: Arc::clone(&broker.checkpoints),
+        unread: Arc::clone(&queue.unread),
+        letters: Arc::clone(&broker.letters),
+        letter_gate: LetterGate::default(),
+        scope: broker.scope.clone(),
+    })
+}

@@ -1,0 +1,49 @@
+//! A snapshot of a worker, for `explain`.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_protocol::id::MessageId;
+
+use crate::subscription::delivery::Obstacle;
+use crate::time::Moment;
+
+#[derive(Clone, Debug)]
+pub struct InFlightCall {
+    pub first: MessageId,
+    pub last: MessageId,
+    /// Ids between `first` and `last` that belong to other calls.
+    pub gaps: Vec<RangeInclusive<MessageId>>,
+    pub messages: u32,
+    pub endpoint: Arc<str>,
+    pub began: Moment,
+    /// Earlier attempts.
+    pub attempts: u32,
+    /// It carries redriven dead letters.
+    pub is_redelivery: bool,
+}
+
+impl InFlightCall {
+    #[must_use]
+    pub fn carries(&self, id: MessageId) -> bool {
+        (self.first..=self.last).contains(&id) && !self.gaps.iter().any(|gap| gap.contains(&id))
+    }
+}
+
+/// The delivery status of one message.
+#[derive(Clone, Debug)]
+pub struct Standing {
+    pub is_finished: bool,
+    /// The subscription started after this id, if known.
+    pub began: Option<MessageId>,
+    pub obstacle: Option<Obstacle>,
+    /// The message cannot be read until an earlier one is finished.
+    pub span_is_full: bool,
+    /// The ordering policy allows no further call.
+    pub calls_are_full: bool,
+    /// The remaining delay imposed by a rate limit.
+    pub pace: Option<Duration>,
+    pub is_lingering: bool,
+    pub calls: Vec<InFlightCall>,
+}

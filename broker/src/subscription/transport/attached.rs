@@ -1,0 +1,53 @@
+//! The consumers that are attached to this broker.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::link::Link;
+use crate::refusal::Refusal;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConsumerName {
+    pub queue: String,
+    pub subscriber: String,
+    pub consumer: String,
+}
+
+impl ConsumerName {
+    fn belongs_to(&self, queue: &str, subscriber: &str) -> bool {
+        self.queue == queue && self.subscriber == subscriber
+    }
+}
+
+/// Their links, by registration id.
+#[derive(Debug, Default)]
+pub struct AttachedConsumers(Mutex<HashMap<i64, (ConsumerName, Arc<Link>)>>);
+
+impl AttachedConsumers {
+    /// Closes an earlier stream of the same consumer, which has given up on it.
+    pub fn insert(&self, registration: i64, name: ConsumerName, link: Arc<Link>) {
+        let mut links = self.0.lock();
+        for (_, former) in links.values().filter(|(other, _)| *other == name) {
+            former.close(Some(Refusal::not_found(format!("consumer {} has attached again", name.consumer))));
+        }
+        links.insert(registration, (name, link));
+    }
+
+    pub fn remove(&self, registration: i64) {
+        self.0.lock().remove(&registration);
+    }
+
+    /// A registration's id is public, so the link has to be one of this subscriber.
+    pub fn get(&self, registration: i64, queue: &str, subscriber: &str) -> Option<Arc<Link>> {
+        self.0.lock().get(&registration).filter(|(name, _)| name.belongs_to(queue, subscriber)).map(|(_, link)| Arc::clone(link))
+    }
+
+    /// Closes the streams of a subscriber that is being deleted.
+    pub fn close(&self, queue: &str, subscriber: &str) {
+        for (_, link) in self.0.lock().values().filter(|(name, _)| name.belongs_to(queue, subscriber)) {
+            link.close(Some(Refusal::not_found(format!("subscriber {subscriber} of queue {queue} was deleted"))));
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! The traits between the senders and the network.
+
+use std::fmt::Debug;
+use std::sync::atomic::{AtomicBool, AtomicU32};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use hqueue_coordination::BoxFuture;
+use hqueue_metadata::SubscriptionConfig;
+
+use super::bodies::Bodies;
+use super::spec::EndpointSpec;
+use crate::subscription::outcome::Outcome;
+
+/// How long an empty call may take when detecting the dialect or testing an extra connection.
+pub const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// One batch on its way to an endpoint.
+pub struct Call<'a> {
+    /// Alive at least until `may_free` is set.
+    pub bodies: Weak<Bodies>,
+    pub partition: i16,
+    pub messages: u32,
+    /// Which attempt this is for the first message, from 1.
+    pub attempt: u32,
+    /// Whether a sequential transport may start another request.
+    pub may_continue: &'a (dyn Fn() -> bool + Sync),
+    /// Set by the transport once it has written the bodies, or holds a reservation for those that it has not.
+    pub may_free: AtomicBool,
+    /// Set by a sequential transport or a stream: how many messages are consumed so far. It holds even if the call fails or is cancelled.
+    pub acknowledged: AtomicU32,
+}
+
+#[derive(Debug)]
+pub struct PingError {
+    pub reason: String,
+    /// Something accepted the connection, but did not speak the protocol.
+    pub is_undetected: bool,
+}
+
+/// One connection to an endpoint, opened on first use and reopened when needed. It carries one call at a time.
+pub trait Transport: Debug + Send {
+    /// Cancelling closes the connection.
+    fn send<'a>(&'a mut self, call: &'a Call<'a>) -> BoxFuture<'a, Outcome>;
+
+    /// Checks that the endpoint is reachable, without sending a message. Returns true if its handler answered.
+    fn ping(&mut self) -> BoxFuture<'_, Result<bool, PingError>>;
+
+    /// Checks that the server will serve this extra connection. Servers with a fixed number of threads accept some that they never do.
+    fn probe(&mut self) -> BoxFuture<'_, bool> {
+        Box::pin(async { matches!(tokio::time::timeout(PROBE_TIMEOUT, self.ping()).await, Ok(Ok(_))) })
+    }
+
+    /// Whether the next call can do without another probe.
+    fn is_connected(&mut self) -> bool;
+
+    /// For a transport without probes: the next call is on a connection that the server has never served.
+    fn is_unproven(&self) -> bool {
+        false
+    }
+
+    /// For a transport without probes: frees the server's thread for such a call on another connection.
+    fn make_room(&mut self) {}
+}
+
+/// How calls map to requests and connections.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Multiplexing {
+    /// A call is one request, on a connection of its own.
+    None,
+    /// A call is a series of requests, one per message.
+    Sequential,
+    /// All calls share one connection, so another one in flight costs nothing.
+    Stream,
+}
+
+/// What the connections to one endpoint share.
+pub trait Connector: Debug + Send + Sync {
+    fn transport(self: Arc<Self>) -> Box<dyn Transport>;
+
+    fn multiplexing(&self) -> Multiplexing {
+        Multiplexing::None
+    }
+
+    /// The number of addresses behind the host name, if connections should be spread over them.
+    fn hosts(&self) -> u32 {
+        1
+    }
+}
+
+/// Chooses the transport of each endpoint.
+pub trait Transports: Debug + Send + Sync {
+    fn connector(&self, spec: &EndpointSpec, options: &SubscriptionConfig, queue: &str, subscriber: &str) -> Arc<dyn Connector>;
+}

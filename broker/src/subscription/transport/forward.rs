@@ -1,0 +1,98 @@
+//! The webhook transport on its own, for messages that arrive from somewhere else than a partition.
+
+use std::sync::Arc;
+
+use hqueue_metadata::{SigningSecret, SubscriptionConfig, WebhookUrl};
+use hqueue_protocol::dial::{DialOptions, Dialer};
+use hqueue_protocol::generated::TMessage;
+use hqueue_protocol::stored::StoredSlice;
+use parking_lot::Mutex;
+use thrift::protocol::{TBinaryOutputProtocol, TSerializable};
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use super::bodies::Bodies;
+use super::contract::{Call, Connector, Transport};
+use super::webhook::Webhook;
+use crate::subscription::flow::DeliveryBudget;
+use crate::subscription::outcome::Outcome;
+use crate::webhook::{FixedHeaders, WebhookTarget};
+
+/// Posts messages to a webhook exactly as a broker does.
+#[derive(Debug)]
+pub struct WebhookForwarder {
+    webhook: Arc<Webhook>,
+    budget: Arc<DeliveryBudget>,
+    idle: Mutex<Vec<Box<dyn Transport>>>,
+    /// The end of a `Retry-After`, and the response that asked for it.
+    deferred: Mutex<Option<(Instant, Outcome)>>,
+}
+
+/// The first message that a webhook did not accept.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NotForwarded {
+    /// How many messages before it were accepted.
+    pub accepted: usize,
+    pub reason: String,
+    /// The request failed. Otherwise the webhook is busy or accepts no connection.
+    pub is_attempt: bool,
+    /// The handler never wants it again.
+    pub is_rejected: bool,
+}
+
+impl WebhookForwarder {
+    /// `queue_created_ms` distinguishes the `webhook-id`s of a queue that was dropped and created again.
+    #[must_use]
+    pub fn new(
+        url: WebhookUrl,
+        secrets: Vec<SigningSecret>,
+        options: &SubscriptionConfig,
+        queue: &str,
+        queue_created_ms: i64,
+        subscriber: &str,
+    ) -> Self {
+        let dialer = Dialer::new(url.dial_address(), DialOptions::default());
+        let queue_uid = Uuid::from_u128(queue_created_ms.unsigned_abs().into());
+        let target = WebhookTarget { url, secrets, headers: FixedHeaders::default(), queue_uid };
+        let webhook = Arc::new(Webhook::new(&target, dialer, options, queue, subscriber));
+        Self { webhook, budget: DeliveryBudget::new(1 << 40), idle: Mutex::default(), deferred: Mutex::default() }
+    }
+
+    /// The messages are those of one partition, with their ids.
+    pub async fn forward(&self, messages: &[TMessage], attempt: u32) -> Result<(), NotForwarded> {
+        let mut bytes = Vec::new();
+        // Writing to memory cannot fail.
+        messages
+            .iter()
+            .for_each(|message| drop(message.write_to_out_protocol(&mut TBinaryOutputProtocol::new(&mut bytes, true))));
+        let (outcome, acknowledged) = match StoredSlice::from_stored(bytes.into()) {
+            Ok(Some(slice)) => self.send(slice, attempt).await,
+            Ok(None) => return Ok(()),
+            Err(error) => (Outcome::Failed(error.to_string()), 0),
+        };
+        let Some(reason) = outcome.error() else { return Ok(()) };
+        Err(NotForwarded {
+            accepted: acknowledged as usize,
+            reason: reason.to_owned(),
+            is_attempt: !matches!(outcome, Outcome::Busy { .. } | Outcome::Gone(_) | Outcome::Unsent(_)),
+            is_rejected: matches!(outcome, Outcome::Rejected(_)),
+        })
+    }
+
+    async fn send(&self, slice: StoredSlice, attempt: u32) -> (Outcome, u32) {
+        if let Some((_, outcome)) = self.deferred.lock().as_ref().filter(|(until, _)| *until > Instant::now()) {
+            return (outcome.clone(), 0);
+        }
+        let (messages, bodies) = (slice.count, Bodies::new(vec![slice], self.budget.reserve(0).await));
+        let (bodies_ref, may_free, acknowledged) = (Arc::downgrade(&bodies), false.into(), 0.into());
+        let call = Call { bodies: bodies_ref, partition: 0, messages, attempt, may_continue: &|| true, may_free, acknowledged };
+        let mut transport = self.idle.lock().pop().unwrap_or_else(|| Arc::clone(&self.webhook).transport());
+        let outcome = transport.send(&call).await;
+        self.idle.lock().push(transport);
+        if let Outcome::Busy { wait: Some(wait), .. } = outcome {
+            *self.deferred.lock() = Some((Instant::now() + wait, outcome.clone()));
+        }
+        (outcome, call.acknowledged.into_inner())
+    }
+}

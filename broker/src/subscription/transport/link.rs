@@ -1,0 +1,225 @@
+//! One stream to a consumer. It carries many pushes at a time, and matches each result with its push.
+
+use std::collections::{HashMap, VecDeque};
+use std::io;
+use std::pin::pin;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use hqueue_protocol::client::{FrameReader, FrameStream, FrameWriter};
+use parking_lot::Mutex;
+use tokio::sync::{Notify, oneshot};
+use tokio::time::{Instant, timeout};
+
+use super::frames::{BrokerFrame, Push, PushResult, read_consumer_frame};
+use crate::refusal::Refusal;
+
+const MAX_CONSUMER_FRAME_BYTES: usize = 1 << 20;
+/// A frame takes no further push once it is this large.
+const FULL_FRAME_BYTES: usize = 256 << 10;
+const MISSED_HEARTBEATS: u32 = 10;
+/// How long a blocked write may hold memory that is needed: if the consumer is silent too, and at most.
+const SILENT_STALL: Duration = Duration::from_secs(2);
+const MAX_STALL: Duration = Duration::from_secs(15);
+/// How long the consumer has to read the last frame and close its end.
+const LINGER: Duration = Duration::from_secs(1);
+
+/// A push that ended without a result.
+#[derive(Debug)]
+pub struct Lost {
+    pub reason: String,
+    pub was_sent: bool,
+}
+
+#[derive(Debug, Default)]
+pub struct Link {
+    state: Mutex<State>,
+    has_output: Notify,
+    detached: Notify,
+    closed: Notify,
+}
+
+/// Everything here is bounded by the number of calls in flight.
+#[derive(Debug, Default)]
+struct State {
+    last_id: i64,
+    /// The pushes up to this one are in frames, and can no longer be withdrawn.
+    last_framed: i64,
+    /// The frames up to this push are written completely.
+    last_sent: i64,
+    last_heard: Option<Instant>,
+    queued: VecDeque<(i64, Push)>,
+    waiting: HashMap<i64, oneshot::Sender<PushResult>>,
+    cancelled: Vec<i64>,
+    owners: Option<Vec<String>>,
+    /// What the last frame says, if the broker ends the stream.
+    farewell: Option<Option<Refusal>>,
+    /// Why the stream has ended.
+    end: Option<String>,
+}
+
+impl Link {
+    /// Cancelling withdraws the push, or tells the consumer that it is abandoned.
+    pub async fn push(&self, push: Push) -> Result<PushResult, Lost> {
+        let (sender, receiver) = oneshot::channel();
+        let pending = {
+            let mut state = self.state.lock();
+            if let Some(reason) = state.end.clone() {
+                return Err(Lost { reason, was_sent: false });
+            }
+            state.last_id += 1;
+            let id = state.last_id;
+            state.queued.push_back((id, push));
+            state.waiting.insert(id, sender);
+            Pending { link: self, id }
+        };
+        self.has_output.notify_one();
+        receiver.await.map_err(|_| {
+            let state = self.state.lock();
+            Lost { reason: state.end.clone().unwrap_or_default(), was_sent: pending.id <= state.last_sent }
+        })
+    }
+
+    pub fn announce_owners(&self, owners: Vec<String>) {
+        self.state.lock().owners = Some(owners);
+        self.has_output.notify_one();
+    }
+
+    /// Ends the stream after a last frame with this error. Pushes in flight are lost.
+    pub fn close(&self, error: Option<Refusal>) {
+        let reason = error.as_ref().map_or_else(|| "the consumer has left".to_owned(), ToString::to_string);
+        self.state.lock().farewell.get_or_insert(error);
+        self.end(reason);
+    }
+
+    /// Ends a stream on which the consumer no longer answers.
+    pub fn abandon(&self) {
+        self.state.lock().farewell.get_or_insert(None);
+        self.end("the consumer does not answer health checks".to_owned());
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.state.lock().end.is_some()
+    }
+
+    /// Waits until the consumer asks to leave.
+    pub async fn detached(&self) {
+        self.detached.notified().await;
+    }
+
+    /// Drives the stream until it ends, and returns why. `on_end` is called before the socket is shut down.
+    pub async fn run(&self, stream: FrameStream, heartbeat: Option<Duration>, on_end: impl FnOnce()) -> String {
+        let (mut reader, mut writer) = stream.split();
+        let mut reading = pin!(self.read(&mut reader, heartbeat.map_or(Duration::MAX, |interval| interval * MISSED_HEARTBEATS)));
+        let mut writing = pin!(self.write(&mut writer, heartbeat.unwrap_or(Duration::MAX)));
+        let failure = tokio::select! {
+            biased;
+            () = self.closed.notified() => None,
+            error = &mut reading => Some(error),
+            written = &mut writing => Some(written.err().unwrap_or_else(|| io::ErrorKind::ConnectionAborted.into())),
+        };
+        let reason = self.end(failure.as_ref().map(ToString::to_string).unwrap_or_default());
+        on_end();
+        if failure.is_none() {
+            let _ = timeout(LINGER, async { tokio::join!(writing, reading) }).await;
+        }
+        reason
+    }
+
+    /// Returns the first reason that was given.
+    fn end(&self, reason: String) -> String {
+        let mut state = self.state.lock();
+        state.queued.clear();
+        state.waiting.clear();
+        self.closed.notify_one();
+        self.has_output.notify_one();
+        state.end.get_or_insert(reason).clone()
+    }
+
+    async fn read(&self, reader: &mut FrameReader, silence: Duration) -> io::Error {
+        loop {
+            let frame = match reader.read(MAX_CONSUMER_FRAME_BYTES, silence).await {
+                Ok(Some(frame)) => frame,
+                Ok(None) => return io::Error::other("the consumer closed the connection"),
+                Err(error) => return error,
+            };
+            self.state.lock().last_heard = Some(Instant::now());
+            let deliver = |result: PushResult| {
+                let sender = self.state.lock().waiting.remove(&result.id);
+                // The push may have been cancelled.
+                let _ = sender.map(|sender| sender.send(result));
+            };
+            match read_consumer_frame(&frame, deliver) {
+                Ok(true) => self.detached.notify_one(),
+                Ok(false) => {}
+                Err(error) => return io::Error::other(format!("the consumer sent an invalid frame: {error}")),
+            }
+        }
+    }
+
+    async fn write(&self, writer: &mut FrameWriter, heartbeat: Duration) -> io::Result<()> {
+        loop {
+            let is_due = timeout(heartbeat, self.has_output.notified()).await.is_err();
+            // One commit wakes many partitions. Letting their senders run first puts them into one frame.
+            tokio::task::yield_now().await;
+            let (frame, is_last) = self.next_frame();
+            let is_empty = frame.pushes.is_empty() && frame.cancelled.is_empty() && frame.owners.is_none();
+            if is_due || is_last || !is_empty {
+                writer.write(frame.encode(), |stalled| self.should_give_up(&frame, stalled)).await?;
+                frame.pushes.last().inspect(|(id, _)| self.state.lock().last_sent = *id);
+            }
+            if is_last {
+                return writer.shutdown().await;
+            }
+        }
+    }
+
+    /// A frame cannot be withdrawn in part, so only closing the stream frees its memory. On a slow network a write blocks for seconds
+    /// too, but there the heartbeats continue.
+    fn should_give_up(&self, frame: &BrokerFrame, stalled: Duration) -> bool {
+        let state = self.state.lock();
+        let is_silent = state.last_heard.is_none_or(|at| at.elapsed() >= SILENT_STALL);
+        let is_unwanted = |(id, push): &(i64, Push)| {
+            state.cancelled.contains(id) || push.bodies.as_ref().is_some_and(|bodies| bodies.memory.is_contended())
+        };
+        stalled >= if is_silent { SILENT_STALL } else { MAX_STALL } && frame.pushes.iter().any(is_unwanted)
+    }
+
+    fn next_frame(&self) -> (BrokerFrame, bool) {
+        let (mut state, mut frame, mut bytes) = (self.state.lock(), BrokerFrame::default(), 0);
+        while bytes < FULL_FRAME_BYTES
+            && let Some((id, push)) = state.queued.pop_front()
+        {
+            bytes += push.slices().iter().map(|slice| slice.bytes.len()).sum::<usize>();
+            state.last_framed = id;
+            push.bodies.as_ref().inspect(|bodies| bodies.is_framed.store(true, Relaxed));
+            frame.pushes.push((id, push));
+        }
+        if !state.queued.is_empty() {
+            self.has_output.notify_one();
+        }
+        (frame.cancelled, frame.owners) = (std::mem::take(&mut state.cancelled), state.owners.take());
+        frame.error = state.farewell.clone().flatten();
+        (frame, state.farewell.is_some())
+    }
+}
+
+struct Pending<'a> {
+    link: &'a Link,
+    id: i64,
+}
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        let mut state = self.link.state.lock();
+        if state.waiting.remove(&self.id).is_none() {
+            return;
+        }
+        if self.id > state.last_framed {
+            state.queued.retain(|(id, _)| *id != self.id);
+        } else {
+            state.cancelled.push(self.id);
+            self.link.has_output.notify_one();
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! The transports of a real broker.
+
+use std::sync::Arc;
+
+use hqueue_metadata::SubscriptionConfig;
+use hqueue_protocol::dial::{DialOptions, Dialer};
+
+use super::attached::AttachedConsumers;
+use super::contract::{Connector, Transports};
+use super::spec::{EndpointSpec, Reach};
+use super::stream::{Opener, StreamEndpoint};
+use super::thrift::ThriftServer;
+use super::webhook::Webhook;
+
+#[derive(Debug)]
+pub struct Network {
+    /// The TLS settings and the allow-list.
+    pub dial: DialOptions,
+    pub attached: Arc<AttachedConsumers>,
+}
+
+impl Transports for Network {
+    fn connector(&self, spec: &EndpointSpec, options: &SubscriptionConfig, queue: &str, subscriber: &str) -> Arc<dyn Connector> {
+        let dialer = |address| Dialer::new(address, self.dial.clone());
+        let stream = |opener| Arc::new(StreamEndpoint::new(spec.address.clone(), opener, queue, options));
+        match &spec.reach {
+            Reach::Calls => Arc::new(ThriftServer::new(spec, dialer(spec.address.clone()), options)),
+            Reach::Stream => stream(Opener::Dialer(dialer(spec.address.clone()))),
+            Reach::Attached => stream(Opener::Attached(self.attached.get(spec.registration, queue, subscriber))),
+            Reach::Webhook(target) => {
+                Arc::new(Webhook::new(target, dialer(target.url.dial_address()), options, queue, subscriber))
+            }
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! Posts batches to a webhook, and decides what its responses mean.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use hqueue_coordination::BoxFuture;
+use hqueue_metadata::{SubscriptionConfig, WebhookFormat};
+use hqueue_protocol::dial::Dialer;
+use hqueue_protocol::stored::StoredSlice;
+use http::StatusCode;
+
+use super::contract::{Call, Connector, Multiplexing, PingError, Transport};
+use crate::subscription::outcome::{Doubt, Outcome};
+use crate::webhook::{Encoder, HttpClient, Post, PostError, Response, WebhookTarget, excerpt};
+
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
+
+#[derive(Debug)]
+pub struct Webhook {
+    /// Redacted.
+    address: String,
+    encoder: Encoder,
+    dialer: Dialer,
+    timeout: Duration,
+    is_raw: bool,
+}
+
+/// Where a message is in a batch: the index of its slice, and its offset in bytes.
+type Cursor = (usize, usize);
+
+impl Webhook {
+    pub fn new(target: &WebhookTarget, dialer: Dialer, options: &SubscriptionConfig, queue: &str, subscriber: &str) -> Self {
+        Self {
+            address: target.url.to_string(),
+            encoder: Encoder::new(target, queue, subscriber),
+            dialer,
+            timeout: options.call_timeout,
+            is_raw: options.webhook_format.unwrap_or_default() == WebhookFormat::Raw,
+        }
+    }
+
+    /// The request that starts at `at`, and where the next one starts. `None` at the end, or once the sender has freed the batch.
+    fn request(&self, call: &Call<'_>, at: Cursor) -> Option<Result<(Post, Cursor), String>> {
+        let bodies = call.bodies.upgrade()?;
+        let (slice, reserve) = (bodies.slices.get(at.0)?, |bytes| Arc::clone(&bodies).reserve_for(bytes));
+        if !self.is_raw {
+            return Some(self.encoder.batch(&bodies.slices, call.attempt, reserve).map(|post| (post, (usize::MAX, 0))));
+        }
+        let rest = StoredSlice { bytes: slice.bytes.slice(at.1..), ..*slice };
+        let message = rest.messages().next()?;
+        Some(message.map_err(|error| error.to_string()).map(|message| {
+            let attempt = if at == (0, 0) { call.attempt } else { 1 };
+            let post = self.encoder.single(&message, reserve(rest.bytes.slice_ref(message.value)), attempt);
+            (post, if message.raw.len() < rest.bytes.len() { (at.0, at.1 + message.raw.len()) } else { (at.0 + 1, 0) })
+        }))
+    }
+
+    /// The outcome of a request of this many messages, unless it was acknowledged.
+    fn failure(&self, result: Result<Response, PostError>, messages: u32) -> Option<Outcome> {
+        let Response { status, retry_after, is_aborted, body } = match result {
+            Ok(response) if response.status.is_success() => return None,
+            Ok(response) => response,
+            Err(error) => {
+                let reason = format!("{}: {error}", self.address);
+                let has_timed_out = matches!(error, PostError::Timeout(_));
+                let doubt = Doubt { has_timed_out, may_be_too_large: !self.is_raw, can_ping: false };
+                let is_unsent = matches!(error, PostError::Connect(_));
+                return Some(if is_unsent { Outcome::Unsent(reason) } else { Outcome::Doubtful { reason, doubt } });
+            }
+        };
+        let reason = format!("{} answered {status}", self.address);
+        let body = excerpt(&body, &self.encoder.secrets());
+        Some(match status {
+            _ if is_aborted && messages == 1 => {
+                Outcome::Rejected(format!("{reason} and rejected the message (webhook-delivery){body}"))
+            }
+            // The batch is split until the message that the receiver means is alone.
+            _ if is_aborted => Outcome::Failed(reason + &body),
+            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => {
+                let wait = retry_after.map(|wait| wait.min(MAX_RETRY_AFTER));
+                let note = wait.map(|wait| format!("; waiting {wait:.0?} (Retry-After)")).unwrap_or_default();
+                Outcome::Busy { reason: Some(reason + &note + &body), wait }
+            }
+            StatusCode::GONE => Outcome::Gone(reason),
+            StatusCode::PAYLOAD_TOO_LARGE if messages > 1 => Outcome::TooLarge(format!("{reason}; sending smaller batches")),
+            _ if status.is_redirection() => {
+                Outcome::Doubtful { reason: format!("{reason}; redirects are not followed"), doubt: Doubt::default() }
+            }
+            _ if may_be_an_outage(status) => Outcome::Doubtful { reason: reason + &body, doubt: Doubt::default() },
+            _ => Outcome::Failed(reason + &body),
+        })
+    }
+}
+
+/// Statuses that proxies, routers and authentication layers send without asking the handler. 520 to 530 are Cloudflare's.
+fn may_be_an_outage(status: StatusCode) -> bool {
+    matches!(status.as_u16(), 401 | 403..=405 | 407 | 408 | 421 | 502 | 504 | 520..=530)
+}
+
+impl Connector for Webhook {
+    fn transport(self: Arc<Self>) -> Box<dyn Transport> {
+        Box::new(WebhookConnection { client: HttpClient::new(self.dialer.clone(), self.timeout), webhook: self })
+    }
+
+    fn multiplexing(&self) -> Multiplexing {
+        if self.is_raw { Multiplexing::Sequential } else { Multiplexing::None }
+    }
+}
+
+#[derive(Debug)]
+struct WebhookConnection {
+    webhook: Arc<Webhook>,
+    client: HttpClient,
+}
+
+impl Transport for WebhookConnection {
+    /// Stops at the first failure, and early if the sender frees the batch or delivery is suspended.
+    fn send<'a>(&'a mut self, call: &'a Call<'a>) -> BoxFuture<'a, Outcome> {
+        let Self { webhook, client } = self;
+        Box::pin(async move {
+            let (mut at, mut consumed) = ((0, 0), 0);
+            let messages = if webhook.is_raw { 1 } else { call.messages };
+            while consumed == 0 || (consumed < call.messages && (call.may_continue)()) {
+                let (post, next) = match webhook.request(call, at) {
+                    Some(Ok(request)) => request,
+                    Some(Err(reason)) => return Outcome::Failed(reason),
+                    None => break,
+                };
+                call.may_free.store(true, Ordering::Release);
+                let result = client.post(post, || Some(webhook.request(call, at)?.ok()?.0)).await;
+                if let Some(outcome) = webhook.failure(result, messages) {
+                    return outcome;
+                }
+                (at, consumed) = (next, consumed + messages);
+                call.acknowledged.store(consumed, Ordering::Release);
+            }
+            if consumed == 0 { Outcome::BUSY } else { Outcome::Consumed(consumed) }
+        })
+    }
+
+    /// A webhook gets a connection, but no request.
+    fn ping(&mut self) -> BoxFuture<'_, Result<bool, PingError>> {
+        Box::pin(async move {
+            let failed = |error| PingError { reason: format!("{}: {error}", self.webhook.address), is_undetected: false };
+            self.client.connect().await.map(|()| false).map_err(failed)
+        })
+    }
+
+    fn probe(&mut self) -> BoxFuture<'_, bool> {
+        Box::pin(std::future::ready(true))
+    }
+
+    fn is_connected(&mut self) -> bool {
+        true
+    }
+
+    fn is_unproven(&self) -> bool {
+        !self.client.is_warm()
+    }
+
+    fn make_room(&mut self) {
+        self.client.disconnect();
+    }
+}

@@ -1,0 +1,79 @@
+//! The conditions that `status` spells out because they need an operator.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use hqueue_protocol::text::trim;
+
+use super::delivery::{MessageState, Obstacle};
+use super::endpoint::Endpoint;
+use super::health::State;
+use super::report::Reporter;
+use super::worker::Summary;
+
+/// A message is named after this many failures in a row that were not attempts.
+const UNCOUNTED_FAILURES: u32 = 2;
+
+pub fn of_endpoints(endpoints: &[Arc<Endpoint>]) -> Vec<String> {
+    let has_healthy = endpoints.iter().any(|endpoint| endpoint.state() == State::Healthy);
+    let unhealthy = endpoints.iter().filter(|endpoint| has_healthy && endpoint.state() >= State::Suspect);
+    unhealthy
+        .map(|endpoint| format!("endpoint {} is unhealthy, and gets no partitions that others can take", endpoint.address))
+        .collect()
+}
+
+/// Partitions that none of the subscription's endpoints takes.
+pub fn of_unserved(mut partitions: impl Iterator<Item = i16>) -> Option<String> {
+    let first = partitions.next()?;
+    Some(format!("partition {first}{} has no endpoint: no running consumer asks for it", and_more(partitions.count())))
+}
+
+/// A topic that was probably meant as a list or a pattern. A sole topic that has matched a message was not.
+pub fn of_topics(topics: &[Vec<u8>], reporter: &Reporter) -> Option<String> {
+    if topics.len() == 1 && reporter.counters.delivered.load(Relaxed) > 0 {
+        return None;
+    }
+    let is_wildcard = |part: &str| matches!(part, "#" | ">" | "+");
+    topics.iter().filter_map(|topic| std::str::from_utf8(topic).ok()).find_map(|topic| {
+        let problem = match (topic.contains([',', '*', '|']) || topic.split(['.', '/']).any(is_wildcard), trim(topic) == topic) {
+            (true, _) => "is one literal topic, not a list or a pattern",
+            (false, false) => "includes whitespace",
+            (false, true) => return None,
+        };
+        Some(format!("the topic filter {topic:?} {problem}; messages that do not match exactly are skipped"))
+    })
+}
+
+fn and_more(count: usize) -> String {
+    if count == 0 { String::new() } else { format!(" (and {count} more)") }
+}
+
+/// One line per kind of problem, about the first partition that has it.
+pub fn of_partitions(reporter: &Reporter, max_span: u32, partitions: &[(i16, Summary)]) -> Vec<String> {
+    let Reporter { queue, name, .. } = reporter;
+    let line = |matches: &dyn Fn(&Summary, &Obstacle) -> bool, problem: &str| {
+        let find =
+            |summary: &Summary| summary.obstacles.iter().find(|obstacle| matches(summary, obstacle)).map(|obstacle| obstacle.id);
+        let mut found = partitions.iter().filter_map(|(partition, summary)| Some((*partition, find(summary)?)));
+        let (partition, id) = found.next()?;
+        let others = and_more(found.count());
+        let advice = format!("`skip {queue} {name} --partition {partition}` dead-letters its oldest failing message");
+        Some(format!("partition {partition}{others} waits for message {id}, {problem}; {advice}"))
+    };
+    let can_skip = |obstacle: &Obstacle| obstacle.state != MessageState::DeadLettering;
+    let lines = [
+        line(
+            &|_, obstacle| can_skip(obstacle) && obstacle.uncounted >= UNCOUNTED_FAILURES,
+            "whose failures do not count as attempts until the endpoint accepts another message",
+        ),
+        line(
+            &|summary, obstacle| can_skip(obstacle) && summary.is_full && summary.is_span_full,
+            &format!("and its span of {max_span} messages is full (--max-span)"),
+        ),
+        line(
+            &|summary, obstacle| can_skip(obstacle) && obstacle.attempts > 1 && summary.is_full && !summary.is_span_full,
+            "and reads no further while this many messages are failing or waiting",
+        ),
+    ];
+    lines.into_iter().flatten().collect()
+}

@@ -1,0 +1,102 @@
+//! The bounded buffer between a worker's `MessageScanner` and the `MessageSender`s.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
+
+use hqueue_storage::store::StoreError;
+
+use crate::partition::{Fill, Hole, MessageScanner, MissingCounts};
+use crate::subscription::delivery::{Chunk, Position};
+
+/// Chunks that the scanner may be ahead of the sender. Each is at most one full batch.
+const CAPACITY: usize = 1;
+/// A scan returns what it has after this many store reads, so that a rare topic does not hold up a connection.
+const MAX_READS: usize = 64;
+
+/// The result of one scan.
+#[derive(Debug)]
+pub struct Scan {
+    pub chunk: Chunk,
+    pub missing: MissingCounts,
+    pub holes: Vec<Hole>,
+    /// There were no further messages.
+    pub at_end: bool,
+    /// It needed the disk or a remote store.
+    was_cold: bool,
+}
+
+impl Scan {
+    pub async fn run(scanner: &mut MessageScanner, messages: u32, bytes: usize) -> Result<Self, StoreError> {
+        let mut fill = scanner.fill(messages, bytes)?;
+        let was_cold = fill == Fill::Cold;
+        if was_cold {
+            fill = scanner.fill_within(messages, bytes, MAX_READS).await?;
+        }
+        let slices = scanner.take(messages, bytes)?;
+        let is_drained = scanner.is_hand_empty();
+        let id = slices.last().filter(|_| !is_drained).map_or(scanner.scanned_to().predecessor(), |slice| slice.last);
+        let (end, missing) = (Position { id, number: scanner.number() }, scanner.take_missing());
+        let chunk = Chunk { slices, end, is_filtered: scanner.is_filtered(), expired_to: missing.expired_to };
+        Ok(Self { chunk, missing, holes: scanner.take_holes(), at_end: is_drained && fill == Fill::End, was_cold })
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.chunk.slices.iter().map(|slice| slice.bytes.len()).sum()
+    }
+}
+
+/// A scanner and the channel that it fills.
+///
+/// The scanner has no permanent task. A sender that finds the buffer empty runs it inline, which is cheapest for messages in the tail
+/// cache. For a backlog on disk, a short-lived task runs it while a call is in flight.
+#[derive(Debug)]
+pub struct ScanBuffer {
+    scanner: tokio::sync::Mutex<MessageScanner>,
+    input: async_channel::Sender<Result<Scan, StoreError>>,
+    output: async_channel::Receiver<Result<Scan, StoreError>>,
+    /// Bytes in the channel and in the scanner.
+    bytes: AtomicUsize,
+    /// A scan has missed the tail cache since the scanner last caught up.
+    has_backlog: AtomicBool,
+}
+
+impl ScanBuffer {
+    pub fn new(scanner: MessageScanner) -> Self {
+        let (input, output) = async_channel::bounded(CAPACITY);
+        Self { scanner: scanner.into(), input, output, bytes: 0.into(), has_backlog: false.into() }
+    }
+
+    /// Scans one chunk into the buffer. Returns false if the buffer was already full.
+    pub async fn fill(&self, messages: u32, bytes: usize) -> bool {
+        let mut scanner = self.scanner.lock().await;
+        if self.input.is_full() {
+            return false;
+        }
+        let held = scanner.buffered_bytes();
+        let scan = Scan::run(&mut scanner, messages, bytes).await;
+        self.bytes.fetch_add((scanner.buffered_bytes() + scan.as_ref().map_or(0, Scan::bytes)).wrapping_sub(held), Relaxed);
+        let has_backlog = scan.as_ref().is_ok_and(|scan| !scan.at_end && (scan.was_cold || self.has_backlog.load(Relaxed)));
+        self.has_backlog.store(has_backlog, Relaxed);
+        self.input.send(scan).await.is_ok()
+    }
+
+    /// Takes the next chunk. Only the sender that has the worker's turn may call this.
+    pub async fn next(&self, messages: u32, bytes: usize) -> Result<Scan, StoreError> {
+        let is_fresh = self.fill(messages, bytes).await;
+        let mut scan = self.output.recv().await.map_err(|_| StoreError::Closed)??;
+        self.bytes.fetch_sub(scan.bytes(), Relaxed);
+        scan.at_end &= is_fresh;
+        Ok(scan)
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes.load(Relaxed)
+    }
+
+    /// Whether the next chunk would probably have to wait for the store.
+    pub fn should_prefetch(&self, messages: u32, bytes: usize) -> bool {
+        self.has_backlog.load(Relaxed)
+            && !self.input.is_full()
+            && self.scanner.try_lock().is_ok_and(|scanner| !scanner.holds(messages, bytes))
+    }
+}

@@ -1,0 +1,81 @@
+//! What the workers of one subscription share.
+
+use std::fmt::Debug;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_metadata::SubscriptionConfig;
+use hqueue_protocol::id::MessageId;
+use hqueue_storage::store::QueueStore;
+use parking_lot::Mutex;
+
+use super::letter_gate::LetterGate;
+use crate::partition::TopicFilter;
+use crate::subscription::checkpoint::{CheckpointUpdater, Unread};
+use crate::subscription::endpoint::Dispatcher;
+use crate::subscription::flow::{CacheAccount, DeliveryBudget};
+use crate::subscription::gate::Gate;
+use crate::subscription::letter::SharedDeadLetterBox;
+use crate::subscription::report::{Reporter, What};
+use crate::tasks::TaskScope;
+
+/// Tells when it is worth asking the store whether a message has expired.
+pub trait Retention: Debug + Send + Sync {
+    /// What is left of its TTL by the wall clock.
+    fn time_left(&self, id: MessageId) -> Duration;
+}
+
+#[derive(Debug)]
+pub struct WorkerContext {
+    pub options: SubscriptionConfig,
+    pub filter: Mutex<TopicFilter>,
+    pub store: Arc<dyn QueueStore>,
+    pub retention: Arc<dyn Retention>,
+    pub dispatcher: Arc<Dispatcher>,
+    pub gate: Arc<Gate>,
+    pub reporter: Arc<Reporter>,
+    pub budget: Arc<DeliveryBudget>,
+    pub cache: CacheAccount,
+    pub checkpoints: Arc<CheckpointUpdater>,
+    pub unread: Arc<Unread>,
+    pub letters: SharedDeadLetterBox,
+    pub letter_gate: LetterGate,
+    pub scope: TaskScope,
+}
+
+impl WorkerContext {
+    pub fn filter(&self) -> TopicFilter {
+        self.filter.lock().clone()
+    }
+
+    /// Tells retention that a checkpoint at `id` is stored.
+    pub fn stored(&self, partition: i16, id: MessageId) {
+        self.unread.stored(partition, &self.reporter.name, id.successor());
+    }
+
+    /// Tells retention that the messages after `id` are about to be needed again.
+    pub(super) fn lowers(&self, partition: i16, id: MessageId) {
+        self.unread.lowers(partition, &self.reporter.name, id.successor());
+    }
+
+    pub(super) fn can_dead_letter(&self) -> bool {
+        self.letters.takes(&self.reporter.queue)
+    }
+
+    pub(super) fn note(&self, partition: i16, what: What) {
+        self.reporter.calls.note(Some(partition), what);
+    }
+
+    pub(super) fn why_no_calls(&self, partition: i16) -> Option<String> {
+        let Reporter { queue, name, .. } = &*self.reporter;
+        if self.gate.is_disabled() {
+            Some(format!("queue {queue} is disabled"))
+        } else if self.gate.is_paused() {
+            Some(format!("subscriber {name} of queue {queue} is paused"))
+        } else if self.gate.is_leaving(partition) {
+            Some(format!("partition {partition} of queue {queue} is not owned by this broker"))
+        } else {
+            self.dispatcher.context.group.route(partition).is_none().then(|| "the subscription has no endpoint".to_owned())
+        }
+    }
+}

@@ -1,0 +1,102 @@
+//! A worker as its endpoint's senders see it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_coordination::BoxFuture;
+use tokio::time::Instant;
+
+use super::reader::BatchReader;
+use super::state::{Turn, Update};
+use super::subscription_worker::SubscriptionWorker;
+use crate::subscription::delivery::{Capacity, Effect, Event, Reply};
+use crate::subscription::endpoint::{Batch, Source, Verdict};
+use crate::subscription::flow::TransitPermit;
+use crate::subscription::outcome::Outcome;
+use crate::subscription::report::{Call, InFlightCall, What};
+
+impl Source for SubscriptionWorker {
+    fn partition(&self) -> i16 {
+        Self::partition(self)
+    }
+
+    fn next_batch(
+        self: Arc<Self>,
+        capacity: Capacity,
+        endpoint: Arc<str>,
+        memory: TransitPermit,
+    ) -> BoxFuture<'static, Option<Batch>> {
+        Box::pin(async move { BatchReader::new(&self, capacity).next_batch(endpoint, memory).await })
+    }
+
+    fn prefetch(self: Arc<Self>, capacity: Capacity) {
+        BatchReader::new(&self, capacity).prefetch();
+    }
+
+    fn end_turn(self: Arc<Self>) {
+        self.update(|state| state.turn = Turn::Idle);
+    }
+
+    fn cancel(self: Arc<Self>, mut batch: Batch, rate_limit: Option<Duration>) {
+        self.update(|state| {
+            state.end_call(batch.call);
+            state.handle(Event::Completed { call: batch.call, reply: Reply::Inconclusive, ids: &[], error: "" });
+            (state.turn, state.rate_limited_until) = (Turn::Queued, rate_limit.map(|wait| Instant::now() + wait));
+            if let Some(redelivery) = batch.slices().first().cloned().zip(batch.requester.take()) {
+                state.redelivery.get_or_insert(Box::new(redelivery));
+            }
+        });
+    }
+
+    fn acknowledge(self: Arc<Self>, batch: &mut Batch, count: u32) {
+        let (call, ids) = (batch.call, batch.free_bodies());
+        let Some(&[last, next]) = ids.get((count as usize).saturating_sub(1)..=count as usize) else { return };
+        self.update(|state| {
+            if let Some((_, rest)) = state.calls.iter_mut().find(|(id, _)| *id == call) {
+                let ended = Call::ended(InFlightCall { last, ..rest.clone() }, &Outcome::Consumed(count), true, ids);
+                self.context.note(self.partition(), What::Call(ended));
+                (rest.first, rest.attempts) = (next, 0);
+            }
+            state.handle(Event::Acknowledged { call, count, ids })
+        });
+        batch.skip(count);
+    }
+
+    fn complete(self: Arc<Self>, mut batch: Batch, outcome: &Outcome, verdict: Verdict) -> bool {
+        let (Verdict { reply, dead_in_a_row }, call, requester) = (verdict, batch.call, batch.requester.take());
+        let (reporter, partition) = (&self.context.reporter, self.partition());
+        let ids = if reply == Reply::All { &[] } else { batch.free_bodies() };
+        if let Some(error) = outcome.error().filter(|_| requester.is_none()) {
+            reporter.note_error(error);
+        }
+        let error = outcome.error().unwrap_or_default();
+        let is_attempt = match reply {
+            Reply::All | Reply::First(_) | Reply::Rejected => true,
+            Reply::Failed(failure) => failure.is_attempt || requester.is_some(),
+            Reply::Busy { .. } | Reply::Inconclusive => false,
+        };
+        let effect = self.update(|state| {
+            if let Some(ended) = state.end_call(call) {
+                self.context.note(partition, What::Call(Call::ended(ended, outcome, is_attempt, ids)));
+            }
+            let effect = state.handle(Event::Completed { call, reply, ids, error });
+            state.dead_in_a_row = dead_in_a_row + u32::from(effect == Some(Effect::Poison));
+            if state.are_letters_delayed && !state.delivery.letters().is_empty() {
+                state.delay_letters();
+            }
+            effect
+        });
+        if let Some(Effect::Blocked(id)) = effect {
+            reporter.note_error(&format!("partition {partition} is blocked by message {id}: {error}"));
+        }
+        if let Some(requester) = requester {
+            // The requester may have timed out.
+            let _ = requester.send(outcome.redelivered());
+        }
+        effect == Some(Effect::Poison)
+    }
+
+    fn notify(self: Arc<Self>, event: Event<'_>) {
+        self.handle(event);
+    }
+}

@@ -1,0 +1,375 @@
+//! The worker of one subscription in one partition. Every change goes through its [`Update::update`].
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use hqueue_metadata::{Checkpoint, Progress, paths};
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::stored::{StoredMessage, StoredSlice};
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::context::WorkerContext;
+use super::state::{Summary, Turn, Update, WorkerState};
+use super::{dead_letter, expiry};
+use crate::partition::{MissingCounts, TopicFilter, Wake};
+use crate::subscription::checkpoint::{CheckpointState, Checkpointed, Commit, Write};
+use crate::subscription::delivery::{Delivery, Event, key_of};
+use crate::subscription::outcome::{Redelivered, Unaccepted};
+use crate::subscription::report::{Mover, Standing, What};
+
+/// How long a redelivery may wait for a connection, in addition to the call timeout.
+const REDELIVERY_WAIT: Duration = Duration::from_secs(10);
+const SKIP_WAIT: Duration = Duration::from_secs(8);
+
+/// Why [`SubscriptionWorker::skip`] did not dead-letter a message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Unskippable {
+    NothingBlocks,
+    /// This message blocks the partition, and not the expected one.
+    Other(MessageId),
+    /// The subscriber reads a dead-letter queue.
+    NoDeadLetterQueue,
+    NotStored(String),
+}
+
+/// A worker has no task of its own. When it has caught up, it is only an entry in the partition's `CommitWaiters`.
+#[derive(Debug)]
+pub struct SubscriptionWorker {
+    partition: i16,
+    pub(super) context: Arc<WorkerContext>,
+    pub(super) state: Mutex<WorkerState>,
+    writing: tokio::sync::Mutex<()>,
+}
+
+impl Wake for SubscriptionWorker {
+    fn on_commit(self: Arc<Self>) {
+        let mut state = self.state.lock();
+        if !std::mem::replace(&mut state.has_unread, true) {
+            let linger = self.context.options.linger;
+            state.linger_until = (!linger.is_zero()).then(|| Instant::now() + linger);
+        } else if state.turn != Turn::Parked {
+            return;
+        }
+        self.schedule(state);
+    }
+}
+
+impl Update for Arc<SubscriptionWorker> {
+    /// Applies a change, then does whatever the new state calls for. Since that depends on the state alone, no wakeup can be lost.
+    fn update<T>(&self, change: impl FnOnce(&mut WorkerState) -> T) -> T {
+        let mut state = self.state.lock();
+        let result = change(&mut state);
+        if let Some(urgency) = state.record_progress() {
+            self.context.checkpoints.enqueue(Arc::clone(self) as _, urgency);
+        }
+        if !state.delivery.letters().is_empty() && !state.is_closed && !std::mem::replace(&mut state.is_storing_letters, true) {
+            self.context.scope.spawn(dead_letter::store_all(Arc::clone(&self.context), self.partition, Arc::clone(self)));
+        }
+        self.schedule(state);
+        result
+    }
+}
+
+impl Checkpointed for SubscriptionWorker {
+    fn checkpoint_state(&self) -> MappedMutexGuard<'_, CheckpointState> {
+        MutexGuard::map(self.state.lock(), |state| &mut state.checkpoint)
+    }
+
+    fn write_lock(&self) -> &tokio::sync::Mutex<()> {
+        &self.writing
+    }
+
+    fn begin_write(&self) -> Option<Write> {
+        let WorkerContext { gate, reporter, .. } = &*self.context;
+        let mut state = self.state.lock();
+        let (is_owned, is_final) =
+            (gate.ownership.owned(self.partition).is_some(), state.is_closed || gate.is_leaving(self.partition));
+        if is_final {
+            state.checkpoint.complete();
+        }
+        let checkpoint = state.checkpoint.begin_write(is_owned)?;
+        let path = paths::checkpoint(&reporter.queue, self.partition, &reporter.name);
+        Some(Write { path, checkpoint, progress: state.progress(), is_owned, is_final })
+    }
+
+    fn seen(self: Arc<Self>, node: Checkpoint) -> bool {
+        let is_foreign = self.checkpoint_state().observe(node, |id| self.context.stored(self.partition, id));
+        if is_foreign {
+            let (queue, subscriber, partition) = (&self.context.reporter.queue, &self.context.reporter.name, self.partition);
+            tracing::info!(queue, subscriber, partition, "the checkpoint was moved to {} by hand", node.id);
+            self.moved(node);
+        }
+        is_foreign
+    }
+
+    fn moved(self: Arc<Self>, node: Checkpoint) {
+        self.update(|state| {
+            self.context.stored(self.partition, node.id);
+            self.move_to(state, node, Mover::Hand);
+        });
+    }
+}
+
+impl SubscriptionWorker {
+    pub fn new(context: Arc<WorkerContext>, partition: i16, checkpoint: Checkpoint, mut progress: Progress) -> Self {
+        let (filter, dead_in_a_row) = (context.filter(), progress.dead_in_a_row);
+        if progress.topics != filter.fingerprint() {
+            progress = Progress::default();
+        }
+        let delivery = Delivery::new(&context.options, context.can_dead_letter(), checkpoint, progress, fastrand::u64(..));
+        let state = Mutex::new(WorkerState::new(delivery, checkpoint, filter, dead_in_a_row));
+        Self { partition, context, state, writing: tokio::sync::Mutex::default() }
+    }
+
+    #[must_use]
+    pub const fn partition(&self) -> i16 {
+        self.partition
+    }
+
+    #[must_use]
+    pub fn filter(&self) -> TopicFilter {
+        self.context.filter()
+    }
+
+    // Scheduling.
+
+    fn schedule(self: &Arc<Self>, mut state: MutexGuard<'_, WorkerState>) {
+        let (mut endpoint, mut deadline) = (None, None);
+        if matches!(state.turn, Turn::Idle | Turn::Parked) && !state.is_closed {
+            let now = Instant::now();
+            if state.has_work(now) {
+                endpoint = self.context.dispatcher.enqueue(Arc::clone(self) as _);
+                state.turn = if endpoint.is_some() { Turn::Queued } else { Turn::Parked };
+            } else {
+                let expiry = expiry::deadline(&self.context, &state, now);
+                deadline = state.arm_timer(expiry, now);
+                state.turn = Turn::Idle;
+            }
+        }
+        state.account_memory(&self.context.cache);
+        drop(state);
+        if let Some(endpoint) = endpoint {
+            self.context.dispatcher.dispatch(&endpoint);
+        }
+        if let Some(deadline) = deadline {
+            let (worker, stop) = (Arc::downgrade(self), self.context.scope.stop.clone());
+            self.context.scope.spawn(async move {
+                if let Some(worker) = stop.run_until_cancelled(sleep_until(deadline)).await.and_then(|()| worker.upgrade()) {
+                    if expiry::is_check_due(&mut worker.state.lock()) {
+                        Box::pin(worker.drop_expired()).await;
+                    }
+                    worker.update(|state| state.timer.take_if(|armed| *armed == deadline));
+                }
+            });
+        }
+    }
+
+    /// Checks for work. Needed when calls become possible again.
+    pub fn wake(self: &Arc<Self>) {
+        let last = self.context.store.committed(self.partition).map_or(Some(MessageId::MAX), |committed| committed.last);
+        self.update(|state| state.has_unread |= last > Some(state.delivery.read_position().id));
+    }
+
+    /// Passes on an event that has no effect to carry out.
+    pub fn handle(self: &Arc<Self>, event: Event<'_>) {
+        self.update(|state| state.handle(event));
+    }
+
+    /// Reads again from the checkpoint, with the subscription's current topics.
+    pub fn rescan(self: &Arc<Self>) {
+        self.update(|state| state.rescan(self.context.filter()));
+    }
+
+    /// Starts no more calls.
+    pub fn close(self: &Arc<Self>) {
+        self.update(|state| {
+            (state.is_closed, state.redelivery, state.skip) = (true, None, None);
+            state.checkpoint.complete();
+        });
+    }
+
+    /// Takes over the pending messages of a closed worker that had other options and has no call in flight.
+    pub fn inherit(self: &Arc<Self>, former: &Self) {
+        self.update(|state| {
+            let mut old = former.state.lock();
+            std::mem::swap(&mut state.delivery, &mut old.delivery);
+            state.checkpoint = old.checkpoint.hand_over();
+            (state.reported_to, state.filter, state.dead_in_a_row) = (old.reported_to, old.filter.clone(), old.dead_in_a_row);
+            (state.expired_ahead, state.pulls) = (old.expired_ahead, old.pulls.take());
+            state.handle(Event::Reconfigured(&self.context.options));
+            if self.context.options.ordering != former.context.options.ordering || state.filter != self.context.filter() {
+                state.rescan(self.context.filter());
+            }
+        });
+    }
+
+    /// Finishes the pending messages that have expired.
+    pub async fn drop_expired(self: &Arc<Self>) {
+        expiry::drop_expired(&self.context, self.partition, self).await;
+    }
+
+    // Commands.
+
+    /// Dead-letters the oldest message that has failed or was deferred, unless it is not the `expected` one.
+    pub async fn skip(self: &Arc<Self>, expected: Option<MessageId>) -> Result<MessageId, Unskippable> {
+        let (requester, reply) = oneshot::channel();
+        let id = self.update(|state| {
+            let id = state.delivery.skippable().filter(|_| !state.is_closed).ok_or(Unskippable::NothingBlocks)?;
+            if !self.context.can_dead_letter() {
+                return Err(Unskippable::NoDeadLetterQueue);
+            } else if expected.is_some_and(|expected| expected != id) {
+                return Err(Unskippable::Other(id));
+            }
+            state.delivery.skip();
+            state.skip = Some(Box::new((id, requester)));
+            Ok(id)
+        })?;
+        let reason = match timeout(SKIP_WAIT, reply).await {
+            Ok(Ok(result)) => return result.map(|()| id).map_err(Unskippable::NotStored),
+            Ok(Err(_)) if self.standing(id, None).is_finished => return Err(Unskippable::NothingBlocks),
+            Ok(Err(_)) => "another command or a handover came in between",
+            Err(_) if self.in_flight() > 0 => "it is in a call, and is dead-lettered unless that call consumes it",
+            Err(_) => "the dead-letter queue is slow; the broker keeps trying",
+        };
+        Err(Unskippable::NotStored(reason.to_owned()))
+    }
+
+    /// Sends as many of these dead letters as fit in one call, ahead of other messages. The checkpoint is not affected.
+    pub async fn redeliver(self: &Arc<Self>, slice: StoredSlice) -> Redelivered {
+        let untried = |reason: &str| Err(Unaccepted::Untried(reason.to_owned()));
+        if let Some(reason) = self.context.why_no_calls(self.partition) {
+            return untried(&reason);
+        }
+        let (requester, reply) = oneshot::channel();
+        if self.update(|state| state.redelivery.is_some() || state.redelivery.replace(Box::new((slice, requester))).is_some()) {
+            return untried("another redelivery is in progress");
+        }
+        let Ok(result) = timeout(self.context.options.call_timeout + REDELIVERY_WAIT, reply).await else {
+            self.update(|state| state.redelivery = None);
+            return untried("the subscriber does not answer");
+        };
+        result.unwrap_or_else(|_| untried("the subscription was stopped"))
+    }
+
+    // The checkpoint.
+
+    #[must_use]
+    pub fn checkpoint(&self) -> Checkpoint {
+        self.checkpoint_state().current()
+    }
+
+    /// Moves the checkpoint forward or back, by command.
+    pub fn seek(self: &Arc<Self>, to: Checkpoint) {
+        self.update(|state| {
+            self.context.lowers(self.partition, to.id);
+            self.move_to(state, to, Mover::Seek);
+        });
+    }
+
+    /// Advances the checkpoint for a pulling consumer. It never moves back.
+    pub fn commit(self: &Arc<Self>, id: MessageId) -> Commit {
+        self.update(|state| {
+            if id > state.checkpoint.current().id {
+                let delivered = state.pulls.get_or_insert_default().committed(id);
+                self.context.reporter.counters.delivered.fetch_add(delivered, Relaxed);
+                self.move_to(state, Checkpoint::at(id), Mover::Commit);
+            }
+            state.checkpoint.commit(id)
+        })
+    }
+
+    #[must_use]
+    pub fn is_stored(&self, commit: Commit) -> bool {
+        self.checkpoint_state().is_stored(commit)
+    }
+
+    /// Supplies the running number of the message after a commit.
+    pub fn note_number(self: &Arc<Self>, commit: Commit, number: Option<u64>) {
+        self.renumber(Checkpoint::at(commit.id), number, 0);
+    }
+
+    /// Notes the result of a fetch, whose messages count as delivered once they are committed.
+    pub fn note_fetch(&self, slices: &[StoredSlice]) {
+        let state = &mut *self.state.lock();
+        state.pulls.get_or_insert_default().fetched(state.checkpoint.current().id, slices);
+    }
+
+    /// Counts the expired messages that a fetch found after `from`, once however often the fetch is repeated.
+    pub fn count_unread(self: &Arc<Self>, from: Checkpoint, missing: MissingCounts) {
+        self.renumber(from, missing.expired_to, missing.expired);
+    }
+
+    fn renumber(self: &Arc<Self>, expected: Checkpoint, number: Option<u64>, expired: u64) {
+        self.update(|state| {
+            let current = state.checkpoint.current();
+            if number.is_some() && (current.id, current.number) == (expected.id, expected.number) {
+                state.handle(Event::Renumbered(number));
+                state.count_missing(&self.context, self.partition, expected.id, expired, 0);
+            }
+        });
+    }
+
+    fn move_to(&self, state: &mut WorkerState, to: Checkpoint, by: Mover) {
+        let from = state.checkpoint.current().id;
+        if from != to.id {
+            self.context.note(self.partition, What::Moved { by, from, to: to.id });
+        }
+        state.checkpoint.move_to(to, by == Mover::Hand);
+        state.pulls.iter_mut().filter(|_| by != Mover::Commit).for_each(|pulls| pulls.clear());
+        state.reported_to = MessageId::MIN;
+        state.handle(Event::Seek(to));
+    }
+
+    // Status.
+
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.state.lock().is_closed
+    }
+
+    #[must_use]
+    pub fn in_flight(&self) -> u64 {
+        self.state.lock().calls.iter().map(|(_, call)| u64::from(call.messages)).sum()
+    }
+
+    pub fn summary(&self) -> Summary {
+        self.state.lock().summary(Instant::now())
+    }
+
+    /// The lag, given the number of messages after the checkpoint.
+    #[must_use]
+    pub fn unfinished_among(&self, messages: u64) -> u64 {
+        let state = self.state.lock();
+        let view = state.delivery.view();
+        // Finished messages that have since expired are not among them.
+        messages.saturating_sub(view.finished()).max(messages.min(view.unfinished().max(1)))
+    }
+
+    #[must_use]
+    pub fn standing(&self, id: MessageId, message: Option<&StoredMessage<'_>>) -> Standing {
+        let (state, now, key) = (self.state.lock(), Instant::now(), message.map(key_of));
+        Standing {
+            is_finished: state.delivery.view().is_finished(id, key),
+            began: state.checkpoint.current().began,
+            obstacle: state.delivery.view().obstacle_for(id, key, now),
+            span_is_full: state.delivery.room() == 0 && id > state.delivery.read_position().id,
+            calls_are_full: !state.delivery.can_call(),
+            pace: state.rate_limited_until.filter(|until| *until > now).map(|until| until - now),
+            is_lingering: state.has_unread && !state.can_read(now),
+            calls: state.calls.iter().map(|(_, call)| call.clone()).collect(),
+        }
+    }
+
+    /// Whether the worker was idle despite having work at both this check and the previous one. `last` is the partition's newest id.
+    pub fn rests_on_work(&self, last: Option<MessageId>) -> bool {
+        let mut state = self.state.lock();
+        let is_stalled = matches!(state.turn, Turn::Idle | Turn::Parked)
+            && state.timer.is_none()
+            && state.delivery.has_work(last > Some(state.delivery.read_position().id), Instant::now())
+            && self.context.why_no_calls(self.partition).is_none();
+        std::mem::replace(&mut state.was_stalled, is_stalled) && is_stalled
+    }
+}
