@@ -13,6 +13,9 @@ const VARIABLE: &str = "MALLOC_ARENA_MAX";
 const LIMIT_PER_ARENA: usize = 128 << 20;
 /// Roughly how many threads allocate besides the runtime's workers.
 const OTHER_THREADS: usize = 12;
+/// Up to this limit, large buffers go back to the system when they are freed, at the cost of page faults.
+const SMALL_LIMIT: usize = 256 << 20;
+const LARGE_BUFFERS: [(&str, &str); 2] = [("MALLOC_MMAP_THRESHOLD_", "1048576"), ("MALLOC_TRIM_THRESHOLD_", "2097152")];
 
 /// Replaces this process with itself, keeping the pid, if it needs fewer arenas and the operator has not chosen a number.
 /// Call it before anything is opened or logged.
@@ -22,11 +25,15 @@ pub(crate) fn fit_to(memory_limit: usize) {
     if !cfg!(all(target_os = "linux", target_env = "gnu")) || arenas >= threads || env::var_os(VARIABLE).is_some() {
         return;
     }
+    let thresholds = LARGE_BUFFERS.into_iter().filter(|(name, _)| memory_limit <= SMALL_LIMIT && env::var_os(name).is_none());
     let mut args = env::args_os();
     let error = match env::current_exe() {
-        Ok(program) => {
-            Command::new(program).arg0(args.next().unwrap_or_default()).args(args).env(VARIABLE, arenas.to_string()).exec()
-        }
+        Ok(program) => Command::new(program)
+            .arg0(args.next().unwrap_or_default())
+            .args(args)
+            .envs(thresholds)
+            .env(VARIABLE, arenas.to_string())
+            .exec(),
         Err(error) => error,
     };
     warn(format_args!("set {VARIABLE}={arenas} to stay within the memory limit; it could not be set automatically: {error}"));

@@ -17,6 +17,9 @@ use encoding_rs_io::DecodeReaderBytesBuilder;
 use toml::{Spanned, Value};
 
 use crate::failure::Failure;
+use crate::output::warn;
+use crate::paths;
+use crate::typography::{is_dash, is_invisible, is_quote};
 
 const FLAG: &str = "config";
 const MAX_FILE_BYTES: u64 = 1 << 20;
@@ -46,14 +49,35 @@ pub(crate) fn expand(program: &Command, mut args: Vec<OsString>) -> Result<Vec<O
     Ok(args)
 }
 
+/// Warns about a variable such as `HQUEUE_DATA` or `HQUEUE_SECURITY`, which looks as if it set an option that is left at its default.
+pub(crate) fn warn_about_ignored_variables(program: &Command, matches: &ArgMatches) {
+    let Some((name, given)) = matches.subcommand() else { return };
+    for option in program.find_subcommand(name).into_iter().flat_map(Command::get_arguments) {
+        let Some(flag) = option.get_long() else { continue };
+        let variable = format!("HQUEUE_{}", flag.to_ascii_uppercase().replace('-', "_"));
+        if std::env::var_os(&variable).is_some_and(|value| !value.is_empty())
+            && matches!(given.value_source(option.get_id().as_str()), None | Some(ValueSource::DefaultValue))
+        {
+            warn(format_args!("{variable} is ignored; use --{flag}"));
+        }
+    }
+}
+
 fn load(path: &Path, program: &Command, command: &Command, given: &ArgMatches) -> Result<Vec<OsString>, Failure> {
     let text = read(path).map_err(|error| Failure::failed(format!("cannot read {}: {error}", path.display())))?;
     let error_at = |offset: usize, reason: &str| {
         let line = 1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count();
         Failure::usage(format!("{}, line {line}: {reason}", path.display()))
     };
-    let settings: BTreeMap<Spanned<String>, Value> = toml::from_str(&text)
-        .map_err(|error| error_at(error.span().map_or(0, |span| span.start), &format!("invalid TOML: {}", error.message())))?;
+    let settings: BTreeMap<Spanned<String>, Value> = toml::from_str(&text).map_err(|error| {
+        let offset = error.span().map_or(0, |span| span.start);
+        let mut rest_of_line = text.get(offset..).unwrap_or_default().chars().take_while(|c| *c != '\n');
+        let reason = match rest_of_line.find(|c| !c.is_ascii() && (is_quote(*c) || is_invisible(*c) || is_dash(*c))) {
+            Some(c) => format!("{}; retype the typographic quote, dash or space (U+{:04X})", error.message(), u32::from(c)),
+            None => error.message().to_owned(),
+        };
+        error_at(offset, &format!("invalid TOML: {reason}"))
+    })?;
     // A truncated file must not start a broker without its data directory and security settings.
     if text.trim().is_empty() {
         return Err(Failure::usage(format!("{} is empty; omit --config to use the defaults", path.display())));
@@ -80,6 +104,7 @@ fn load(path: &Path, program: &Command, command: &Command, given: &ArgMatches) -
 }
 
 fn read(path: &Path) -> io::Result<String> {
+    paths::check(path).map_err(io::Error::other)?;
     let metadata = fs::metadata(path)?;
     // The broker may re-execute itself (see `allocator`), and would then find a pipe empty.
     if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
@@ -87,7 +112,7 @@ fn read(path: &Path) -> io::Result<String> {
     }
     let mut text = String::new();
     DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(File::open(path)?).read_to_string(&mut text)?;
-    Ok(text)
+    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 fn find_option<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
@@ -115,10 +140,8 @@ fn to_flags(option: &Arg, name: &str, value: &Value, directory: &Path) -> Result
         let mut flag = OsString::from(format!("--{name}="));
         match value {
             Value::String(text) if text.is_empty() => return Err("it is empty".to_owned()),
-            Value::String(text) if is_path && text.starts_with('~') => {
-                return Err("~ is not expanded; use a full path".to_owned());
-            }
             Value::String(text) if is_path => flag.push(directory.join(text)),
+            Value::String(text) if !option.get_possible_values().is_empty() => flag.push(hqueue_protocol::text::trim(text)),
             Value::String(text) => flag.push(text),
             Value::Integer(number) if !is_path => flag.push(number.to_string()),
             other => return Err(format!("expected one string in quotes, found {}", other.type_str())),
@@ -168,7 +191,7 @@ mod tests {
 
     #[test]
     fn the_file_supplies_required_options_and_flags_override_it() {
-        let file = "zookeeper = 'zk:1/a'\nmax_message_bytes = 1_000\nmemory-limit = '1 GiB'\ndurability = 'ASYNC'\ndata = 'd'";
+        let file = "zookeeper = 'zk:1/a'\nmax_message_bytes = 1_000\nmemory-limit = '1 GiB'\ndurability = 'ASYNC '\ndata = 'd'";
         let matches = parse(command_line(), &["broker", "--durability", "sync"], file).unwrap();
         assert_eq!(raw(&matches, "zookeeper"), ["zk:1/a"]);
         assert_eq!(matches.get_one("max_message_bytes"), Some(&1000_usize));
@@ -209,6 +232,11 @@ mod tests {
             ("durability = 'fast'", "expected sync or async"),
             ("data = ''", "it is empty"),
             ("data = '~/data'", "not expanded"),
+            ("data = '$HOME/data'", "line 1: invalid value for data: variables are not expanded"),
+            ("data = ' /srv/data'", "stray whitespace"),
+            ("security = 'security '", "stray whitespace"),
+            ("data = “d”", "(U+201C)"),
+            ("\rdata\u{a0}= 'd'", "line 2: invalid TOML"),
             ("data = true", "found boolean"),
             ("data = ['a', 'b']", "found array"),
             ("store = 'hbase'", "--hbase"),

@@ -1,10 +1,19 @@
-//! Asks before something is destroyed.
+//! Asks before something is destroyed, and says what was done.
 
+use std::fmt::Display;
 use std::io::{self, BufRead, IsTerminal, Write};
 
 use clap::Args;
 
 use crate::failure::Failure;
+use crate::output::say;
+
+/// Tells a user at a terminal what a command has done. Scripts get the exit code alone.
+pub(crate) fn done(what: impl Display) {
+    if io::stderr().is_terminal() {
+        say(what);
+    }
+}
 
 /// The flag of commands that destroy.
 #[derive(Args, Debug)]

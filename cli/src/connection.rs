@@ -4,10 +4,13 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use hqueue::{ConnectOptions, Error, HQueue};
+use hqueue_protocol::text::trim;
 
 use crate::credentials::CredentialFlags;
 use crate::failure::Failure;
-use crate::shell::Session;
+use crate::output::warn;
+use crate::paths::has_variable;
+use crate::typography::is_quote;
 
 /// A command ends within 3 s if there is no broker.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
@@ -33,6 +36,30 @@ pub(crate) struct Connection {
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct UserAndPassword(pub(crate) String, pub(crate) String);
 
+impl UserAndPassword {
+    /// ZooKeeper accepts any credentials, and existing znodes may belong to odd ones, so a likely mistake only gets a warning.
+    pub(crate) fn into_pair(self) -> (String, String) {
+        if let Some(oddity) = self.oddity() {
+            warn(format_args!("--zookeeper-auth {oddity}"));
+        }
+        (self.0, self.1)
+    }
+
+    fn oddity(&self) -> Option<&'static str> {
+        let Self(user, password) = self;
+        let is_variable = |text: &str| text.starts_with('$') && has_variable(text);
+        if password.is_empty() {
+            Some("has an empty password")
+        } else if trim(user) != user || trim(password) != password {
+            Some("has whitespace that is kept as part of the user or password")
+        } else if user.starts_with(is_quote) || (password.starts_with(is_quote) && password.ends_with(is_quote)) {
+            Some("has quotes that are kept as part of the user or password")
+        } else {
+            (is_variable(user) || is_variable(password)).then_some("seems to name a variable, which is not expanded")
+        }
+    }
+}
+
 impl std::fmt::Debug for UserAndPassword {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}:...", self.0)
@@ -49,17 +76,9 @@ pub(crate) enum Format {
 }
 
 impl Connection {
-    /// The connection to the broker; in the shell the one that its commands share.
-    pub(crate) async fn open(&self) -> Result<HQueue, Failure> {
-        match Session::current().filter(|session| session.serves(self)) {
-            Some(session) => session.open().await,
-            None => self.make().await,
-        }
-    }
-
     /// A new connection.
     pub(crate) async fn make(&self) -> Result<HQueue, Failure> {
-        let auth = self.zookeeper_auth.clone().map(|UserAndPassword(user, password)| (user, password));
+        let auth = self.zookeeper_auth.clone().map(UserAndPassword::into_pair);
         let options = ConnectOptions { connect_timeout: CONNECT_TIMEOUT, zookeeper_auth: auth, ..ConnectOptions::default() };
         HQueue::connect_secured(&self.connect, options, self.credentials.load()?).await.map_err(|error| match error {
             Error::Invalid(reason) => Failure::Usage(reason),

@@ -1,18 +1,19 @@
 //! The TLS and token flags of clients.
 
 use std::ffi::{OsStr, OsString};
-use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use clap::builder::FalseyValueParser;
+use clap::builder::{StringValueParser, TypedValueParser};
 use clap::{Arg, Args};
 use encoding_rs_io::DecodeReaderBytes;
 use hqueue::Credentials;
 use hqueue::tls::{Identity, Roots, TlsConnector};
-use hqueue_protocol::text::trim;
+use hqueue_protocol::text::{is_keyword, trim};
 
 use crate::failure::Failure;
+use crate::paths;
+use crate::typography::is_quote;
 
 const HEADING: &str = "TLS and authentication";
 const MAX_TOKEN_BYTES: usize = 4096;
@@ -33,10 +34,13 @@ pub(crate) struct TlsFiles {
 
 impl TlsFiles {
     pub(crate) fn ca(&self) -> Result<Option<Roots>, Failure> {
+        let Some(file) = self.ca_file() else { return Ok(None) };
+        check_path("--tls-ca", file)?;
+        Roots::from_file(file).map(Some).map_err(|error| Failure::failed(format!("--tls-ca: {error}")))
+    }
+
+    pub(crate) fn ca_file(&self) -> Option<&Path> {
         path(self.tls_ca.as_deref())
-            .map(Roots::from_file)
-            .transpose()
-            .map_err(|error| Failure::failed(format!("--tls-ca: {error}")))
     }
 
     pub(crate) fn identity(&self) -> Result<Option<Identity>, Failure> {
@@ -45,7 +49,10 @@ impl TlsFiles {
             (_, Some(key)) if key.to_string_lossy().contains("-----BEGIN") => {
                 Err(Failure::usage("--tls-key takes a file name, not the key"))
             }
-            (Some(certificate), Some(key)) => Identity::from_files(certificate, key).map(Some).map_err(Failure::failed),
+            (Some(certificate), Some(key)) => {
+                check_path("--tls-cert", certificate).and_then(|()| check_path("--tls-key", key))?;
+                Identity::from_files(certificate, key).map(Some).map_err(Failure::failed)
+            }
             _ => Err(Failure::usage("--tls-cert and --tls-key must be given together")),
         }
     }
@@ -55,7 +62,7 @@ impl TlsFiles {
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CredentialFlags {
     /// Use TLS and, without --tls-ca, trust the system's CAs.
-    #[arg(long, env = "HQUEUE_TLS", value_parser = FalseyValueParser::new(), help_heading = HEADING)]
+    #[arg(long, env = "HQUEUE_TLS", value_parser = StringValueParser::new().map(|text| is_on(&text)), help_heading = HEADING)]
     tls: bool,
     #[command(flatten)]
     pub(crate) files: TlsFiles,
@@ -107,7 +114,7 @@ impl CredentialFlags {
     fn token(&self) -> Result<Option<String>, Failure> {
         // Errors leave out the file name, which may be the token itself by mistake.
         let (source, token) = match (path(self.token_file.as_deref()), std::env::var_os("HQUEUE_TOKEN")) {
-            (Some(file), _) => ("--token-file", File::open(file).and_then(read_token)),
+            (Some(file), _) => ("--token-file", paths::open(file).and_then(read_token)),
             (None, Some(value)) if !value.is_empty() => ("HQUEUE_TOKEN", read_token(value.as_encoded_bytes())),
             (None, _) => return Ok(None),
         };
@@ -119,11 +126,22 @@ fn path(value: Option<&OsStr>) -> Option<&Path> {
     value.filter(|value| !value.is_empty()).map(Path::new)
 }
 
+fn check_path(flag: &str, file: &Path) -> Result<(), Failure> {
+    paths::check(file).map_err(|cause| Failure::failed(format!("cannot read {flag}: {cause}")))
+}
+
+/// Any value other than a spelling of "false" turns a switch on.
+fn is_on(text: &str) -> bool {
+    !["", "0", "f", "false", "n", "no", "off"].iter().any(|off| is_keyword(text.trim().trim_matches(is_quote), off))
+}
+
 /// Accepts UTF-8, and the UTF-16 that a redirection in Windows PowerShell writes.
 fn read_token(source: impl Read) -> std::io::Result<String> {
     let mut text = String::new();
     let length = DecodeReaderBytes::new(source).take(MAX_TOKEN_BYTES as u64).read_to_string(&mut text)?;
+    // An environment file passes quotes on.
     let token = trim(&text);
+    let token = token.strip_prefix(is_quote).and_then(|rest| rest.strip_suffix(is_quote)).unwrap_or(token);
     if token.is_empty() || length == MAX_TOKEN_BYTES || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Err(std::io::Error::other("expected one token and nothing else"));
     }
@@ -137,7 +155,7 @@ mod tests {
     #[test]
     fn a_token_is_read_as_editors_save_it() {
         let utf16: Vec<u8> = "\u{feff}hq_a-1\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-        for saved in [&b"hq_a-1"[..], b" hq_a-1\n\n", "\u{feff}hq_a-1\r\n".as_bytes(), &utf16] {
+        for saved in [&b"hq_a-1"[..], b" hq_a-1\n\n", b"\"hq_a-1\"\n", "\u{feff}hq_a-1\r\n".as_bytes(), &utf16] {
             assert_eq!(read_token(saved).unwrap(), "hq_a-1");
         }
     }

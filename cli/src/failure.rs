@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io;
 use std::process::ExitCode;
 
-use crate::output::say;
+use crate::output::{one_line, safe_lines, say};
 
 /// What is not success.
 #[derive(Debug)]
@@ -30,11 +30,11 @@ impl Failure {
     pub(crate) fn report(self) -> ExitCode {
         match self {
             Self::Usage(reason) => {
-                say(format_args!("hqueue: {reason}\n\nFor more information, try '--help'."));
+                say(format_args!("hqueue: {}\n\nFor more information, try '--help'.", safe_lines(&reason)));
                 ExitCode::from(2)
             }
             Self::Failed(reason) => {
-                say(format_args!("hqueue: {reason}"));
+                say(format_args!("hqueue: {}", safe_lines(&reason)));
                 ExitCode::FAILURE
             }
             Self::OutputClosed => ExitCode::SUCCESS,
@@ -46,9 +46,9 @@ impl From<hqueue::Error> for Failure {
     fn from(error: hqueue::Error) -> Self {
         match error.code() {
             Some(hqueue::ErrorCode::Unauthenticated) => {
-                Self::Failed(format!("{error} (see --tls-ca, --token-file and HQUEUE_TOKEN)"))
+                Self::Failed(format!("{} (see --tls-ca, --token-file and HQUEUE_TOKEN)", one_line(error)))
             }
-            _ => Self::failed(error),
+            _ => Self::Failed(one_line(error)),
         }
     }
 }

@@ -11,7 +11,10 @@ use hqueue_protocol::text;
 use parking_lot::Mutex;
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::fmt::FormatFields;
+use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 use tracing_subscriber::fmt::writer::EitherWriter;
 
 use crate::failure::Failure;
@@ -21,6 +24,7 @@ use crate::output::warn;
 const FILTER: &str = "HQUEUE_LOG";
 /// `text` or `json`.
 const FORMAT: &str = "HQUEUE_LOG_FORMAT";
+const MAX_LINE_BYTES: usize = 16 << 10;
 const QUEUED_LINES: usize = 8192;
 const FLUSH_TIMEOUT: Duration = Duration::from_millis(1500);
 
@@ -61,10 +65,23 @@ pub(crate) fn start(default: &str) -> Result<(), Failure> {
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(stderr).log_internal_errors(false);
     match variable(FORMAT, "text") {
         format if text::is_keyword(&format, "json") => builder.json().init(),
-        format if text::is_keyword(&format, "text") => builder.with_ansi(io::stderr().is_terminal()).with_target(false).init(),
+        format if text::is_keyword(&format, "text") => {
+            builder.with_ansi(io::stderr().is_terminal()).with_target(false).fmt_fields(OneLine).init()
+        }
         format => return Err(Failure::Usage(format!("invalid {FORMAT} {format:?}: expected text or json"))),
     }
     Ok(())
+}
+
+/// Keeps the text that an event quotes from adding a line of its own.
+struct OneLine;
+
+impl<'w> FormatFields<'w> for OneLine {
+    fn format_fields<R: RecordFields>(&self, mut writer: Writer<'w>, fields: R) -> std::fmt::Result {
+        let mut line = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut line), fields)?;
+        writer.write_str(&text::sanitized(&line, MAX_LINE_BYTES))
+    }
 }
 
 fn variable(name: &str, default: &str) -> String {

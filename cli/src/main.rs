@@ -11,28 +11,47 @@ mod failure;
 mod input;
 mod logging;
 mod output;
+mod paths;
 mod progress;
+mod reload;
+mod session;
 mod shell;
 mod signals;
 mod table;
+mod typography;
 mod values;
 
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::FromArgMatches;
+use clap::error::{ContextKind, ContextValue};
+use hqueue_protocol::text::sanitized;
 
 use crate::command::Arguments;
 use crate::failure::Failure;
 
+/// A usage error quotes the argument, which may be huge or hold control characters.
+fn exit_with(mut error: clap::Error) -> ! {
+    for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand] {
+        if let Some(ContextValue::String(text)) = error.get(kind) {
+            let text = sanitized(text, 200);
+            error.insert(kind, ContextValue::String(text));
+        }
+    }
+    error.exit()
+}
+
 fn main() -> ExitCode {
     let program = table::command_line();
-    let matches = match config::expand(&program, table::help_words(std::env::args_os())) {
-        Ok(args) => program.get_matches_from(args),
+    let args = table::help_words(std::env::args_os());
+    let matches = match typography::check_arguments(&program, &args).and_then(|()| config::expand(&program, args)) {
+        Ok(args) => program.try_get_matches_from(args).unwrap_or_else(|error| exit_with(error)),
         Err(failure) => return failure.report(),
     };
     let Arguments { command } = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     if command.is_broker() {
+        config::warn_about_ignored_variables(&table::command_line(), &matches);
         logging::start_queue();
     }
     let ended = logging::start(command.default_log()).and_then(|()| {

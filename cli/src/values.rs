@@ -9,7 +9,7 @@ use bytes::Bytes;
 use clap::builder::{OsStringValueParser, TypedValueParser};
 use hqueue_protocol::limits::MAX_TOPIC_BYTES;
 use hqueue_protocol::names::{QueueName, SubscriberName};
-use hqueue_protocol::text::trim;
+use hqueue_protocol::text::{bracket_hint, trim};
 use hqueue_protocol::{duration, size};
 
 use crate::output::warn;
@@ -70,7 +70,7 @@ pub(crate) fn length(least: Duration, most: Duration) -> impl Fn(&str) -> Result
 pub(crate) fn listen(text: &str) -> Result<SocketAddr, String> {
     const EXPECTED: &str = "expected HOST:PORT, such as localhost:9190, 127.0.0.1:9190, 0.0.0.0:9190 (all interfaces) or [::1]:9190, \
                             with a port from 0 (any free port) to 65535";
-    let addresses = trim(text).to_socket_addrs().map_err(|error| format!("{error}; {EXPECTED}"))?;
+    let addresses = trim(text).to_socket_addrs().map_err(|error| format!("{error}; {EXPECTED}{}", bracket_hint(text)))?;
     addresses.min_by_key(SocketAddr::is_ipv6).ok_or_else(|| EXPECTED.to_owned())
 }
 
@@ -80,7 +80,11 @@ pub(crate) fn address(text: &str) -> Result<String, String> {
     if hqueue::is_address(text) {
         return Ok(text.to_owned());
     }
-    Err("expected an address as HOST:PORT, such as 10.0.0.5:9500, consumer.example:9500 or [::1]:9500, with a port from 1 to 65535".to_owned())
+    Err(match bracket_hint(text) {
+        "" => "expected an address as HOST:PORT, such as 10.0.0.5:9500 or consumer.example:9500, with a port from 1 to 65535"
+            .to_owned(),
+        hint => format!("expected HOST:PORT with a port from 1 to 65535{hint}"),
+    })
 }
 
 /// The address of a subscriber's Thrift server.

@@ -2,6 +2,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { allows } from "../src/api/grants";
 import type { QueueOverview } from "../src/api/types";
+import { withHistory } from "../src/lib/series";
+import { brokenJsonWarning, trim, typographyWarning } from "../src/lib/typography";
 import { formatDuration, formatSize, parseDuration, parsePartitions, parseSize, withLocalZone } from "../src/lib/units";
 import { indentJson } from "../src/messages/content";
 import { findProblems } from "../src/overview/health";
@@ -87,4 +89,23 @@ test("the worst problem comes first", () => {
     findProblems(overview(0, ...queues)).map(({ state }) => state),
     ["offline", "lagging", "dead letters"],
   );
+});
+
+test("the broker's history has gaps where it has no samples, and the tab continues it", () => {
+  const samples = [10, 20, 50].map((time_ms) => ({ time_ms, published: 0, delivered: 0, lag_messages: time_ms }));
+  const live = [48, 52].map((time) => ({ time, delivered: 1, lag: time }));
+  assert.deepEqual(
+    withHistory({ interval_ms: 10, samples, warnings: [] }, live).map(({ lag }) => lag),
+    [10, 20, null, 50, 52],
+  );
+  assert.equal(withHistory(undefined, live).length, 2);
+});
+
+test("pasted typography is reported, and ordinary text is not", () => {
+  for (const text of ["paid ", "\u201cpaid\u201d", "\u221210m", "a\u00a0b", "pa\u200bid"])
+    assert.ok(typographyWarning("Topic", text), text);
+  for (const text of ["", "a b", "-10m", "Zoë's 订单"]) assert.equal(typographyWarning("Topic", text), undefined, text);
+  assert.equal(trim("\ufeff\u200b q\u00a0"), "q");
+  assert.ok(brokenJsonWarning("Value", "{\u201ca\u201d: 1}"));
+  for (const text of ['{"a": "\u201cb\u201d"}', "\u201cb\u201d"]) assert.equal(brokenJsonWarning("Value", text), undefined);
 });

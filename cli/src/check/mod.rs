@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use hqueue_protocol::dial::{DialOptions, Dialer};
 use hqueue_protocol::duration::format;
-use hqueue_protocol::endpoint::{CallError, EndpointCaller, EndpointMemory, EndpointOptions};
+use hqueue_protocol::endpoint::{CallError, EndpointCaller, EndpointMemory, EndpointOptions, Mismatch};
 use hqueue_protocol::wire::{Dialect, Protocol, Transport};
 use serde::Serialize;
 
@@ -70,13 +70,13 @@ impl Plan {
     /// Calls the endpoint.
     pub(crate) async fn run(&self) -> Result<Subscriber, Stranger> {
         let options = self.options();
-        let answer = match self.ask(&options).await {
+        let (answer, mismatch) = match self.ask(&options).await {
             Ok(found) => return self.look_at(found, None).await,
-            Err(answer) => answer,
+            Err(failed) => failed,
         };
         let patience = SECOND_THOUGHT.min(self.call_timeout);
         let may_be_slow = patience > options.detect_timeout && matches!(answer, Err(CallError::Undetected { silent: true, .. }));
-        let stranger = Stranger::of(&self.address, answer).await;
+        let stranger = Stranger::of(&self.address, answer, mismatch).await;
         if !may_be_slow || !stranger.is_unheard() {
             return Err(stranger);
         }
@@ -91,7 +91,7 @@ impl Plan {
     }
 
     /// Finds out the dialect by an empty call. What is not answered with 0 is an error.
-    async fn ask(&self, options: &EndpointOptions) -> Result<Found, Result<i32, CallError>> {
+    async fn ask(&self, options: &EndpointOptions) -> Result<Found, (Result<i32, CallError>, Option<Mismatch>)> {
         let memory = self.memory();
         let mut caller = EndpointCaller::new(options.clone(), Arc::clone(&memory));
         let answer = caller.consume(&[]).await;
@@ -101,9 +101,9 @@ impl Plan {
                 let began = Instant::now();
                 let again = caller.consume(&[]).await;
                 let took = began.elapsed();
-                if again == Ok(0) { Ok(Found { memory, caller, dialect, took }) } else { Err(again) }
+                if again == Ok(0) { Ok(Found { memory, caller, dialect, took }) } else { Err((again, caller.mismatch())) }
             }
-            (answer, _) => Err(answer),
+            (answer, _) => Err((answer, caller.mismatch())),
         }
     }
 

@@ -7,7 +7,7 @@ use std::io;
 use std::time::Duration;
 
 use hqueue_protocol::dial::split_tls;
-use hqueue_protocol::endpoint::CallError;
+use hqueue_protocol::endpoint::{CallError, Mismatch};
 use hqueue_protocol::limits::MAX_REQUEST_BYTES;
 use hqueue_protocol::stored::consume_call;
 use hqueue_protocol::wire::{Detection, Dialect, Foreign, Protocol, Transport, detect};
@@ -63,22 +63,20 @@ impl Stranger {
     }
 
     /// What answered an empty call so.
-    pub(super) async fn of(address: &str, answer: Result<i32, CallError>) -> Self {
+    pub(super) async fn of(address: &str, answer: Result<i32, CallError>, mismatch: Option<Mismatch>) -> Self {
         match answer {
             Ok(number) => Self::new(
                 Looks::FailingSubscriber,
                 format!("it serves consumeMessages, and answered a call without messages with {number} instead of 0"),
             ),
-            Err(CallError::Connect { reason, .. }) if reason.contains("requires TLS") => Self::tls(),
+            Err(_) if mismatch == Some(Mismatch::RequiresTls) => Self::tls(),
             Err(CallError::Connect { reason, .. }) => Self::new(Looks::Unreachable, format!("cannot connect: {reason}")),
-            Err(CallError::Exception { text, .. }) if text.ends_with("unknown method") || text.ends_with("(unknown method)") => {
-                Self::new(
-                    Looks::OtherThrift,
-                    format!(
-                        "it is a Thrift server without consumeMessages, so it does not implement HQueueSubscriberService: {text}"
-                    ),
-                )
-            }
+            Err(CallError::Exception { text, .. }) if mismatch == Some(Mismatch::UnknownMethod) => Self::new(
+                Looks::OtherThrift,
+                format!(
+                    "it is a Thrift server without consumeMessages, so it does not implement HQueueSubscriberService: {text}"
+                ),
+            ),
             Err(CallError::Exception { text, .. }) => Self::new(
                 Looks::FailingSubscriber,
                 format!(
@@ -299,7 +297,7 @@ mod tests {
     async fn who_is_not_there_is_unreachable() {
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
         let refused = CallError::Connect { address: address.clone(), reason: "connection refused".to_owned() };
-        let found = Stranger::of(&address, Err(refused)).await;
+        let found = Stranger::of(&address, Err(refused), None).await;
         assert!(found.looks_like == Looks::Unreachable && found.reason.contains("connection refused"), "{found:?}");
     }
 
@@ -308,11 +306,10 @@ mod tests {
         let exception = |text: &str| Err(CallError::Exception { address: "a:1".to_owned(), text: text.to_owned() });
         for (answer, looks, says) in [
             (exception("Invalid method name: 'consumeMessages' (unknown method)"), Looks::OtherThrift, "without consumeMessages"),
-            (exception("unknown method"), Looks::OtherThrift, "without consumeMessages"),
             (exception("list is empty (internal error)"), Looks::FailingSubscriber, "list is empty"),
             (Ok(-1), Looks::FailingSubscriber, "with -1 instead of 0"),
         ] {
-            let found = Stranger::of("a:1", answer).await;
+            let found = Stranger::of("a:1", answer, (looks == Looks::OtherThrift).then_some(Mismatch::UnknownMethod)).await;
             assert!(found.looks_like == looks && found.reason.contains(says), "{found:?}");
         }
     }

@@ -9,6 +9,7 @@ use hqueue_broker::SubscriptionConfig;
 
 use super::endpoints::Endpoints;
 use super::subscription_options::Options;
+use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
@@ -48,8 +49,9 @@ fn check(given: &BTreeMap<String, String>) -> Result<(), Failure> {
 
 impl AddSubscriber {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let options = self.options.given();
+        let mut options = self.options.given();
         check(&options)?;
+        options.extend(self.endpoints.headers().await?);
         let spec = SubscriberSpec {
             name: self.subscriber,
             addresses: self.endpoints.addresses()?,
@@ -59,6 +61,8 @@ impl AddSubscriber {
             options,
         };
         let secrets = self.endpoints.secrets().await?;
-        Ok(self.connection.open().await?.admin().add_subscriber_with_secrets(&self.queue, &spec, &secrets).await?)
+        self.connection.open().await?.admin().add_subscriber_with_secrets(&self.queue, &spec, &secrets).await?;
+        done(format_args!("added subscriber {} to queue {}", spec.name, self.queue));
+        Ok(())
     }
 }

@@ -9,7 +9,7 @@ use hqueue_protocol::text::is_keyword;
 use serde_json::json;
 
 use super::create::WhenFull;
-use crate::confirm::Confirm;
+use crate::confirm::{Confirm, done};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::print_json;
@@ -73,6 +73,7 @@ impl Alter {
                 ))?;
             }
             consequences = admin.alter_queue(&self.queue, &changes).await?;
+            done(format_args!("altered queue {}", self.queue));
         }
         if self.connection.is_json() {
             return print_json(&json!({"queue": self.queue, "dry_run": self.dry_run, "consequences": consequences}));

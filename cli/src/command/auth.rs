@@ -11,7 +11,7 @@ use serde_json::json;
 use crate::connection::Format;
 use crate::failure::Failure;
 use crate::output::{Table, print_json, say};
-use crate::values;
+use crate::{paths, values};
 
 /// Create and manage the certificates, tokens and grants for --security.
 ///
@@ -28,6 +28,7 @@ enum Action {
     /// Create a certificate authority, a broker certificate and the principal admin, and print its token.
     Init {
         /// The security directory to create.
+        #[arg(value_parser = paths::directory())]
         dir: PathBuf,
         /// A host name or IP address at which the broker is reached. Repeatable.
         #[arg(long = "host", value_name = "HOST", required = true, num_args = 1.., value_delimiter = ',')]
@@ -101,7 +102,7 @@ struct Cert {
     #[arg(long = "host", value_name = "HOST", num_args = 1.., value_delimiter = ',')]
     hosts: Vec<Host>,
     /// Where to write the files [default: DIR/certs]
-    #[arg(long)]
+    #[arg(long, value_parser = paths::directory())]
     out: Option<PathBuf>,
     /// Overwrite existing files, to renew a certificate.
     #[arg(long)]

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use clap::{Args, ValueEnum};
 use hqueue_json::BalancerState;
 
+use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::print_json;
@@ -31,8 +32,12 @@ impl Balancer {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         match self.what {
-            What::On => Ok(admin.switch_balancer(true).await?),
-            What::Off => Ok(admin.switch_balancer(false).await?),
+            What::On | What::Off => {
+                let on = self.what == What::On;
+                admin.switch_balancer(on).await?;
+                done(if on { "the balancer is on" } else { "the balancer is off" });
+                Ok(())
+            }
             What::Status => {
                 let on = admin.is_balancer_on().await?;
                 if self.connection.is_json() {

@@ -9,7 +9,8 @@ use hqueue_coordination::zookeeper::{MAX_SESSION_TIMEOUT, MIN_SESSION_TIMEOUT, Z
 use super::serving::Serving;
 use crate::connection::{UserAndPassword, UserAndPasswordParser};
 use crate::failure::Failure;
-use crate::values;
+use crate::output::warn;
+use crate::{paths, values};
 
 /// Run a broker in a cluster coordinated by ZooKeeper.
 ///
@@ -41,9 +42,12 @@ fn zookeeper(text: &str) -> Result<ZooKeeperOptions, String> {
 
 impl Broker {
     pub(crate) async fn run(self) -> Result<(), Failure> {
+        if paths::has_variable(&self.zookeeper.root) {
+            warn(format_args!("variables are not expanded, so the ZooKeeper root is {:?}", self.zookeeper.root));
+        }
         let zookeeper = ZooKeeperOptions {
             session_timeout: self.session_timeout,
-            auth: self.zookeeper_auth.map(|UserAndPassword(user, password)| (user, password)),
+            auth: self.zookeeper_auth.map(UserAndPassword::into_pair),
             ..self.zookeeper
         };
         self.serving.run(Coordination::ZooKeeper(zookeeper), self.advertise).await

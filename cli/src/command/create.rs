@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use hqueue::{CreateOptions, QueueSpec};
+use hqueue_protocol::duration;
 
 use super::key_value;
+use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::say;
@@ -23,10 +25,10 @@ pub(crate) struct Create {
     #[arg(value_parser = values::new_queue)]
     queue: String,
     /// Number of partitions, 1 to 32767.
-    #[arg(long, value_name = "N", value_parser = values::number::<i32>(1, i16::MAX.into(), ""))]
+    #[arg(long, value_name = "N", default_value = "4", value_parser = values::number::<i32>(1, i16::MAX.into(), ""))]
     partitions: i32,
     /// How long messages are retained, such as 7d or 1h30m. A plain number means seconds.
-    #[arg(long, value_name = "DURATION", value_parser = values::ttl)]
+    #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = values::ttl)]
     ttl: i64,
     /// A setting of the original HQueue, or any key that starts with "hbase.". It is stored and shown by describe.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = key_value)]
@@ -43,8 +45,9 @@ pub(crate) struct Create {
     /// How long idempotency keys are remembered, 1s to 24h [default: 2m]
     #[arg(long, value_name = "DURATION", value_parser = values::length(Duration::from_secs(1), Duration::from_secs(86_400)))]
     dedup_window: Option<Duration>,
-    /// Restore the stored messages of an earlier queue of this name whose metadata was lost. Start all brokers first.
-    #[arg(long)]
+    /// Restore the stored messages of an earlier queue of this name whose metadata was lost. Start all brokers first, and give
+    /// --partitions and --ttl.
+    #[arg(long, requires_all = ["partitions", "ttl"])]
     adopt: bool,
     #[command(flatten)]
     connection: Connection,
@@ -97,6 +100,13 @@ impl Create {
             created = admin.create_queue_with(&spec, &options) => created?,
             Some(failure) = show_progress(&self.connection, &spec) => return Err(failure),
         };
+        let (plural, ttl) = (if spec.partitions == 1 { "" } else { "s" }, Duration::from_secs(spec.ttl_seconds.unsigned_abs()));
+        done(format_args!(
+            "created queue {} with {} partition{plural} and a TTL of {}",
+            spec.name,
+            spec.partitions,
+            duration::format(ttl)
+        ));
         notices.iter().for_each(|notice| say(format_args!("note: {notice}")));
         Ok(())
     }

@@ -3,10 +3,10 @@
 use clap::Args;
 use hqueue::{Admin, ErrorCode};
 
-use crate::confirm::Confirm;
+use crate::confirm::{Confirm, done};
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::shell::Session;
+use crate::session::Session;
 use crate::values;
 
 /// Delete a subscriber and its checkpoints.
@@ -27,7 +27,10 @@ impl DeleteSubscriber {
         let Self { queue, subscriber, .. } = &self;
         self.confirm.ask(&format!("removes subscriber {subscriber} of queue {queue} and its checkpoints"))?;
         let admin = self.connection.open().await?.admin();
-        let Err(error) = admin.delete_subscriber(queue, subscriber).await else { return Ok(()) };
+        let Err(error) = admin.delete_subscriber(queue, subscriber).await else {
+            done(format_args!("deleted subscriber {subscriber} of queue {queue}"));
+            return Ok(());
+        };
         if error.code() == Some(ErrorCode::NotFound) && has(&admin, subscriber, queue).await {
             return Err(Failure::failed(format!(
                 "{error}; the arguments are swapped, put the queue first: {}",

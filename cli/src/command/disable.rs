@@ -2,6 +2,7 @@
 
 use clap::Args;
 
+use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
@@ -17,6 +18,8 @@ pub(crate) struct Disable {
 
 impl Disable {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        Ok(self.connection.open().await?.admin().disable_queue(&self.queue).await?)
+        self.connection.open().await?.admin().disable_queue(&self.queue).await?;
+        done(format_args!("disabled queue {}", self.queue));
+        Ok(())
     }
 }

@@ -1,14 +1,17 @@
 //! `hqueue dlq`
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufWriter, Write};
 
 use clap::{Args, ValueEnum};
-use hqueue::{DeadLetter, HQueue, MessageId};
+use hqueue::{HQueue, MessageId, RedriveReport};
+use hqueue_protocol::generated::{TDeadLetterID, TMessageID};
+use hqueue_protocol::rpc::{LocateDeadLetters, LocateDeadLettersArgs};
 
 use crate::confirm::Confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{say, write_dead_letter};
+use crate::output::{damage, partitions, say, warn, write_dead_letter};
 use crate::progress;
 use crate::values;
 
@@ -17,8 +20,8 @@ const BATCH: usize = 500;
 
 /// List, redrive or delete a subscriber's dead letters.
 ///
-/// `list` prints PARTITION, ID, ATTEMPTS, LAST ERROR, TOPIC and VALUE, oldest first. `redrive` delivers dead letters to their
-/// subscriber again and removes those that it accepts. `drop` deletes them permanently.
+/// `list` prints PARTITION, ID, ATTEMPTS, LAST ERROR, TOPIC and VALUE, oldest first. `redrive` delivers each dead letter to its
+/// subscriber once more and removes those that it accepts. `drop` deletes them permanently.
 #[derive(Args, Debug)]
 pub(crate) struct Dlq {
     #[arg(value_enum)]
@@ -29,6 +32,9 @@ pub(crate) struct Dlq {
     subscriber: String,
     /// For redrive and drop: the ids to act on, as shown by list. All by default.
     ids: Vec<MessageId>,
+    /// The partition of the ids. Required if dead letters of several partitions have the same id.
+    #[arg(long, value_name = "N", requires = "ids", value_parser = values::partition)]
+    partition: Option<i16>,
     #[command(flatten)]
     confirm: Confirm,
     #[command(flatten)]
@@ -74,6 +80,7 @@ impl Dlq {
         }
         out.flush()?;
         drop(out);
+        damage(letters.damaged()).into_iter().for_each(warn);
         // Letters may be left of a subscriber that was deleted. One that has neither letters nor a place is a slip of the pen.
         if printed == 0 { self.check_subscriber(&hqueue).await } else { Ok(()) }
     }
@@ -101,23 +108,27 @@ impl Dlq {
         self.confirm.ask(&format!("redelivers {}", self.what()))?;
         let hqueue = self.connection.open().await?;
         let ids = self.resolved(&hqueue).await?;
-        let admin = hqueue.admin();
-        let bar = progress::messages((!ids.is_empty()).then_some(ids.len() as u64), "accepted");
+        let bar = progress::messages((!ids.is_empty()).then_some(ids.len() as u64), "tried");
         let mut accepted = 0;
-        loop {
-            let done = admin.redrive_dead_letters(&self.queue, &self.subscriber, &ids).await?;
-            accepted += done.accepted;
-            bar.set_position(u64::from(accepted));
-            if done.error.is_some() || !done.more {
-                bar.finish_and_clear();
-            }
-            if let Some(error) = done.error {
-                return Err(Failure::failed(format!("{accepted} accepted, then: {error}")));
-            }
-            if !done.more {
+        let progress = |report: &RedriveReport| {
+            accepted = report.accepted;
+            bar.set_position(report.accepted + report.failed);
+        };
+        let result = hqueue.admin().redrive(&self.queue, &self.subscriber, &ids, progress).await;
+        bar.finish_and_clear();
+        match result {
+            Ok(RedriveReport { error: None, .. }) => {
                 say(format_args!("{accepted} accepted"));
-                return Ok(());
+                Ok(())
             }
+            Ok(RedriveReport { error: Some(error), failed: 0, .. }) => {
+                Err(Failure::failed(format!("{accepted} accepted, then: {error}")))
+            }
+            Ok(RedriveReport { error: Some(error), failed, .. }) => {
+                Err(Failure::failed(format!("{accepted} accepted, {failed} failed and kept: {error}")))
+            }
+            Err(error) if accepted > 0 => Err(Failure::failed(format!("{accepted} accepted, then: {error}"))),
+            Err(error) => Err(error.into()),
         }
     }
 
@@ -130,27 +141,50 @@ impl Dlq {
         Ok(())
     }
 
-    /// An id names the letters of all partitions that have it; one that no letter has is refused before anything is done.
+    /// Finds the partition of each id. Fails unless every id names exactly one dead letter.
     async fn resolved(&self, hqueue: &HQueue) -> Result<Vec<(i16, MessageId)>, Failure> {
+        let Self { queue, subscriber, partition, .. } = self;
         if self.ids.is_empty() {
             return Ok(Vec::new());
         }
-        let mut letters = hqueue.queue(&self.queue)?.dead_letters(&self.subscriber).await?;
-        let mut found: Vec<(i16, MessageId)> = Vec::new();
+        let mut found: BTreeMap<MessageId, Vec<i16>> = self.ids.iter().map(|id| (*id, Vec::new())).collect();
+        for (number, id) in self.locate(hqueue).await?.into_iter().filter(|(number, _)| partition.is_none_or(|p| p == *number)) {
+            found.entry(id).and_modify(|numbers| numbers.push(number));
+        }
+        let resolve = |(id, mut numbers): (MessageId, Vec<i16>)| {
+            numbers.sort_unstable();
+            let problem = match numbers[..] {
+                [only] => return Ok((only, id)),
+                [] => format!("no dead letter {id}{}", partition.map(|p| format!(" in partition {p}")).unwrap_or_default()),
+                _ => format!("a dead letter {id} in {}; choose one with --partition", partitions(&numbers)),
+            };
+            Err(Failure::failed(format!("subscriber {subscriber} of queue {queue} has {problem}: nothing was done")))
+        };
+        found.into_iter().map(resolve).collect()
+    }
+
+    /// The partition and id of each dead letter that has one of the ids.
+    async fn locate(&self, hqueue: &HQueue) -> Result<Vec<(i16, MessageId)>, Failure> {
+        let ids = self.ids.iter().map(|id| TMessageID::new(id.timestamp, id.sequence)).collect();
+        let args =
+            LocateDeadLettersArgs { queue_name: self.queue.clone().into(), subscriber: self.subscriber.clone().into(), ids };
+        if let Ok(found) = hqueue.admin().call::<LocateDeadLetters>(&args).await {
+            let read = |TDeadLetterID { partition, id }| {
+                id.and_then(|id| Some((partition?, MessageId::new(id.timestamp?, id.sequence_i_d?))))
+            };
+            return Ok(found.into_iter().filter_map(read).collect());
+        }
+        // Older brokers lack that method. Any other error recurs below.
+        let (mut letters, mut found) = (hqueue.queue(&self.queue)?.dead_letters(&self.subscriber).await?, Vec::new());
+        let wanted: BTreeSet<_> = self.ids.iter().collect();
         loop {
             let batch = letters.next_batch(BATCH).await?;
             if batch.is_empty() {
-                break;
+                return Ok(found);
             }
-            let named = batch.iter().filter(|letter: &&DeadLetter| self.ids.contains(&letter.message.id));
-            found.extend(named.map(<(i16, MessageId)>::from));
-        }
-        match self.ids.iter().find(|id| !found.iter().any(|(_, at)| at == *id)) {
-            Some(id) => Err(Failure::failed(format!(
-                "subscriber {} of queue {} has no dead letter {id}: nothing was done",
-                self.subscriber, self.queue
-            ))),
-            None => Ok(found),
+            found.extend(
+                batch.iter().map(|letter| (letter.message.partition, letter.message.id)).filter(|(_, id)| wanted.contains(id)),
+            );
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use clap::Args;
 
+use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
@@ -17,6 +18,8 @@ pub(crate) struct Enable {
 
 impl Enable {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        Ok(self.connection.open().await?.admin().enable_queue(&self.queue).await?)
+        self.connection.open().await?.admin().enable_queue(&self.queue).await?;
+        done(format_args!("enabled queue {}", self.queue));
+        Ok(())
     }
 }

@@ -1,7 +1,6 @@
 //! The flags that say where a subscriber's messages go.
 
 use std::fmt;
-use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
@@ -14,6 +13,8 @@ use crate::input::{self, Mode};
 use crate::values;
 
 const MAX_LINE: usize = 4096;
+/// The subscriber option that carries fixed webhook headers.
+pub(super) const HEADERS_OPTION: &str = "webhook-headers";
 
 #[derive(Args)]
 pub(super) struct Endpoints {
@@ -24,6 +25,9 @@ pub(super) struct Endpoints {
     /// Sign webhook requests with each secret (whsec_...) in this file, one per line. "-" reads standard input.
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
+    /// Send the headers in this file with every webhook request, one "Name: value" per line. "-" reads standard input.
+    #[arg(long, value_name = "FILE")]
+    header_file: Option<PathBuf>,
 }
 
 #[derive(Clone, Debug)]
@@ -42,18 +46,37 @@ impl Endpoints {
 
     /// Empty without `--secret-file`.
     pub(super) async fn secrets(&self) -> Result<Vec<String>, Failure> {
-        let Some(path) = &self.secret_file else { return Ok(Vec::new()) };
-        if SigningSecret::try_from(path.to_string_lossy().into_owned()).is_ok() {
-            return Err(Failure::usage("--secret-file takes the name of a file that contains the secret"));
-        }
-        read_secrets(path).await.map_err(|error| Failure::failed(format!("{}: {error}", path.display())))
+        secrets_in(self.secret_file.as_deref()).await
     }
+
+    /// The option for `--header-file`, which the broker validates.
+    pub(super) async fn headers(&self) -> Result<Option<(String, String)>, Failure> {
+        let Some(path) = &self.header_file else { return Ok(None) };
+        if path.to_string_lossy().contains(':') && !path.exists() {
+            return Err(Failure::usage("--header-file takes the name of a file that contains the headers"));
+        }
+        let text = read_headers(path).await.map_err(|error| Failure::failed(format!("{}: {error}", path.display())))?;
+        Ok(Some((HEADERS_OPTION.to_owned(), text)))
+    }
+}
+
+/// Empty without a file.
+pub(super) async fn secrets_in(file: Option<&Path>) -> Result<Vec<String>, Failure> {
+    let Some(path) = file else { return Ok(Vec::new()) };
+    if SigningSecret::try_from(path.to_string_lossy().into_owned()).is_ok() {
+        return Err(Failure::usage("--secret-file takes the name of a file that contains the secret"));
+    }
+    read_secrets(path).await.map_err(|error| Failure::failed(format!("{}: {error}", path.display())))
 }
 
 impl fmt::Debug for Endpoints {
     /// Shows one list, whether the flag was repeated or comma-separated.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Endpoints").field("addresses", &self.addresses()).field("secret_file", &self.secret_file).finish()
+        f.debug_struct("Endpoints")
+            .field("addresses", &self.addresses())
+            .field("secret_file", &self.secret_file)
+            .field("header_file", &self.header_file)
+            .finish()
     }
 }
 
@@ -76,10 +99,24 @@ fn split_addresses(text: &str) -> Result<AddressList, String> {
     Ok(AddressList(addresses))
 }
 
+fn open(path: &Path) -> io::Result<Box<dyn Read + Send>> {
+    Ok(if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(crate::paths::open(path)?) })
+}
+
+/// Skips blank lines, and lines that start with `#`.
+async fn read_headers(path: &Path) -> io::Result<String> {
+    let (mut batches, _reader) = input::read_lines(open(path)?, Mode::Text, 2 * MAX_LINE);
+    let mut headers = Vec::new();
+    while let Some(lines) = batches.recv().await {
+        let lines = lines?.into_iter().map(|line| trim(&String::from_utf8_lossy(&line)).to_owned());
+        headers.extend(lines.filter(|line| !line.is_empty() && !line.starts_with('#')));
+    }
+    if headers.is_empty() { Err(io::Error::other("the file contains no header")) } else { Ok(headers.join("\n")) }
+}
+
 /// Skips blank lines and `#` comments.
 async fn read_secrets(path: &Path) -> io::Result<Vec<String>> {
-    let source: Box<dyn Read + Send> = if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
-    let (mut batches, _reader) = input::read_lines(source, Mode::Text, MAX_LINE);
+    let (mut batches, _reader) = input::read_lines(open(path)?, Mode::Text, MAX_LINE);
     let (mut secrets, mut numbers) = (Vec::new(), 1..);
     while let Some(lines) = batches.recv().await {
         for (line, number) in lines?.iter().zip(&mut numbers) {

@@ -1,7 +1,6 @@
 //! `hqueue import`
 
 use std::fmt::Display;
-use std::fs::File;
 use std::io::{self, IsTerminal, Read};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -15,7 +14,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::input::{Mode, read_lines};
 use crate::output::{escaped, print_json, say, warn};
-use crate::shell::Session;
+use crate::session::Session;
 use crate::{progress, values};
 
 /// JSON takes six bytes for a control character.
@@ -71,7 +70,7 @@ impl Import {
             ));
         }
         let failed = |error: io::Error| Failure::failed(format!("{}: {error}", self.file.display()));
-        let file = File::open(&self.file).map_err(failed)?;
+        let file = crate::paths::open(&self.file).map_err(failed)?;
         match file.metadata().map_err(failed)? {
             metadata if metadata.is_dir() => Err(failed(io::ErrorKind::IsADirectory.into())),
             metadata => Ok((Box::new(file), progress::bytes(metadata.is_file().then_some(metadata.len())))),
@@ -143,8 +142,12 @@ impl Importer {
         if !line.trim().starts_with('{') || line.trim() == "{" {
             return Err("expected one JSON object per line, as printed by scan --format json or jq -c".to_owned());
         }
-        let json = serde_json::from_str::<hqueue_json::NewMessage>(line);
-        let json = json.map_err(|error| error.to_string().replace(" at line 1 column ", " at column "))?;
+        let json = serde_json::from_str::<hqueue_json::NewMessage>(line).map_err(|error| {
+            // Tracking the field is slow, so only a bad line is parsed this way.
+            let tracked = serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_str(line));
+            let text = tracked.map_or_else(|error| error.to_string(), |_: hqueue_json::NewMessage| error.to_string());
+            text.replace(" at line 1 column ", " at column ")
+        })?;
         let decoded = json.decode().map_err(|error| error.to_string())?;
         let by_key = decoded.headers.get(KEY_HEADER).map(|key| partition_of_key(key, self.partitions));
         let mut message = NewMessage::new(decoded.topic.into_owned(), decoded.value.into_owned());

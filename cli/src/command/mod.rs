@@ -19,6 +19,7 @@ mod drop;
 mod enable;
 mod endpoints;
 mod explain;
+mod forward;
 mod import;
 mod list;
 mod list_subscribers;
@@ -34,6 +35,7 @@ mod security_flags;
 mod seek;
 mod serving;
 mod set_subscriber;
+mod skip;
 mod standalone;
 mod status;
 mod subscribe;
@@ -98,6 +100,7 @@ pub(crate) enum Command {
     Pause(pause::Pause),
     Resume(resume::Resume),
     Seek(seek::Seek),
+    Skip(skip::Skip),
     Dlq(Box<dlq::Dlq>),
     Explain(explain::Explain),
     Locations(locations::Locations),
@@ -116,9 +119,10 @@ impl Command {
     pub(crate) fn default_log(&self) -> &'static str {
         match self {
             Self::Standalone(_) | Self::Broker(_) => "info",
-            // What cannot be printed is reported by the command.
+            // The command itself reports what cannot be printed or forwarded.
             Self::Subscribe(_) => "warn,hqueue::subscriber::service=error",
-            _ => "warn",
+            // The commands that read messages report damage themselves.
+            _ => "warn,hqueue::damage=error",
         }
     }
 
@@ -159,6 +163,7 @@ impl Command {
             Self::Pause(command) => command.run().await,
             Self::Resume(command) => command.run().await,
             Self::Seek(command) => command.run().await,
+            Self::Skip(command) => command.run().await,
             Self::Dlq(command) => command.run().await,
             Self::Explain(command) => command.run().await,
             Self::Locations(command) => command.run().await,

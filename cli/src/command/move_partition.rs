@@ -2,6 +2,7 @@
 
 use clap::Args;
 
+use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
@@ -24,6 +25,8 @@ pub(crate) struct Move {
 
 impl Move {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        Ok(self.connection.open().await?.admin().move_partition(&self.queue, self.partition, &self.broker).await?)
+        self.connection.open().await?.admin().move_partition(&self.queue, self.partition, &self.broker).await?;
+        done(format_args!("moved partition {} of queue {} to {}", self.partition, self.queue, self.broker));
+        Ok(())
     }
 }

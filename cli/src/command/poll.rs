@@ -9,7 +9,7 @@ use hqueue::{ErrorCode, Polled, Position, PullConsumer};
 
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{partitions, say, write_message};
+use crate::output::{damage, partitions, say, warn, write_message};
 use crate::values;
 
 /// More would be a mistake.
@@ -25,7 +25,7 @@ const COMMITS: usize = 32;
 pub(crate) struct Poll {
     #[arg(value_parser = values::queue)]
     queue: String,
-    /// The subscriber that stores the position. It is created if it does not exist.
+    /// The subscriber that stores the position. It is created if it does not exist, and must not have an endpoint.
     #[arg(long, value_name = "S", value_parser = values::subscriber)]
     name: String,
     /// Maximum number of messages, over all partitions.
@@ -56,6 +56,7 @@ impl Poll {
         // What could not be printed is not committed.
         out.flush()?;
         drop(out);
+        damage(consumer.damaged()).into_iter().for_each(warn);
         if !self.no_commit {
             let commits = polled.fetched.iter().map(|fetched| consumer.commit(fetched.partition, fetched.next));
             stream::iter(commits).buffer_unordered(COMMITS).try_collect::<()>().await?;

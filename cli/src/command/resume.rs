@@ -2,6 +2,7 @@
 
 use clap::Args;
 
+use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
@@ -19,6 +20,8 @@ pub(crate) struct Resume {
 
 impl Resume {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        Ok(self.connection.open().await?.admin().resume_subscriber(&self.queue, &self.subscriber).await?)
+        self.connection.open().await?.admin().resume_subscriber(&self.queue, &self.subscriber).await?;
+        done(format_args!("resumed subscriber {} of queue {}", self.subscriber, self.queue));
+        Ok(())
     }
 }

@@ -11,7 +11,7 @@ use indicatif::ProgressBar;
 
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::write_message;
+use crate::output::{damage, write_message};
 use crate::progress;
 use crate::values::{self, UNLIMITED};
 
@@ -19,6 +19,8 @@ use crate::values::{self, UNLIMITED};
 const BATCH: usize = 1000;
 
 /// Print stored messages, partition by partition.
+///
+/// If some are damaged on a broker's disk, the others are printed and the exit code is 1.
 #[derive(Args, Debug)]
 pub(crate) struct Scan {
     #[arg(value_parser = values::queue)]
@@ -29,8 +31,8 @@ pub(crate) struct Scan {
     /// Only messages with exactly this topic. Can be repeated.
     #[arg(long = "topic", value_name = "T", value_parser = values::topic())]
     topics: Vec<OsString>,
-    /// Start position, inclusive.
-    #[arg(long, value_name = "POSITION", default_value = "earliest", allow_hyphen_values = true)]
+    /// Start position, inclusive. --from means the same.
+    #[arg(long, alias = "from", value_name = "POSITION", default_value = "earliest", allow_hyphen_values = true)]
     start: Position,
     /// Stop position, exclusive.
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
@@ -69,8 +71,9 @@ impl Scan {
         }
         bar.finish_and_clear();
         out.flush()?;
+        let damage = damage(scanner.damaged());
         scanner.close().await;
-        Ok(())
+        damage.map_or(Ok(()), |damage| Err(Failure::failed(format!("the scan is incomplete: {damage}"))))
     }
 
     /// What to read of each partition.

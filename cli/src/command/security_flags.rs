@@ -1,4 +1,4 @@
-//! A broker's `--security` flags, and the reload on SIGHUP.
+//! A broker's `--security` flags, and the reload on SIGHUP or when a certificate changes.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -6,15 +6,17 @@ use std::sync::Arc;
 use clap::Args;
 use hqueue_broker::ProcessOptions;
 use hqueue_security::Security;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::failure::Failure;
+use crate::paths;
+use crate::reload::{Cause, Watcher};
 
 #[derive(Args, Debug)]
 pub(super) struct SecurityFlags {
-    /// Require TLS, authentication and grants, using a directory created by `hqueue auth init`. SIGHUP reloads it.
-    #[arg(long, value_name = "DIR")]
+    /// Require TLS, authentication and grants, using a directory created by `hqueue auth init`. SIGHUP or a renewed certificate reloads it.
+    #[arg(long, value_name = "DIR", value_parser = paths::directory())]
     security: Option<PathBuf>,
     /// With --security: also accept plaintext connections, with full access. Only for securing a running cluster.
     #[arg(long, requires = "security")]
@@ -22,19 +24,43 @@ pub(super) struct SecurityFlags {
 }
 
 impl SecurityFlags {
-    /// Loads the directory into `process`, and returns the task that reloads it.
-    pub(super) fn apply(&self, process: &mut ProcessOptions) -> Result<Option<AbortOnDropHandle<()>>, Failure> {
-        let Some(dir) = &self.security else { return Ok(None) };
-        let mut hangups = signal(SignalKind::hangup())?;
+    /// Loads the directory into `process`, and returns the task that reloads it. From now on SIGHUP does not end the process.
+    pub(super) fn apply(&self, process: &mut ProcessOptions) -> Result<AbortOnDropHandle<()>, Failure> {
+        let hangups = signal(SignalKind::hangup())?;
+        let Some(dir) = &self.security else { return Ok(AbortOnDropHandle::new(tokio::spawn(ignore(hangups)))) };
+        let watcher = Watcher::new(["ca.pem", "broker.pem", "broker.key"].map(|name| dir.join(name)));
         let security = Arc::new(Security::load(dir).map_err(|error| Failure::failed(format_args!("--security: {error}")))?);
+        check_certificate(&security);
         (process.security, process.allow_plaintext) = (Some(Arc::clone(&security)), self.allow_plaintext);
-        Ok(Some(AbortOnDropHandle::new(tokio::spawn(async move {
-            while hangups.recv().await.is_some() {
-                match tokio::task::block_in_place(|| security.reload()) {
-                    Ok(()) => tracing::info!(target: "hqueue::audit", "audit: security reloaded"),
-                    Err(error) => tracing::error!("security reload failed, keeping the previous settings: {error}"),
-                }
+        Ok(AbortOnDropHandle::new(tokio::spawn(keep_current(security, hangups, watcher))))
+    }
+}
+
+async fn ignore(mut hangups: Signal) {
+    while hangups.recv().await.is_some() {
+        tracing::info!("SIGHUP ignored: there is nothing to reload without --security");
+    }
+}
+
+async fn keep_current(security: Arc<Security>, mut hangups: Signal, mut watcher: Watcher) {
+    loop {
+        let cause = tokio::select! {
+            Some(()) = hangups.recv() => Cause::Signal,
+            () = watcher.changed() => Cause::Files,
+        };
+        match watcher.reload(cause, || security.reload()) {
+            Some(Ok(())) => {
+                check_certificate(&security);
+                tracing::info!(target: "hqueue::audit", ?cause, "audit: security reloaded");
             }
-        }))))
+            Some(Err(error)) => tracing::error!(?cause, "security reload failed, keeping the previous settings: {error}"),
+            None => {}
+        }
+    }
+}
+
+fn check_certificate(security: &Security) {
+    if let Some(problem) = security.certificate_problem() {
+        tracing::warn!("clients that trust ca.pem will reject this broker: {problem}");
     }
 }

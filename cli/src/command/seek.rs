@@ -1,33 +1,82 @@
 //! `hqueue seek`
 
-use clap::Args;
-use hqueue::Position;
+use std::io::{self, Write};
 
+use clap::Args;
+use hqueue::{Admin, Position};
+use hqueue_json::SeekPreview;
+use hqueue_protocol::position::BadPosition;
+use hqueue_protocol::rpc::{PreviewSeek, PreviewSeekArgs};
+use hqueue_protocol::text::trim;
+
+use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::output::{print_json, warn};
 use crate::values;
 
 /// Move a subscriber forward or back to the first message at or after a position.
 ///
-/// Works during delivery. Calls that are already in flight no longer move the checkpoint.
+/// Works during delivery. Calls and polls that are already in flight no longer move the checkpoint. To get past one failing
+/// message, use `skip`.
 #[derive(Args, Debug)]
 pub(crate) struct Seek {
     #[arg(value_parser = values::queue)]
     queue: String,
     #[arg(value_parser = values::subscriber)]
     subscriber: String,
-    #[arg(allow_hyphen_values = true)]
-    position: Position,
+    #[arg(allow_hyphen_values = true, value_parser = position)]
+    position: (Position, String),
     /// Only these partitions. Can be repeated or comma-separated.
     #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = values::partition)]
     partitions: Vec<i16>,
+    /// Print how many messages would be delivered again or skipped, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     connection: Connection,
 }
 
+/// Keeps the text for the preview and the confirmation.
+fn position(text: &str) -> Result<(Position, String), BadPosition> {
+    let position = text.parse()?;
+    Ok((position, if position == Position::Latest { "latest" } else { trim(text) }.to_owned()))
+}
+
 impl Seek {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let admin = self.connection.open().await?.admin();
-        Ok(admin.seek_subscriber(&self.queue, &self.subscriber, self.position, &self.partitions).await?)
+        let (admin, (position, typed)) = (self.connection.open().await?.admin(), &self.position);
+        if self.dry_run {
+            self.preview(&admin).await?;
+        } else {
+            admin.seek_subscriber(&self.queue, &self.subscriber, *position, &self.partitions).await?;
+            done(format_args!("moved subscriber {} of queue {} to {typed}", self.subscriber, self.queue));
+        }
+        if matches!(position, Position::Id(_))
+            && self.partitions.is_empty()
+            && admin.describe_queue(&self.queue).await.is_ok_and(|queue| queue.partitions > 1)
+        {
+            let verb = if self.dry_run { "would be" } else { "was" };
+            warn(format_args!(
+                "an id belongs to one partition, but without --partition every partition {verb} moved to its time"
+            ));
+        }
+        Ok(())
+    }
+
+    async fn preview(&self, admin: &Admin) -> Result<(), Failure> {
+        let args = PreviewSeekArgs {
+            queue_name: self.queue.clone().into(),
+            subscriber: self.subscriber.clone().into(),
+            position: self.position.1.clone(),
+            partitions: self.partitions.clone(),
+        };
+        let preview = admin.call::<PreviewSeek>(&args).await?;
+        if self.connection.is_json() {
+            return print_json(&SeekPreview::from(preview));
+        }
+        let (replayed, skipped) = (preview.replayed.unwrap_or_default(), preview.skipped.unwrap_or_default());
+        let bound = if preview.exact == Some(true) { "" } else { "up to " };
+        Ok(writeln!(io::stdout(), "would replay {bound}{replayed} and skip {bound}{skipped} messages")?)
     }
 }

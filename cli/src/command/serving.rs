@@ -14,6 +14,7 @@ use hqueue_protocol::size;
 use super::security_flags::SecurityFlags;
 use crate::failure::Failure;
 use crate::output::say;
+use crate::paths;
 use crate::signals::Signals;
 use crate::values::{self, UNLIMITED};
 
@@ -21,7 +22,7 @@ use crate::values::{self, UNLIMITED};
 #[derive(Args, Debug)]
 pub(crate) struct Serving {
     /// The data directory. Only one broker can use it at a time.
-    #[arg(long, value_name = "DIR", default_value = "./hqueue-data")]
+    #[arg(long, value_name = "DIR", default_value = "./hqueue-data", value_parser = paths::directory())]
     data: PathBuf,
     /// Address for client connections. Port 0 picks a free port.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9190", value_parser = values::listen)]
@@ -41,6 +42,9 @@ pub(crate) struct Serving {
     /// With --store hbase: the namespace for the queues' tables. It is created if it does not exist.
     #[arg(long, value_name = "NAME", default_value = "default", value_parser = namespace)]
     hbase_namespace: String,
+    /// With --store hbase: keep partition state and delayed messages in that namespace too. It is fixed at a cluster's first start.
+    #[arg(long, requires = "hbase")]
+    hbase_own_tables: bool,
     /// When the log store acknowledges a put. The HBase store always waits for HBase.
     #[arg(long, value_enum, default_value_t = Acknowledge::Sync)]
     durability: Acknowledge,
@@ -130,6 +134,7 @@ impl Serving {
         process.memory_limit = self.memory_limit;
         process.dropped_log_lines = Some(crate::logging::dropped_lines);
         process.push_allow.clone_from(&self.push_allow);
+        process.hbase_own_tables = self.hbase_own_tables;
         process.http_api = match self.http_api {
             ServeApi::Auto => HttpApi::Auto,
             ServeApi::On => HttpApi::On,
@@ -141,7 +146,6 @@ impl Serving {
     /// Runs a broker until a signal ends it.
     pub(crate) async fn run(self, coordination: Coordination, advertise: Option<String>) -> Result<(), Failure> {
         let (store, mut process) = (self.kept()?, self.process_options()?);
-        let _reloads = self.security.apply(&mut process)?;
         let options = Options {
             coordination,
             store,
@@ -157,6 +161,8 @@ impl Serving {
             tail_cache_bytes: self.tail_cache_bytes,
         };
         crate::allocator::fit_to(hqueue_broker::memory_limit(&options, &process));
+        // Only now, because re-executing the process would reset the handler of SIGHUP.
+        let _reloads = self.security.apply(&mut process)?;
         let mut signals = Signals::new()?;
         let scheme = if process.security.is_some() { "https" } else { "http" };
         let start = Broker::start_with(options, process);

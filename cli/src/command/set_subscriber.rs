@@ -5,8 +5,9 @@ use std::ffi::OsString;
 use clap::Args;
 use hqueue::SubscriberChanges;
 
-use super::endpoints::Endpoints;
+use super::endpoints::{Endpoints, HEADERS_OPTION};
 use super::subscription_options::Options;
+use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
@@ -15,7 +16,7 @@ use crate::values;
 ///
 /// Options that are not given keep their values, and all are validated before anything changes. Calls in flight finish with the
 /// old options. Checkpoints and attempt counts are kept. The defaults shown below are those of add_subscriber.
-/// --address, --topic and --secret-file each replace the whole list.
+/// --address, --topic, --secret-file and --header-file each replace the whole list.
 #[derive(Args, Debug)]
 pub(crate) struct SetSubscriber {
     #[arg(value_parser = values::queue)]
@@ -24,12 +25,15 @@ pub(crate) struct SetSubscriber {
     subscriber: String,
     #[command(flatten)]
     endpoints: Endpoints,
-    /// Remove the addresses, so that the subscriber can pull or register.
+    /// Remove the addresses, so that the subscriber can pull or register. Signing secrets are kept.
     #[arg(long, conflicts_with = "addresses")]
     no_address: bool,
     /// Stop signing webhook requests.
     #[arg(long, conflicts_with = "secret_file")]
     no_secret: bool,
+    /// Stop sending the headers of --header-file.
+    #[arg(long, conflicts_with = "header_file")]
+    no_header: bool,
     /// From the checkpoint on, only messages with exactly this topic. Can be repeated.
     #[arg(long = "topic", value_name = "T", value_parser = values::topic())]
     topics: Vec<OsString>,
@@ -49,10 +53,14 @@ impl SetSubscriber {
         changes.secrets = replacement(self.endpoints.secrets().await?, self.no_secret);
         changes.topics = replacement(values::topic_filter(&self.topics), self.all_topics);
         changes.options = self.options.given();
+        changes.options.extend(self.endpoints.headers().await?);
+        changes.options.extend(self.no_header.then(|| (HEADERS_OPTION.to_owned(), String::new())));
         if changes == SubscriberChanges::default() {
             return Err(Failure::usage("nothing to change: give at least one option, such as --batch-messages 10"));
         }
-        Ok(self.connection.open().await?.admin().update_subscriber(&self.queue, &self.subscriber, &changes).await?)
+        self.connection.open().await?.admin().update_subscriber(&self.queue, &self.subscriber, &changes).await?;
+        done(format_args!("changed subscriber {} of queue {}", self.subscriber, self.queue));
+        Ok(())
     }
 }
 

@@ -2,12 +2,12 @@
 
 use clap::Args;
 use futures_util::stream::{self, StreamExt};
-use hqueue::{Admin, ClusterStatus, ErrorCode, HQueue, QueueReport};
+use hqueue::{Admin, ClusterStatus};
 use hqueue_protocol::rpc;
 
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{OldestLetter, Subscribers, print_cluster_text, print_json, print_queue_status};
+use crate::output::{Subscribers, print_cluster_text, print_json, print_queue_status};
 use crate::values;
 
 /// Queues that are asked after at once.
@@ -35,7 +35,8 @@ impl Status {
         }
         if let Some(queue) = &self.queue {
             let status = admin.queue_report(queue).await?;
-            return print_queue_status(&status, &letters(&hqueue, &status).await);
+            let ttl_seconds = admin.describe_queue(queue).await.ok().map(|queue| queue.ttl_seconds);
+            return print_queue_status(&status, ttl_seconds);
         }
         let status = admin.cluster_report().await?;
         let subscribers = subscribers(&admin, &status.status).await;
@@ -50,24 +51,6 @@ async fn print_status_json(admin: &Admin, queue: Option<String>) -> Result<(), F
         ));
     };
     print_json(&hqueue_json::QueueStatus::from(admin.call::<rpc::QueueStatus>(&rpc::QueueStatusArgs { queue_name }).await?))
-}
-
-/// The oldest dead letter of each subscriber that has any: the count in the status begins anew with a broker's start, letters stay.
-async fn letters(hqueue: &HQueue, status: &QueueReport) -> Vec<OldestLetter> {
-    // A dead-letter queue has none itself, nor has one whose queue was never made.
-    let Ok(letters) = hqueue.queue(&format!("{}.dlq", status.name)) else { return Vec::new() };
-    if letters.partitions().await.is_err_and(|error| error.code() == Some(ErrorCode::NotFound)) {
-        return Vec::new();
-    }
-    let ttl_seconds = hqueue.admin().describe_queue(&status.name).await.ok().map(|queue| queue.ttl_seconds);
-    let asked = status.subscriptions.iter().map(|report| &report.status).map(|subscriber| async move {
-        let oldest = async { hqueue.queue(&status.name)?.dead_letters(&subscriber.name).await?.next_batch(1).await };
-        match oldest.await {
-            Ok(batch) => batch.into_iter().next().map(|letter| (subscriber.name.clone(), Ok((letter, ttl_seconds)))),
-            Err(error) => Some((subscriber.name.clone(), Err(error))),
-        }
-    });
-    stream::iter(asked).buffered(AT_ONCE).filter_map(std::future::ready).collect().await
 }
 
 /// Those of every queue that has any.

@@ -6,13 +6,16 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Args;
-use hqueue::tls::{ClientAuth, Identity, TlsAcceptor};
-use hqueue::{Listeners, Message, Position, Subscription};
+use hqueue::tls::{ClientAuth, Identity, Roots, TlsAcceptor};
+use hqueue::{ConsumeError, Listeners, Message, Position, Subscription};
 use tokio::sync::mpsc;
+use tokio_util::task::AbortOnDropHandle;
 
+use super::forward::{Forward, Forwarding};
 use crate::connection::{Connection, Format};
 use crate::failure::Failure;
 use crate::output::{warn, write_message};
+use crate::reload::{Cause, Watcher};
 use crate::signals::Signals;
 use crate::values;
 
@@ -36,6 +39,11 @@ pub(crate) struct Subscribe {
     /// Start position for a new subscriber.
     #[arg(long, value_name = "POSITION", default_value = "latest", allow_hyphen_values = true)]
     from: Position,
+    /// Connect to the brokers and receive on those connections, instead of listening on a port.
+    #[arg(long, conflicts_with_all = ["listen", "listen_cert"])]
+    attach: bool,
+    #[command(flatten)]
+    forward: Forward,
     /// Address for the broker's calls [default: a free port on the interface that reaches the broker]
     #[arg(long, value_name = "HOST:PORT", value_parser = values::listen)]
     listen: Option<SocketAddr>,
@@ -58,13 +66,23 @@ pub(crate) struct Subscribe {
 impl Subscribe {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let mut signals = Signals::new()?;
-        let acceptor = self.acceptor()?;
-        let queue = self.connection.open().await?.queue(&self.queue)?;
-        let mut wanted = Subscription::new(self.name).from(self.from);
+        let (acceptor, _reloads) = self.acceptor()?.unzip();
+        let url = self.forward.url()?;
+        let (is_attached, hqueue) = (self.attach || url.is_some(), self.connection.open().await?);
+        let queue = hqueue.queue(&self.queue)?;
+        let mut wanted = Subscription::new(&self.name).from(self.from);
         wanted.topics = values::topic_filter(&self.topics);
         wanted.partitions = self.partitions.into_iter().map(|partition| (partition, None)).collect();
         let (sender, mut failed) = mpsc::channel(1);
-        let listeners = Listeners::one(printer(self.connection.format, sender));
+        let printer = printer(self.connection.format, sender);
+        let listeners = match url {
+            Some(url) => Listeners::batch(Forwarding {
+                webhook: self.forward.open(url, &hqueue, &self.queue, &self.name).await?,
+                printer,
+                last_warning: None.into(),
+            }),
+            None => Listeners::one(printer),
+        };
         let mut subscriber = queue.create_subscriber(wanted, listeners);
         if let Some(listen) = self.listen {
             subscriber = subscriber.listen(listen);
@@ -74,8 +92,9 @@ impl Subscribe {
         }
         match acceptor {
             Some(acceptor) => subscriber = subscriber.tls(acceptor),
+            None if is_attached => subscriber = subscriber.attach(),
             None if self.connection.credentials.uses_tls() => {
-                warn("messages are pushed in plaintext; set --listen-cert, or use poll")
+                warn("messages are pushed in plaintext; use --attach, or set --listen-cert")
             }
             None => {}
         }
@@ -88,18 +107,32 @@ impl Subscribe {
         ended
     }
 
-    fn acceptor(&self) -> Result<Option<TlsAcceptor>, Failure> {
-        let (Some(certificate), Some(key)) = (&self.listen_cert, &self.listen_key) else { return Ok(None) };
-        let roots = self.connection.credentials.files.ca()?;
-        let roots = roots.ok_or_else(|| Failure::usage("--listen-cert requires --tls-ca, to verify brokers"))?;
-        let identity = Identity::from_files(certificate, key).map_err(Failure::failed)?;
-        let clients = ClientAuth::Brokers { roots, names: self.broker_names.clone() };
-        TlsAcceptor::new(&identity, clients).map(Some).map_err(Failure::failed)
+    /// The acceptor, and the task that reloads it when its files change.
+    fn acceptor(&self) -> Result<Option<(TlsAcceptor, AbortOnDropHandle<()>)>, Failure> {
+        let (Some(certificate), Some(key)) = (self.listen_cert.clone(), self.listen_key.clone()) else { return Ok(None) };
+        let ca = self.connection.credentials.files.ca_file();
+        let ca = ca.ok_or_else(|| Failure::usage("--listen-cert requires --tls-ca, to verify brokers"))?.to_owned();
+        let (mut watcher, names) = (Watcher::new([&ca, &certificate, &key].map(Clone::clone)), self.broker_names.clone());
+        let load = move || {
+            let clients = ClientAuth::Brokers { roots: Roots::from_file(&ca)?, names: names.clone() };
+            TlsAcceptor::new(&Identity::from_files(&certificate, &key)?, clients)
+        };
+        let acceptor = load().map_err(Failure::failed)?;
+        let current = acceptor.clone();
+        let reloads = tokio::spawn(async move {
+            loop {
+                watcher.changed().await;
+                if let Some(Err(error)) = watcher.reload(Cause::Files, || load().map(|new| current.reload(&new))) {
+                    warn(format_args!("keeping the previous certificate: {error}"));
+                }
+            }
+        });
+        Ok(Some((acceptor, AbortOnDropHandle::new(reloads))))
     }
 }
 
-/// Prints each message at once. What could not be printed is not consumed; the first error is sent.
-fn printer(format: Format, failed: mpsc::Sender<io::Error>) -> impl Fn(&Message) -> Result<(), &'static str> {
+/// Prints each message at once. What could not be printed is not consumed, and costs no attempt; the first error is sent.
+fn printer(format: Format, failed: mpsc::Sender<io::Error>) -> impl Fn(&Message) -> Result<(), ConsumeError> {
     move |message| {
         // Whoever reads may be slow: other tasks go on meanwhile.
         let printed = tokio::task::block_in_place(|| {
@@ -112,7 +145,7 @@ fn printer(format: Format, failed: mpsc::Sender<io::Error>) -> impl Fn(&Message)
         printed.map_err(|error| {
             // Later ones say nothing new.
             let _ = failed.try_send(error);
-            "it could not be printed"
+            ConsumeError::Unavailable("its standard output is closed".to_owned())
         })
     }
 }

@@ -60,7 +60,7 @@ pub(super) struct Options {
     /// Calls in flight per partition, with --ordering none [default: 4]
     #[arg(long, value_name = "N", value_parser = option("calls"))]
     calls: Option<String>,
-    /// How many messages delivery may run ahead of the checkpoint, with --ordering key or none [default: 2000]
+    /// How many messages delivery may run ahead of the checkpoint, with --ordering key or none [default: 1000000]
     #[arg(long, value_name = "N", value_parser = option("max-span"))]
     max_span: Option<String>,
     /// Connections, and so concurrent calls, per endpoint; auto adds them while throughput improves [default: auto]

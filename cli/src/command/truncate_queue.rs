@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::confirm::Confirm;
+use crate::confirm::{Confirm, done};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
@@ -21,6 +21,8 @@ pub(crate) struct TruncateQueue {
 impl TruncateQueue {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         self.confirm.ask(&format!("removes all messages of queue {}", self.queue))?;
-        Ok(self.connection.open().await?.admin().truncate_queue(&self.queue).await?)
+        self.connection.open().await?.admin().truncate_queue(&self.queue).await?;
+        done(format_args!("truncated queue {}", self.queue));
+        Ok(())
     }
 }

@@ -45,7 +45,7 @@ pub(crate) fn write_dead_letter(out: &mut impl Write, format: Format, letter: &D
     let DeadLetter { message, attempts, last_error, since_ms } = letter;
     if format == Format::Text {
         let Message { partition, id, topic, value, .. } = message;
-        let error = escaped(last_error.as_bytes());
+        let error = super::error_text(last_error);
         return writeln!(out, "{partition}\t{id}\t{attempts}\t{error}\t{}\t{}", escaped(topic), escaped(value));
     }
     let line = hqueue_json::DeadLetter::new(to_json(message), *attempts, last_error, *since_ms);

@@ -14,7 +14,7 @@ pub(crate) use self::explanation::print_explanation;
 pub(crate) use self::message::{write_dead_letter, write_message, write_placed};
 pub(crate) use self::ranges::partitions;
 pub(crate) use self::status::{
-    OldestLetter, Subscribers, print_cluster_text, print_description, print_queue_status, print_queues, print_subscribers,
+    Subscribers, print_cluster_text, print_description, print_queue_status, print_queues, print_subscribers,
 };
 pub(crate) use self::table::Table;
 pub(crate) use self::trouble::whose;
@@ -23,6 +23,7 @@ pub(crate) use self::verification::print_verification;
 use std::fmt::Display;
 use std::io::{self, Write};
 
+use hqueue_protocol::text::{MAX_ERROR_BYTES, sanitized};
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -42,5 +43,29 @@ pub(crate) fn say(line: impl Display) {
 
 /// Warns about input that is valid but probably not what was meant.
 pub(crate) fn warn(message: impl Display) {
-    say(format_args!("hqueue: warning: {message}"));
+    say(format_args!("hqueue: warning: {}", one_line(message)));
+}
+
+/// Makes an error safe to print, whatever it quotes.
+pub(crate) fn one_line(error: impl Display) -> String {
+    sanitized(&error.to_string(), MAX_ERROR_BYTES)
+}
+
+/// Like [`one_line`], for an error of ours that has several lines.
+pub(crate) fn safe_lines(error: &str) -> String {
+    error.lines().map(one_line).collect::<Vec<_>>().join("\n")
+}
+
+/// Describes the damaged messages that a read has skipped, if there were any.
+pub(crate) fn damage(messages: u64) -> Option<String> {
+    match messages {
+        0 => None,
+        1 => Some("1 message is damaged on the broker's disk and was skipped".to_owned()),
+        _ => Some(format!("{messages} messages are damaged on the broker's disk and were skipped")),
+    }
+}
+
+/// An error from a broker, made safe for a terminal. What the broker has escaped already is not escaped again.
+fn error_text(text: &str) -> String {
+    hqueue_protocol::text::sanitized(text, 64 << 10)
 }

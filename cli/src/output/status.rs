@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use hqueue::{ClusterReport, DeadLetter, Error, MessageId, QueueDescription, QueueReport, SubscriptionReport};
+use hqueue::{ClusterReport, Error, MessageId, QueueDescription, QueueReport, SubscriptionReport};
 use hqueue_json::rfc3339;
 
 use super::table::Table;
@@ -42,9 +42,6 @@ pub(crate) fn print_description(queue: &QueueDescription, dedup_window_ms: Optio
 /// The subscribers of a queue, or why they are not known.
 pub(crate) type Subscribers = (String, Result<Vec<SubscriptionReport>, Error>);
 
-/// A subscriber with dead letters, and the oldest of these with its TTL in seconds, or why it is not known.
-pub(crate) type OldestLetter = (String, Result<(DeadLetter, Option<i64>), Error>);
-
 /// `status` without a queue.
 pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &[Subscribers]) -> Result<(), Failure> {
     let status = &report.status;
@@ -52,12 +49,13 @@ pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &[Subscrib
     if let Some(trouble) = &status.trouble {
         say(format_args!("hqueue: {}", escaped(trouble.as_bytes())));
     }
-    let mut brokers = Table::new(&["BROKER", "ADDRESS", "STATE", ">PARTITIONS", "SESSION", ""]);
+    let mut brokers = Table::new(&["BROKER", "ADDRESS", "STATE", ">PARTITIONS", "SESSION", "VERSION", ""]);
     for b in &status.brokers {
         let partitions = b.partitions.map_or_else(|| "all".to_owned(), |n| n.to_string());
         let session = or_dash(b.session.as_deref().unwrap_or_default());
+        let version = or_dash(&escaped(report.versions.get(&b.name).map_or("", String::as_str).as_bytes()));
         let role = if b.balancer { "balancer" } else { "" };
-        brokers.row(vec![b.name.clone(), or_dash(&b.address), b.state.clone(), partitions, session, role.to_owned()]);
+        brokers.row(vec![b.name.clone(), or_dash(&b.address), b.state.clone(), partitions, session, version, role.to_owned()]);
     }
     brokers.write(&mut out)?;
     let mut queues = Table::new(&["QUEUE", ">PARTITIONS", ">OFFLINE", ">SUBSCRIPTIONS", ">IN TROUBLE", ">LAG", ">DEAD-LETTERED"]);
@@ -87,7 +85,7 @@ pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &[Subscrib
 }
 
 /// `status QUEUE`.
-pub(crate) fn print_queue_status(queue: &QueueReport, letters: &[OldestLetter]) -> Result<(), Failure> {
+pub(crate) fn print_queue_status(queue: &QueueReport, ttl_seconds: Option<i64>) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     let delayed = match queue.delayed_messages {
         0 => String::new(),
@@ -108,7 +106,7 @@ pub(crate) fn print_queue_status(queue: &QueueReport, letters: &[OldestLetter]) 
         &mut out,
         &queue.subscriptions,
         [trouble::of_partitions(&queue.partitions), trouble::of_warnings(&queue.warnings)].concat(),
-        trouble::of_letters(&queue.name, letters),
+        trouble::of_letters(queue, ttl_seconds),
     )?)
 }
 
@@ -140,7 +138,8 @@ fn write_subscriptions(
     ]);
     for SubscriptionReport { status: s, connections, .. } in subscriptions {
         let topics: Vec<_> = s.topics.iter().map(|topic| escaped(topic)).collect();
-        let bound = if s.lag_exact { "" } else { "up to " };
+        // A filter can make an inexact lag too high, and an offline partition too low.
+        let bound = if s.lag_exact { "" } else { "~" };
         table.row(vec![
             s.name.clone(),
             s.state.clone(),
@@ -160,7 +159,7 @@ fn write_subscriptions(
     // Of those in trouble it stands there.
     for s in subscriptions.iter().map(|report| &report.status).filter(|s| trouble::of_state(s).is_none()) {
         if let Some(error) = &s.last_error {
-            writeln!(out, "last error of {}, {}: {}", s.name, trouble::time_of_error(s), escaped(error.as_bytes()))?;
+            writeln!(out, "last error of {}, {}: {}", s.name, trouble::time_of_error(s), super::error_text(error))?;
         }
     }
     trouble::write(out, &[before, trouble::of_subscribers(subscriptions, ""), behind].concat())

@@ -3,10 +3,9 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use hqueue::{ClusterStatus, PartitionReport, SubscriptionReport, SubscriptionStatus};
+use hqueue::{ClusterStatus, PartitionReport, QueueReport, SubscriptionReport, SubscriptionStatus};
 use hqueue_json::rfc3339;
 
-use super::status::OldestLetter;
 use super::{escaped, partitions};
 
 /// Prints the lines under a heading; nothing if there are none.
@@ -25,7 +24,7 @@ pub(super) fn of_partitions(all: &[PartitionReport]) -> Vec<String> {
         groups.entry((&status.owner, &status.state, reason)).or_default().push(status.partition);
     }
     let lines = groups.into_iter().map(|((owner, state, reason), numbers)| {
-        let reason = reason.as_ref().map(|reason| format!(": {}", escaped(reason.as_bytes()))).unwrap_or_default();
+        let reason = reason.as_ref().map(|reason| format!(": {}", super::error_text(reason))).unwrap_or_default();
         format!("{}: {state}, {}{reason}", partitions(&numbers), whose(owner))
     });
     lines.collect()
@@ -33,7 +32,7 @@ pub(super) fn of_partitions(all: &[PartitionReport]) -> Vec<String> {
 
 /// A broker's warnings, made safe for a terminal.
 pub(super) fn of_warnings(warnings: &[String]) -> Vec<String> {
-    warnings.iter().map(|warning| escaped(warning.as_bytes()).into_owned()).collect()
+    warnings.iter().map(|warning| super::error_text(warning)).collect()
 }
 
 /// Who has a partition that is offline.
@@ -65,17 +64,15 @@ fn problems(report: &SubscriptionReport) -> impl Iterator<Item = String> {
 }
 
 /// Dead letters, which wait for somebody to redrive or to drop them.
-pub(super) fn of_letters(queue: &str, letters: &[OldestLetter]) -> Vec<String> {
-    let line = |(name, oldest): &OldestLetter| match oldest {
-        Ok((letter, ttl_seconds)) => {
-            let expiry = ttl_seconds.map(|ttl| rfc3339(letter.since_ms.saturating_add(ttl.saturating_mul(1000))));
-            let expiry = expiry.map(|time| format!(" (expires {time})")).unwrap_or_default();
-            let (since, error) = (rfc3339(letter.since_ms), escaped(letter.last_error.as_bytes()));
-            format!("subscriber {name}: has dead letters, see dlq list {queue} {name}; the oldest since {since}{expiry}: {error}")
-        }
-        Err(error) => format!("subscriber {name}: cannot read its dead letters: {}", escaped(error.to_string().as_bytes())),
+pub(super) fn of_letters(queue: &QueueReport, ttl_seconds: Option<i64>) -> Vec<String> {
+    let line = |name: &String| {
+        let oldest = queue.oldest_dead_letters.get(name).map(|since| {
+            let expiry = ttl_seconds.map(|ttl| format!(" (expires {})", rfc3339(since.saturating_add(ttl.saturating_mul(1000)))));
+            format!("; the oldest since {}{}", rfc3339(*since), expiry.unwrap_or_default())
+        });
+        format!("subscriber {name}: has dead letters, see dlq list {} {name}{}", queue.name, oldest.unwrap_or_default())
     };
-    letters.iter().map(line).collect()
+    queue.dead_letters.keys().map(line).collect()
 }
 
 /// Whether the subscriber needs an operator's attention.
@@ -85,17 +82,24 @@ pub(super) fn is_in_trouble(report: &SubscriptionReport) -> bool {
 
 /// Describes a state in which the subscriber makes no progress, with its last error.
 pub(super) fn of_state(s: &SubscriptionStatus) -> Option<String> {
-    let lag = s.lag_messages;
+    let (lag, attempts) = (s.lag_messages, s.attempts);
+    let backlog = if lag == 1 { "1 message waits".to_owned() } else { format!("{lag} messages wait") };
     let state = match s.state.as_str() {
-        "blocked" => format!("blocked by a message after {} attempts, {lag} messages wait; use resume to retry", s.attempts),
-        "failing" => format!("failing on every message, attempt {}, {lag} messages wait", s.attempts),
-        "retrying" => format!("retrying, attempt {}, {lag} messages wait", s.attempts),
+        "blocked" => format!("blocked by a message after {attempts} attempts, {backlog}; use resume to retry"),
+        "failing" => format!("failing on every message, attempt {attempts}, {backlog}"),
+        "retrying" if attempts > 0 => format!("retrying, attempt {attempts}, {backlog}"),
+        "retrying" if lag > 0 => format!("retrying, {backlog}"),
+        "retrying" => "an endpoint does not answer".to_owned(),
         "broken" => "broken: its registration or checkpoint is missing or invalid".to_owned(),
-        "waiting" if lag > 0 => return Some(format!("no endpoint, {lag} messages wait")),
+        "waiting" if lag > 0 && s.endpoints.is_empty() => return Some(format!("no endpoint, {backlog}")),
+        "waiting" if lag > 0 => return Some(format!("no endpoint for some partitions, {backlog}")),
+        _ if s.expired_messages > 0 && s.delivered == 0 => {
+            format!("nothing delivered, and {} expired unread", s.expired_messages)
+        }
         _ => return None,
     };
     Some(match &s.last_error {
-        Some(error) => format!("{state}; last error {}: {}", time_of_error(s), escaped(error.as_bytes())),
+        Some(error) => format!("{state}; last error {}: {}", time_of_error(s), super::error_text(error)),
         None => state,
     })
 }
@@ -145,6 +149,8 @@ mod tests {
         let mut idle = subscriber("waiting", None);
         idle.status.lag_messages = 0;
         assert!(!is_in_trouble(&idle));
+        (idle.status.state, idle.status.attempts) = ("retrying".to_owned(), 0);
+        assert_eq!(of_subscribers(&[idle], ""), ["subscriber s: an endpoint does not answer"]);
     }
 
     #[test]

@@ -121,7 +121,8 @@ impl Form<'_> {
     fn flag(&self, key: &Word, value: &Word, flags: &mut Vec<Argument>) -> Result<(), LineError> {
         let name = flag_name(key);
         let at = key.at.start..value.at.end;
-        if let Some(flag) = self.flags().find(|flag| flag.get_long() == Some(&name)) {
+        let is_alias = |flag: &clap::Arg| flag.get_all_aliases().is_some_and(|aliases| aliases.contains(&name.as_str()));
+        if let Some(flag) = self.flags().find(|flag| flag.get_long() == Some(&name) || is_alias(flag)) {
             match (flag.get_action(), text::keyword(&value.text(), &[("true", true), ("false", false)])) {
                 (ArgAction::SetTrue, Some(true)) => flags.push(Argument { text: format!("--{name}").into(), at }),
                 (ArgAction::SetTrue, Some(false)) => {}

@@ -10,7 +10,7 @@ use super::arguments::{flag_name, flags_of_dictionary};
 use super::line::is_original;
 use super::quotes::{closing, is_quote};
 use super::scanner::{Bare, Scanner, Word};
-use super::session::Session;
+use crate::session::Session;
 use crate::table::{self, ENTRIES, Entry, Kind};
 
 /// How long somebody who pressed TAB waits for the broker.

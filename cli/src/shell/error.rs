@@ -67,7 +67,7 @@ pub(super) fn name(c: char) -> String {
     let code = u32::from(c);
     match c {
         '\u{a0}' => format!("a no-break space (U+{code:04X})"),
-        '\u{2010}'..='\u{2015}' | '\u{2212}' => format!("the dash {c} (U+{code:04X})"),
+        c if crate::typography::is_dash(c) => format!("the dash {c} (U+{code:04X})"),
         c if c.is_control() || width(c) == 0 || c.is_whitespace() => format!("the character U+{code:04X}"),
         c => format!("{c} (U+{code:04X})"),
     }

@@ -17,7 +17,7 @@ use super::history;
 use super::runner::{Ended, Runner};
 use super::terminal::Terminal;
 use crate::failure::Failure;
-use crate::output::say;
+use crate::output::{safe_lines, say};
 
 const PROMPT: &str = "hqueue> ";
 /// Lines that are kept.
@@ -50,7 +50,9 @@ pub(super) async fn run(mut runner: Runner) -> Result<(), Failure> {
             Ended::Exit | Ended::Signal("SIGTERM") => return Ok(()),
             Ended::Signal(_) => say(""),
             Ended::Failed(Failure::OutputClosed) => return Ok(()),
-            Ended::Failed(Failure::Failed(reason) | Failure::Usage(reason)) => say(format_args!("hqueue: {reason}")),
+            Ended::Failed(Failure::Failed(reason) | Failure::Usage(reason)) => {
+                say(format_args!("hqueue: {}", safe_lines(&reason)))
+            }
         }
     }
 }

@@ -14,12 +14,9 @@ mod quotes;
 mod runner;
 mod scanner;
 mod script;
-mod session;
 mod terminal;
 #[cfg(test)]
 mod tests;
-
-pub(crate) use self::session::Session;
 
 use std::io::{self, IsTerminal};
 

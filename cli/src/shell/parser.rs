@@ -7,7 +7,7 @@ use clap::{ArgMatches, Command as Clap, FromArgMatches};
 use hqueue_protocol::text::{is_keyword, nearest};
 
 use super::arguments::{Argument, arguments};
-use super::error::LineError;
+use super::error::{LineError, name};
 use super::line::{self, Line, Words};
 use super::scanner::Word;
 use crate::command::{Arguments, Command};
@@ -15,6 +15,7 @@ use crate::connection::{Connection, Format};
 use crate::credentials::CredentialFlags;
 use crate::output::warn;
 use crate::table::{self, ENTRIES, Entry};
+use crate::typography::{is_invisible, is_quote};
 
 /// What a line asks for.
 #[derive(Debug)]
@@ -46,7 +47,7 @@ impl Parser {
     }
 
     pub(super) fn parse(&self, text: &str) -> Result<Input, LineError> {
-        let Some(line) = line::parse(text)? else { return Ok(Input::Nothing) };
+        let Some(mut line) = line::parse(text)? else { return Ok(Input::Nothing) };
         let entry = entry(&line.name)?;
         match entry.name {
             "help" => self.help(&line),
@@ -56,6 +57,13 @@ impl Parser {
             },
             _ => {
                 check_hashes(&line, text)?;
+                check_invisible(&line, text);
+                // `create 'q'` is the original's form with its numbers missing, so it gets no defaults.
+                if let ("create", Words::Plain(words)) = (entry.name, &line.words)
+                    && matches!(&words[..], [word] if is_quoted(word, text))
+                {
+                    line.words = Words::Original { words: words.clone(), dictionary: None };
+                }
                 let arguments = arguments(entry, &self.clap, &line, text.len())?;
                 self.command(entry, &arguments, text.len()).map_err(|error| about_commas(error, &line))
             }
@@ -106,6 +114,17 @@ fn check_hashes(line: &Line, text: &str) -> Result<(), LineError> {
     }
     warn(format_args!("{} is read as a value; {ADVICE}", word.text()));
     Ok(())
+}
+
+fn is_quoted(word: &Word, text: &str) -> bool {
+    text.get(word.at.clone()).is_some_and(|typed| typed.ends_with(is_quote))
+}
+
+fn check_invisible(line: &Line, text: &str) {
+    let mut unquoted = words(line).into_iter().filter(|word| !is_quoted(word, text));
+    if let Some(c) = unquoted.find_map(|word| word.text().chars().find(|c| is_invisible(*c))) {
+        warn(format_args!("{} is invisible, and is kept as part of its word", name(c)));
+    }
 }
 
 /// A line with some of its commas is read as a plain one, which it was hardly meant to be.

@@ -1,13 +1,7 @@
 //! The characters that quote, straight and curly: commands copied from a page carry the curly ones.
 
-/// Single quotes: the straight one, the two curly ones, the prime.
-const SINGLE: [char; 4] = ['\'', '\u{2018}', '\u{2019}', '\u{2032}'];
-/// Double quotes: the same four.
-const DOUBLE: [char; 4] = ['"', '\u{201c}', '\u{201d}', '\u{2033}'];
-
-pub(super) fn is_quote(c: char) -> bool {
-    SINGLE.contains(&c) || DOUBLE.contains(&c)
-}
+pub(super) use crate::typography::is_quote;
+use crate::typography::{DOUBLE_QUOTES as DOUBLE, SINGLE_QUOTES as SINGLE};
 
 pub(super) fn is_double(c: char) -> bool {
     DOUBLE.contains(&c)

@@ -6,9 +6,9 @@ use std::pin::Pin;
 use futures_util::FutureExt;
 
 use super::parser::{Input, Parser};
-use super::session::Session;
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::session::Session;
 use crate::signals::Signals;
 
 #[derive(Debug)]

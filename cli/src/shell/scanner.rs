@@ -11,6 +11,7 @@ use std::os::unix::ffi::OsStringExt;
 
 use super::error::{LineError, name};
 use super::quotes::{closes, is_double, is_quote};
+use crate::typography::is_dash;
 
 /// A word without its quotes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -181,7 +182,7 @@ impl<'a> Scanner<'a> {
                     return Err(self.here(format!("{} in the middle of a word: put the whole word in quotes", name(c))));
                 }
                 '\\' => return Err(self.here("a backslash outside quotes: put the whole word in quotes")),
-                '\u{2010}'..='\u{2015}' | '\u{2212}' if bytes.is_empty() => {
+                c if is_dash(c) && bytes.is_empty() => {
                     return Err(self.here(format!("{} is not a hyphen: write -, or put the word in quotes", name(c))));
                 }
                 c if c.is_whitespace() || c.is_control() => {

@@ -158,7 +158,7 @@ fn mistakes_are_told_where_they_are() {
         ("create q1 --partitions many --ttl 60", "many", "many"),
         ("create q1 --partitions=many --ttl 60", "many", "--partitions=many"),
         ("create 'q1', 1", "TTL is missing", ""),
-        ("create q1 --partitions 1", "--ttl", ""),
+        ("create q1 --partitions 1 --adopt", "--ttl", ""),
         ("create 'q1', 1, 60, 7", "too many arguments", "7"),
         ("create 'q1' 1, 60", "between all arguments", "1,"),
         ("create 'q1', 1 60", "comma is missing", "6"),

@@ -24,6 +24,7 @@ spaces around it.
 | Position | `earliest`, `latest`, `now`, `-10m`, `2026-03-29T02:30:00Z`, `1700000000000`, `1700000000000:12` | A number is milliseconds since 1970. A time needs a date and a zone. |
 | Keyword | `json`, `drop-oldest` | Letter case is ignored. |
 | Topic | `orders` | Always literal: `--topic a,b` and `--topic '*'` each name one topic, and print a warning. |
+| Pasted text | `—delay`, `“a”` | A flag with a typographic dash is rejected. Curly quotes and invisible characters print a warning, except after `--`. |
 
 | Exit code | Meaning |
 |---|---|

@@ -140,6 +140,15 @@ pub(crate) const ENTRIES: &[Entry] = &[
         destroys: false,
     },
     Entry {
+        name: "skip",
+        group: Group::Subscribers,
+        scope: Scope::Everywhere,
+        original: original(&[QUEUE, SUBSCRIBER, word("PARTITION", Kind::Bare).flag("partition")], Dictionary::Flags),
+        original_example: "skip 'q1', 'mailer', 3",
+        example: "skip q1 mailer --partition 3",
+        destroys: true,
+    },
+    Entry {
         name: "explain",
         group: Group::Subscribers,
         scope: Scope::Everywhere,

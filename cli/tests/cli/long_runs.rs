@@ -64,6 +64,7 @@ fn subscribe_ends_quietly_when_nobody_reads_and_what_was_not_printed_comes_again
     broker.run(&["put", "q", "--topic", "t", "second"]);
     assert!(wait(child).success());
     assert_eq!(std::io::read_to_string(child.stderr.take().unwrap()).unwrap(), "");
+    assert_eq!(broker.json(&["status", "q"])["subscriptions"][0]["attempts"], 0);
     let mut subscriber = Subscriber::start(&broker, &["subscribe", "q", "--name", "s", "--format", "json"]);
     let line: serde_json::Value = serde_json::from_str(&subscriber.line()).unwrap();
     assert_eq!(line["value"], "second");

@@ -4,6 +4,7 @@
 mod administration;
 mod input;
 mod long_runs;
+mod misreads;
 mod puts_and_scans;
 mod support;
 mod usage;

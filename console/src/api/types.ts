@@ -21,6 +21,38 @@ export interface Broker {
   state: string;
   partitions?: number;
   balancer?: boolean;
+  version?: string;
+}
+
+export interface Usage {
+  brokers: BrokerUsage[];
+  warnings: string[];
+}
+
+export interface BrokerUsage {
+  name: string;
+  disk_bytes: number | null;
+  disk_free_bytes: number | null;
+  memory_bytes: number | null;
+  memory_limit_bytes: number;
+}
+
+export interface History {
+  interval_ms: number;
+  samples: { time_ms: number; published: number; delivered: number; lag_messages: number }[];
+  warnings: string[];
+}
+
+export interface Lag {
+  partitions: PartitionLag[];
+  warnings: string[];
+}
+
+export interface PartitionLag {
+  partition: number;
+  lag_messages: number;
+  lag_exact: boolean;
+  lag_seconds: number;
 }
 
 export interface QueueOverview {
@@ -115,7 +147,7 @@ export interface MessageRef {
   id: string;
 }
 
-export interface Message extends MessageRef {
+export interface Content {
   topic?: string;
   topic_base64?: string;
   value?: string;
@@ -123,6 +155,8 @@ export interface Message extends MessageRef {
   headers?: Record<string, string>;
   headers_base64?: Record<string, string>;
 }
+
+export interface Message extends MessageRef, Content {}
 
 export interface Page {
   cursor: string | null;
@@ -151,6 +185,7 @@ export interface Redriven {
   accepted: number;
   more: boolean;
   error?: string;
+  cursor?: string;
 }
 
 export interface Delayed {
@@ -160,6 +195,11 @@ export interface Delayed {
   messages: number;
   bytes: number;
   topic?: string;
+}
+
+export interface DelayedMessages {
+  messages: Content[];
+  more: boolean;
 }
 
 export interface Explanation {

@@ -1,4 +1,5 @@
-// The broker reports counters. Rates and their history are computed here, from successive polls.
+// The broker keeps an hour of samples. More recent rates are computed here, from the counters of successive polls.
+import type { History } from "../api/types";
 
 const HISTORY_MS = 5 * 60_000;
 
@@ -16,3 +17,16 @@ export const append = <S extends { time: number }>(samples: S[], sample: S) => [
   ...samples.filter(({ time }) => time > sample.time - HISTORY_MS && time < sample.time),
   sample,
 ];
+
+/** The broker's samples, followed by the later ones of this tab. The line breaks where the broker has none. */
+export function withHistory(history: History | undefined, live: (Sample<"delivered" | "lag"> & { published?: number | null })[]) {
+  const stored = (history?.samples ?? []).flatMap(({ time_ms: time, published, delivered, lag_messages: lag }, i, all) => {
+    const next = (all[i - 1]?.time_ms ?? time) + (history?.interval_ms ?? 0);
+    const gap = next < time ? [{ time: next, published: null, delivered: null, lag: null }] : [];
+    return [...gap, { time, published, delivered, lag }];
+  });
+  const recent = live.filter(({ time }) => time > (stored.at(-1)?.time ?? 0));
+  // A tab's first sample has no rate yet.
+  const known = recent.filter(({ delivered }, i) => i > 0 || delivered !== null || !stored.length);
+  return [...stored, ...known.map((sample) => ({ published: null, ...sample }))];
+}

@@ -4,6 +4,7 @@ import type { MessagePage, Queue } from "../api/types";
 import { FormValues, onSubmit } from "../lib/form";
 import { queryString, queuePath, type Query } from "../lib/paths";
 import { navigate } from "../lib/router";
+import { typographyWarning } from "../lib/typography";
 import { withLocalZone } from "../lib/units";
 import { Field } from "../ui/Field";
 import { Icon } from "../ui/Icon";
@@ -20,14 +21,17 @@ export function MessageBrowser({ queue, params }: { queue: Queue; params: URLSea
   const param = (name: string) => params.get(name) ?? "";
   const field = (name: string) => ({ name, initial: param(name) });
   const live = params.has("live");
-  const filter = { topic: param("topic"), key: param("key"), partition: param("partition") };
+  const filter = { topic: param("topic"), key: param("key"), contains: param("contains"), partition: param("partition") };
   const range = { from: param("from"), to: param("to"), order: param("order") || "newest" };
+  const texts = { From: range.from, To: range.to, Topic: filter.topic, Key: filter.key, Contains: filter.contains };
+  const warnings = Object.entries(texts).flatMap(([label, text]) => typographyWarning(label, text) ?? []);
   const search = (values: FormValues, tail = false) => {
     const time = (name: string) => withLocalZone(values.text(name));
     const mode = tail ? { live: 1 } : { from: time("from"), to: time("to"), order: values.text("order") };
     const query = queryString({
       topic: values.raw("topic"),
       key: values.raw("key"),
+      contains: values.raw("text"),
       partition: values.text("partition"),
       ...mode,
     });
@@ -37,6 +41,8 @@ export function MessageBrowser({ queue, params }: { queue: Queue; params: URLSea
   return (
     <div class="card">
       <form class="filters" role="search" ref={form} onSubmit={onSubmit(search)}>
+        {/* A field named "contains" would hide the form element's method of that name. */}
+        <Field label="Contains" name="text" initial={filter.contains} placeholder="Text in a value or header" />
         <Field label="From" {...field("from")} placeholder="-10m, a time or an id" />
         <Field label="To" {...field("to")} placeholder="Now" />
         <Field label="Topic" {...field("topic")} placeholder="Any" />
@@ -61,6 +67,7 @@ export function MessageBrowser({ queue, params }: { queue: Queue; params: URLSea
           </button>
         </div>
       </form>
+      <Warnings items={warnings} />
       {live ? (
         <LiveTail key={String(params)} queue={queue.name} filter={filter} />
       ) : (

@@ -1,6 +1,6 @@
 import type { ComponentChildren } from "preact";
 import type { Paging } from "../api/pages";
-import type { Message } from "../api/types";
+import type { Content, Message } from "../api/types";
 import { NONE, timeOfId } from "../lib/format";
 import { Chips } from "../ui/layout";
 import { Table, type Column } from "../ui/Table";
@@ -8,12 +8,15 @@ import { Time } from "../ui/Time";
 import { keyOf, previewOf, refOf, topicOf } from "./content";
 import { MessageDetails } from "./Payload";
 
+export const keyCell = (message: Content) => <code class="clipped">{keyOf(message) ?? NONE}</code>;
+export const valueCell = (message: Content) => <code>{previewOf(message)}</code>;
+
 const COLUMNS: Column<Message>[] = [
   { title: "Time", cell: ({ id }) => <Time at={timeOfId(id)} />, class: "wide" },
   { title: "Partition", cell: ({ partition }) => partition, class: "number wide" },
   { title: "Topic", cell: (message) => <Chips items={[topicOf(message)]} /> },
-  { title: "Key", cell: (message) => <code class="clipped">{keyOf(message) ?? NONE}</code>, class: "wide" },
-  { title: "Value", cell: (message) => <code>{previewOf(message)}</code>, class: "fill" },
+  { title: "Key", cell: keyCell, class: "wide" },
+  { title: "Value", cell: valueCell, class: "fill" },
 ];
 
 export const MessageTable = ({

@@ -1,11 +1,11 @@
 import type { RenderableProps } from "preact";
 import { useMemo, useState } from "preact/hooks";
-import type { Message } from "../api/types";
+import type { Content, Message, MessageRef } from "../api/types";
 import { bytes } from "../lib/format";
 import { messagePath } from "../lib/paths";
 import { Facts } from "../ui/layout";
 import { toast } from "../ui/overlays";
-import { bytesOf, headersOf, hexDump, indentJson, isJson, refOf, topicOf } from "./content";
+import { bytesOf, headersOf, hexDump, indentJson, isJson, topicOf } from "./content";
 
 const MAX_SHOWN_BYTES = 64 * 1024;
 const MAX_COLORED_TOKENS = 5000;
@@ -21,10 +21,13 @@ function renderValue(value: Uint8Array, view: View) {
   return tokens.map((token) => (token.kind ? <span class={`json-${token.kind}`}>{token.text}</span> : token.text));
 }
 
-function download(message: Message) {
+/** A delayed message has no id yet. */
+type Shown = Content & Partial<MessageRef>;
+
+function download(message: Shown) {
   const link = document.createElement("a");
   link.href = URL.createObjectURL(new Blob([bytesOf(message)], { type: "application/octet-stream" }));
-  link.download = `${message.partition}-${message.id.replace(":", "-")}.bin`;
+  link.download = message.id ? `${message.partition}-${message.id.replace(":", "-")}.bin` : "message.bin";
   link.click();
   URL.revokeObjectURL(link.href);
 }
@@ -36,9 +39,9 @@ const copy = (text: string) =>
   );
 
 /** A message's value and headers. Producers control both, so they only ever become text nodes. */
-export function Payload({ message, children }: RenderableProps<{ message: Message }>) {
+export function Payload({ message, children }: RenderableProps<{ message: Shown }>) {
   const text = message.value;
-  const [value, json] = useMemo(() => [bytesOf(message), isJson(text)] as const, [refOf(message)]);
+  const [value, json] = useMemo(() => [bytesOf(message), isJson(text)] as const, [text, message.value_base64]);
   const [view, setView] = useState<View>(json ? "JSON" : text === undefined ? "Hex" : "Text");
   const content = useMemo(() => renderValue(value.subarray(0, MAX_SHOWN_BYTES), view), [value, view]);
   const headers = headersOf(message);
@@ -65,7 +68,7 @@ export function Payload({ message, children }: RenderableProps<{ message: Messag
       <div>
         <Facts
           items={[
-            ["Id", <code>{message.id}</code>],
+            ["Id", message.id ? <code>{message.id}</code> : "Assigned when it is due"],
             ["Partition", message.partition],
             ["Topic", <code>{topicOf(message)}</code>],
             ["Size", bytes(value.length)],

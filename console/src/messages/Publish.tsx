@@ -49,7 +49,7 @@ export function Publish({ queue }: { queue: Queue }) {
   return (
     <FormDialog title={`Publish to ${queue.name}`} action="Publish" submit={submit}>
       <div class="pairs">
-        <Field label="Topic" name="topic" required />
+        <Field label="Topic" name="topic" exact="name" required />
         <Field
           label="Encoding"
           name="encoding"
@@ -59,9 +59,9 @@ export function Publish({ queue }: { queue: Queue }) {
           ]}
         />
       </div>
-      <Field label="Value" name="value" rows={6} />
+      <Field label="Value" name="value" exact="content" rows={6} />
       <div class="pairs">
-        <Field label="Key" name="key" placeholder="None" hint="Equal keys go to the same partition." />
+        <Field label="Key" name="key" exact="name" placeholder="None" hint="Equal keys go to the same partition." />
         <Field label="Partition" name="partition" type="number" min={0} max={queue.partitions - 1} placeholder="Automatic" />
         <Field label="Headers" name="headers" rows={2} hint="One name=value per line." />
         <Field label="Delay" name="delay" placeholder="None" hint="Such as 30m, or a time as YYYY-MM-DD HH:MM." />

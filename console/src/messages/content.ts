@@ -1,4 +1,4 @@
-import type { Message, MessageRef } from "../api/types";
+import type { Content, MessageRef } from "../api/types";
 
 const KEY_HEADER = "hq-key";
 const PREVIEW_CHARS = 200;
@@ -9,14 +9,14 @@ const hex = (bytes: Uint8Array) => Array.from(bytes, (byte) => byte.toString(16)
 const hexLiteral = (base64 = "") => `0x${hex(fromBase64(base64)).join("")}`;
 
 export const refOf = ({ partition, id }: MessageRef) => `${partition}/${id}`;
-export const topicOf = (message: Message) => message.topic ?? hexLiteral(message.topic_base64);
-export const bytesOf = ({ value, value_base64 = "" }: Message) =>
+export const topicOf = (message: Content) => message.topic ?? hexLiteral(message.topic_base64);
+export const bytesOf = ({ value, value_base64 = "" }: Content) =>
   value === undefined ? fromBase64(value_base64) : new TextEncoder().encode(value);
-export const previewOf = ({ value, value_base64 }: Message) =>
+export const previewOf = ({ value, value_base64 }: Content) =>
   value?.slice(0, PREVIEW_CHARS) ?? hexLiteral(value_base64?.slice(0, PREVIEW_CHARS));
-export const keyOf = (message: Message) => headersOf(message).find(([name]) => name === KEY_HEADER)?.[1];
+export const keyOf = (message: Content) => headersOf(message).find(([name]) => name === KEY_HEADER)?.[1];
 
-export const headersOf = ({ headers = {}, headers_base64 = {} }: Message) => [
+export const headersOf = ({ headers = {}, headers_base64 = {} }: Content) => [
   ...Object.entries(headers),
   ...Object.entries(headers_base64).map(([name, value]): [string, string] => [name, hexLiteral(value)]),
 ];

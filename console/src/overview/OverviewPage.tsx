@@ -18,7 +18,7 @@ export const OverviewPage = () => (
         <>
           <Problems problems={cluster.problems} />
           <Totals {...cluster} />
-          {cluster.queues.length > 0 && <TrafficCharts samples={cluster.traffic} />}
+          {cluster.queues.length > 0 && <TrafficCharts live={cluster.traffic} />}
           <QueueList title="Queues" queues={cluster.queues} />
           <BrokerList title="Brokers" brokers={cluster.brokers} />
         </>

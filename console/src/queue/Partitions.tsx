@@ -1,11 +1,15 @@
+import { useLag } from "../api/figures";
 import type { Partition } from "../api/types";
 import { bytes, NONE, timeOfId } from "../lib/format";
 import { messagePath, queuePath } from "../lib/paths";
 import { Badge } from "../ui/Badge";
+import { Warnings } from "../ui/states";
 import { numberColumn, Table, type Column } from "../ui/Table";
 import { Time } from "../ui/Time";
+import { lagColumns } from "./lag";
 
 export function Partitions({ queue, rows }: { queue: string; rows: Partition[] }) {
+  const lag = useLag(queue);
   const message = (partition: number, id: string | null) =>
     id ? (
       <a href={`#${messagePath(queue, { partition, id })}`}>
@@ -34,14 +38,21 @@ export function Partitions({ queue, rows }: { queue: string; rows: Partition[] }
       ),
       sortBy: (row) => row.state,
     },
-    { title: "Broker", cell: (row) => row.owner, sortBy: (row) => row.owner, class: "wide" },
+    ...lagColumns<Partition>(lag).slice(0, 1),
+    {
+      title: "Broker",
+      cell: (row) => <span title={row.owner}>{row.owner}</span>,
+      sortBy: (row) => row.owner,
+      class: "fill wide",
+    },
     { title: "Oldest message", cell: (row) => message(row.partition, row.first_id), class: "wide" },
     { title: "Newest message", cell: (row) => message(row.partition, row.last_id), class: "wide" },
     numberColumn("Messages", (row) => row.messages),
-    numberColumn("Size", (row) => row.bytes, bytes),
+    numberColumn("Size", (row) => row.bytes, bytes, "wide"),
   ];
   return (
     <div class="card">
+      <Warnings items={lag?.warnings} />
       <Table rows={rows} rowKey={(row) => row.partition} columns={columns} />
     </div>
   );

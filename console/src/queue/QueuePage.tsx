@@ -34,7 +34,7 @@ export function QueuePage({ name, tab, params }: { name: string; tab?: string; p
   const subscribers = ({ subscriptions }: QueueStatus) => (
     <>
       <Subscribers queue={name} rows={subscriptions} deadLetters={new Map(Object.entries(row?.dead_letters ?? {}))} />
-      {row && <TrafficCharts samples={row.traffic} />}
+      {row && <TrafficCharts queue={name} live={row.traffic} />}
     </>
   );
   const tabs = (queue: Queue): Tab[] => [

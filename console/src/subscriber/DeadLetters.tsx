@@ -5,10 +5,11 @@ import type { DeadLetter, Page } from "../api/types";
 import { timeOfId } from "../lib/format";
 import { subscriberPath } from "../lib/paths";
 import { refOf, topicOf } from "../messages/content";
+import { keyCell, valueCell } from "../messages/MessageTable";
 import { MessageDetails } from "../messages/Payload";
 import { Card, Chips } from "../ui/layout";
 import { openDialog } from "../ui/overlays";
-import { Empty, Loaded, Notice } from "../ui/states";
+import { Empty, Loaded, Notice, Warnings } from "../ui/states";
 import { Table, type Column } from "../ui/Table";
 import { Time } from "../ui/Time";
 import { DropLetters, Redrive } from "./Redrive";
@@ -17,14 +18,30 @@ const LETTERS_POLL_MS = 5000;
 
 const COLUMNS: Column<DeadLetter>[] = [
   { title: "Published", cell: ({ id }) => <Time at={timeOfId(id)} />, class: "wide" },
-  { title: "Topic", cell: (letter) => <Chips items={[topicOf(letter)]} />, class: "wide" },
+  { title: "Topic", cell: (letter) => <Chips items={[topicOf(letter)]} />, class: "wide brief" },
+  { title: "Key", cell: keyCell, class: "wide brief" },
+  {
+    title: "Value and error",
+    cell: (letter) => (
+      <>
+        {valueCell(letter)}
+        <p class="muted">{letter.last_error}</p>
+      </>
+    ),
+    class: "fill",
+  },
+  { title: "Partition", cell: (letter) => letter.partition, class: "number wide" },
   { title: "Attempts", cell: (letter) => letter.attempts, class: "number wide" },
-  { title: "Error", cell: (letter) => letter.last_error, class: "fill" },
 ];
 
 export function DeadLetters({ queue, name, total }: { queue: string; name: string; total: number }) {
   const path = `${subscriberPath(queue, name)}/dead-letters`;
-  const page = usePages<Page & { dead_letters: DeadLetter[] }>(path, {}, (listing) => listing.dead_letters, LETTERS_POLL_MS);
+  const page = usePages<Page & { dead_letters: DeadLetter[]; warnings?: string[] }>(
+    path,
+    {},
+    (listing) => listing.dead_letters,
+    LETTERS_POLL_MS,
+  );
   const rows = page.data?.dead_letters ?? [];
   const [selected, checkboxes] = useSelection(rows);
   const isAdmin = useGrants(queue)("admin");
@@ -57,7 +74,7 @@ export function DeadLetters({ queue, name, total }: { queue: string; name: strin
     </>
   );
   const empty =
-    page.previous || page.next ? (
+    page.previous || page.next || page.data?.warnings ? (
       <Empty title="No dead letters on this page" />
     ) : (
       <Empty icon="check" title="No dead letters">
@@ -66,6 +83,7 @@ export function DeadLetters({ queue, name, total }: { queue: string; name: strin
     );
   return (
     <Card title="Dead letters" actions={isAdmin && rows.length > 0 && actions}>
+      <Warnings items={page.data?.warnings} />
       <Loaded from={page}>
         {() => <Table rows={rows} rowKey={refOf} columns={columns} details={details} paging={page} empty={empty} />}
       </Loaded>

@@ -2,6 +2,7 @@ import { useState } from "preact/hooks";
 import { send, toError } from "../api/client";
 import type { MessageRef, Redriven } from "../api/types";
 import { plural } from "../lib/format";
+import { queryString } from "../lib/paths";
 import { FormDialog } from "../ui/FormDialog";
 
 interface Target {
@@ -21,14 +22,17 @@ export function Redrive({ path, name, total, letters }: Target) {
   const expected = letters?.length ?? total;
   const submit = async (_: unknown, closed: AbortSignal) => {
     let accepted = 0;
+    let cursor: string | undefined, failure: string | undefined;
     try {
       for (let more = true; more && !closed.aborted;) {
-        const step = await send<Redriven>("POST", `${path}/redrive`, selection(letters));
+        const step = await send<Redriven>("POST", `${path}/redrive${queryString({ cursor })}`, selection(letters));
         accepted += step.accepted;
         setProgress(accepted);
-        if (step.error) throw new Error(step.error);
-        more = step.more;
+        failure = step.error ?? failure;
+        cursor = step.cursor;
+        more = step.more || !!cursor;
       }
+      if (failure) throw new Error(failure);
     } catch (error) {
       throw new Error(`Stopped after ${describe(accepted)}: ${toError(error).message}`, { cause: error });
     }

@@ -15,6 +15,8 @@ interface Props {
   subscriber: Subscriber;
 }
 
+const NO_HEADERS = "none";
+
 const RoutingFields = ({ current }: { current?: Subscriber }) => (
   <>
     <Field
@@ -34,10 +36,29 @@ const RoutingFields = ({ current }: { current?: Subscriber }) => (
         hint="Starts with whsec_. To rotate, give two, separated by a space."
       />
     </div>
+    <Field
+      label="Webhook headers"
+      name="headers"
+      rows={2}
+      placeholder={current ? "Unchanged" : "None"}
+      hint={`One Name: value per line, such as an API key. They are not shown again.${current ? ` To remove them, enter ${NO_HEADERS}.` : ""}`}
+    />
   </>
 );
 
 const readSecrets = (values: FormValues) => values.text("secret").match(/\S+/g) ?? undefined;
+
+function readHeaders(values: FormValues): Record<string, string> | undefined {
+  if (values.text("headers").toLowerCase() === NO_HEADERS) return {};
+  const headers = new Map<string, string>();
+  for (const line of values.lines("headers")) {
+    const [, name, value = ""] = /^([^:]+):(.*)$/.exec(line) ?? [];
+    if (!name || headers.has(name))
+      throw new Error("Invalid webhook headers: expected one Name: value per line, and each name once.");
+    headers.set(name, value);
+  }
+  return headers.size ? Object.fromEntries(headers) : undefined;
+}
 
 export function AddSubscriber({ queue }: { queue: string }) {
   const submit = async (values: FormValues) => {
@@ -48,6 +69,7 @@ export function AddSubscriber({ queue }: { queue: string }) {
       topics: values.lines("topics"),
       from: withLocalZone(values.text("from")),
       secrets: readSecrets(values),
+      headers: readHeaders(values),
     });
     navigate(subscriberPath(queue, name));
     return `Added ${name}.`;
@@ -72,6 +94,7 @@ export function EditSubscriber({ queue, subscriber }: Props) {
       addresses: ifEdited("addresses"),
       topics: ifEdited("topics"),
       secrets: readSecrets(values),
+      headers: readHeaders(values),
       options: Object.keys(edited).length ? edited : undefined,
     };
     if (!Object.values(body).some(Boolean)) return "No setting was changed.";

@@ -16,6 +16,7 @@ import { ADVICE, isFailing, lagText, oldestText } from "./diagnosis";
 import { useDeliveryHistory } from "./history";
 import { OptionList, optionsOf } from "./options";
 import { Seek } from "./Seek";
+import { Skip } from "./Skip";
 import { DeleteSubscriber, EditSubscriber } from "./SubscriberForms";
 
 interface Props {
@@ -49,9 +50,9 @@ function Content({ queue, subscriber, tab }: Props & { tab?: string }) {
     </Restricted>
   );
   const tabs: Tab[] = [
-    { id: "delivery", label: "Delivery", content: <Delivery subscriber={subscriber} samples={samples} /> },
+    { id: "delivery", label: "Delivery", content: <Delivery queue={queue} subscriber={subscriber} live={samples} /> },
     { id: "dead-letters", label: "Dead letters", count: dead_letters, content: letters },
-    { id: "checkpoints", label: "Checkpoints", content: <Checkpoints queue={queue} rows={subscriber.checkpoints} /> },
+    { id: "checkpoints", label: "Checkpoints", content: <Checkpoints queue={queue} name={name} rows={subscriber.checkpoints} /> },
     { id: "options", label: "Options", content: <OptionList options={optionsOf(subscriber)} /> },
   ];
   return (
@@ -116,6 +117,7 @@ function Actions({ queue, subscriber }: Props) {
           Pause
         </button>
       )}
+      {isFailing(subscriber) && <button onClick={() => openDialog(<Skip queue={queue} name={name} />)}>Skip</button>}
       {seek}
       <button onClick={() => openDialog(<EditSubscriber queue={queue} subscriber={subscriber} />)}>Edit</button>
       <button class="danger" onClick={() => openDialog(<DeleteSubscriber queue={queue} subscriber={subscriber} />)}>

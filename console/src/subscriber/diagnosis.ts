@@ -7,7 +7,7 @@ export const ADVICE: Record<string, string> = {
   paused: "Delivery is paused. Messages wait until it is resumed.",
   retrying: "Calls are failing, and the broker is retrying with backoff.",
   failing: "The consumer fails on every message. The broker keeps retrying and has stopped dead-lettering.",
-  blocked: "A message has used all its attempts and blocks its partition. Fix the consumer and resume, or seek past the message.",
+  blocked: "A message has used all its attempts and blocks its partition. Fix the consumer and resume, or skip the message.",
   broken: "Delivery has stopped and needs an operator.",
 };
 

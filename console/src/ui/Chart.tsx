@@ -83,6 +83,7 @@ export function Chart<K extends string>({ title, samples, lines, format }: Props
     ]);
   }, [samples]);
 
+  const at = hovered === null ? undefined : samples[hovered]?.time;
   const legend = lines.map(({ field, label, color }) => {
     const value = samples.at(hovered ?? -1)?.[field];
     return (
@@ -93,7 +94,7 @@ export function Chart<K extends string>({ title, samples, lines, format }: Props
     );
   });
   return (
-    <Card title={title} actions={legend}>
+    <Card title={title} actions={[at && <span class="legend wide">{clock(new Date(at))}</span>, legend]}>
       <div class="chart" ref={container} role="img" aria-label={`${title} over time`} />
     </Card>
   );

@@ -10,6 +10,8 @@ interface Props {
   type?: "number" | "password";
   min?: number;
   max?: number;
+  /** The value is sent without trimming: as a name, or as a message's content. */
+  exact?: "name" | "content";
   /** Makes it a text area. */
   rows?: number;
   /** Makes it a select. */
@@ -17,9 +19,9 @@ interface Props {
 }
 
 /** An uncontrolled input: its value is read from the form on submit. */
-export function Field({ label, initial = "", hint, rows, choices, ...attributes }: Props) {
+export function Field({ label, initial = "", hint, rows, choices, exact, ...attributes }: Props) {
   const id = useId();
-  const common = { ...attributes, id, "aria-describedby": hint && `${id}-hint` };
+  const common = { ...attributes, id, "data-exact": exact, "aria-describedby": hint && `${id}-hint` };
   // Browsers ignore "off" on a password field, and would fill a saved token in as a webhook secret.
   const autocomplete = attributes.type === "password" && !attributes.required ? "new-password" : "off";
   const text = { ...common, defaultValue: String(initial), autocomplete, autocapitalize: "off", spellcheck: false } as const;

@@ -5,7 +5,7 @@ import { refresh } from "../api/resource";
 import { onSubmit, type FormValues } from "../lib/form";
 import { Field } from "./Field";
 import { closeDialog, Dialog, toast } from "./overlays";
-import { ErrorNotice, Notice } from "./states";
+import { ErrorNotice, Notice, Warnings } from "./states";
 
 interface Props {
   title: string;
@@ -24,6 +24,7 @@ export function FormDialog({ title, action, danger, confirmName, preview, submit
   const [busy, setBusy] = useState(false);
   const [error, setError] = useState<Error>();
   const [previewed, setPreviewed] = useState<{ values: FormValues; effect: ComponentChildren }>();
+  const [warned, setWarned] = useState<FormValues>();
   const [lifetime] = useState(() => new AbortController());
   useLayoutEffect(() => () => lifetime.abort(), []);
 
@@ -31,7 +32,10 @@ export function FormDialog({ title, action, danger, confirmName, preview, submit
     if (busy) return;
     setBusy(true);
     setError(undefined);
+    setWarned(values);
     try {
+      // A preview is a second step already.
+      if (values.warnings.length && !preview && !warned?.equals(values)) return;
       if (confirmName && values.text("confirm") !== confirmName) throw new Error("The name does not match.");
       if (preview && !previewed?.values.equals(values)) return setPreviewed({ values, effect: await preview(values) });
       toast(await submit(values, lifetime.signal).finally(refresh));
@@ -46,15 +50,25 @@ export function FormDialog({ title, action, danger, confirmName, preview, submit
   // A double click or a held Enter key must not confirm a preview that nobody has read.
   const ignoreDoubleClick = (event: MouseEvent) => event.detail > 1 && event.preventDefault();
   const ignoreHeldEnter = (event: KeyboardEvent) => event.repeat && event.key === "Enter" && event.preventDefault();
+  const forget = () => {
+    setPreviewed(undefined);
+    setWarned(undefined);
+  };
+  const hasWarnings = !!warned?.warnings.length;
   const needsPreview = preview && !previewed;
   return (
     <Dialog title={title}>
-      <form onSubmit={onSubmit(run)} onInput={() => setPreviewed(undefined)} onKeyDown={ignoreHeldEnter}>
+      <form onSubmit={onSubmit(run)} onInput={forget} onKeyDown={ignoreHeldEnter}>
         <div class="fields">
           {children}
           {confirmName && <Field label={`Type ${confirmName} to confirm`} name="confirm" required />}
         </div>
         <footer>
+          {hasWarnings && (
+            <div role="alert">
+              <Warnings items={warned.warnings} />
+            </div>
+          )}
           {previewed && (
             <div role="alert">
               <Notice tone="warn">{previewed.effect}</Notice>
@@ -71,7 +85,7 @@ export function FormDialog({ title, action, danger, confirmName, preview, submit
               onClick={ignoreDoubleClick}
             >
               {busy && <span class="spinner" />}
-              {needsPreview ? "Preview" : action}
+              {needsPreview ? "Preview" : hasWarnings ? `${action} anyway` : action}
             </button>
           </div>
         </footer>

@@ -42,7 +42,9 @@ impl Demo {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let mut signals = Signals::new()?;
         let file = match self.file.as_deref().filter(|path| path.as_os_str() != "-") {
-            Some(path) => Some(File::open(path).map_err(|error| Failure::failed(format!("{}: {error}", path.display())))?),
+            Some(path) => {
+                Some(crate::paths::open(path).map_err(|error| Failure::failed(format!("{}: {error}", path.display())))?)
+            }
             None => None,
         };
         let folder = tempfile::Builder::new().prefix("hqueue-demo-").tempdir().map_err(Failure::failed)?;

@@ -1,5 +1,6 @@
 //! `hqueue put`
 
+mod lines;
 mod publish;
 
 use std::ffi::OsString;
@@ -11,12 +12,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use clap::Args;
-use hqueue::{Error, NewMessage, PendingPut, Placed, Producer, ProducerOptions, Target};
+use hqueue::{Error, KEY_HEADER, NewMessage, PendingPut, Placed, Producer, ProducerOptions, Queue, Target};
 use hqueue_protocol::limits::MAX_REQUEST_BYTES;
+use hqueue_protocol::text::is_keyword;
 use indicatif::ProgressBar;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use self::lines::{LineCheck, check_values};
 use self::publish::PublishFlags;
 use super::key_value;
 use crate::connection::{Connection, Format};
@@ -24,7 +27,7 @@ use crate::failure::Failure;
 use crate::input::{Mode, read_lines};
 use crate::output::{warn, write_placed};
 use crate::progress;
-use crate::shell::Session;
+use crate::session::Session;
 use crate::values;
 
 /// Messages that were handed over and whose line was not printed yet.
@@ -36,7 +39,7 @@ const RETRY_NOTICE: Duration = Duration::from_secs(2);
 ///
 /// Values come from the arguments, or from the lines of a file (--file) or of standard input (-). Lines may end with LF, CRLF or
 /// CR. Byte order marks are removed, and UTF-16 with a byte order mark is converted to UTF-8. An empty line is an empty value.
-/// Put values that start with a dash after --.
+/// Values given as arguments go to one partition. Put those that start with a dash after --.
 #[derive(Args, Debug)]
 pub(crate) struct Put {
     #[arg(value_parser = values::queue)]
@@ -89,17 +92,24 @@ impl Put {
         let source = self.source()?;
         let blank = self.blank()?;
         let queue = self.connection.open().await?.queue(&self.queue)?;
-        let target = match (self.partition, self.key.take()) {
-            (Some(partition), _) => Target::Partition(partition),
-            (None, Some(key)) => Target::Key(key.into_vec().into()),
-            (None, None) => Target::Any,
-        };
+        let mut target = self.target(&blank);
         let mode = if self.raw { Mode::Raw } else { Mode::Text };
         if let Some(publisher) = self.publish.publisher(&queue, &target, &blank, self.connection.is_json()) {
             return publisher.run(source, self.whole, mode).await;
         }
         let default = if matches!(source, Source::Given(_)) { Duration::ZERO } else { Producer::DEFAULT_RETRY_FOR };
-        let producer = queue.producer_with_retries(ProducerOptions::default(), self.retry_for.unwrap_or(default))?;
+        let retry_for = self.retry_for.unwrap_or(default);
+        if let Source::Given(values) = &source
+            && values.len() > 1
+        {
+            if retry_for.is_zero() {
+                return put_together(&queue, target, &blank, values, self.connection.format).await;
+            }
+            if target == Target::Any {
+                target = Target::Partition(pick_partition(&queue).await?);
+            }
+        }
+        let producer = queue.producer_with_retries(ProducerOptions::default(), retry_for)?.stop_on_failure();
         let (sender, receiver) = mpsc::channel(WAITING);
         let bar = match &source {
             Source::Reader(_, bar) => bar.clone(),
@@ -114,6 +124,21 @@ impl Put {
         Ok(producer.close().await?)
     }
 
+    fn target(&mut self, blank: &NewMessage) -> Target {
+        let header = blank.headers.iter().find(|(name, _)| name == KEY_HEADER).map(|(_, key)| key.clone());
+        let flag = self.key.take().map(|key| Bytes::from(key.into_vec()));
+        if flag.is_some() && header.is_some() && flag != header {
+            warn(format_args!("--key replaces the header {KEY_HEADER}"));
+        }
+        let key = flag.or(header.filter(|key| !key.is_empty()));
+        match &key {
+            Some(key) if key.is_empty() => warn("the key is empty, so all such puts go to one partition"),
+            Some(key) if key.trim_ascii() != key => warn("the whitespace around the key is part of it"),
+            _ => {}
+        }
+        self.partition.map(Target::Partition).or(key.map(Target::Key)).unwrap_or(Target::Any)
+    }
+
     /// A message without its value.
     fn blank(&mut self) -> Result<NewMessage, Failure> {
         values::check_literal(&self.topic, "a message has exactly one topic");
@@ -124,6 +149,8 @@ impl Put {
             }
             if name.trim() != name {
                 warn(format_args!("the whitespace in {name:?} is part of the header name"));
+            } else if name != KEY_HEADER && is_keyword(&name, KEY_HEADER) {
+                warn(format_args!("the header {name} is not the key; write {KEY_HEADER}, or use --key"));
             }
             blank = blank.header(name, value);
         }
@@ -157,13 +184,38 @@ impl Put {
         if values.is_empty() {
             return Err(Failure::Usage("there is nothing to put: give a VALUE, --file F, or - for standard input".to_owned()));
         }
+        check_values(&values);
         Ok(Source::Given(values))
+    }
+}
+
+/// Puts the values in one request, which the log store keeps or rejects as a whole.
+async fn put_together(
+    queue: &Queue,
+    target: Target,
+    blank: &NewMessage,
+    values: &[Bytes],
+    format: Format,
+) -> Result<(), Failure> {
+    let messages: Vec<_> = values.iter().map(|value| NewMessage { value: value.clone(), ..blank.clone() }).collect();
+    let (placed, mut out) = (queue.put_all(target, &messages).await?, BufWriter::new(io::stdout()));
+    for id in placed.ids {
+        write_placed(&mut out, format, Placed { partition: placed.partition, id })?;
+    }
+    Ok(out.flush()?)
+}
+
+/// An empty put stores nothing, and returns a partition whose owner is up. If there is none, the producer waits for the first.
+async fn pick_partition(queue: &Queue) -> Result<i16, Error> {
+    match queue.put_all(Target::Any, &[]).await {
+        Err(error) if error.is_retryable() => Ok(0),
+        result => result.map(|placed| placed.partition),
     }
 }
 
 fn open(path: &Path) -> Result<(File, u64), Failure> {
     let failed = |error: io::Error| Failure::failed(format!("{}: {error}", path.display()));
-    let file = File::open(path).map_err(failed)?;
+    let file = crate::paths::open(path).map_err(failed)?;
     let metadata = file.metadata().map_err(failed)?;
     if metadata.is_dir() {
         return Err(Failure::failed(format!("{} is a directory", path.display())));
@@ -192,11 +244,13 @@ impl Feeder<'_> {
             Source::Reader(reader, _) if whole => self.put(read_whole(reader).await?).await?,
             Source::Reader(reader, bar) => {
                 let (mut lines, reading) = read_lines(bar.wrap_read(reader), mode, MAX_REQUEST_BYTES);
+                let mut checks = LineCheck::new(mode);
                 while let Some(Some(some)) = self.failed.run_until_cancelled(lines.recv()).await {
-                    for line in some.map_err(Failure::failed)? {
+                    for line in some.inspect(|lines| checks.check(lines)).map_err(Failure::failed)? {
                         self.put(line).await?;
                     }
                 }
+                checks.finish();
                 // It ends with its channel, or waits for a line that nobody wants any more.
                 reading.abort();
             }

@@ -11,10 +11,11 @@ use hqueue_protocol::position::{BadPosition, Position};
 use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 
+use super::lines::LineCheck;
 use super::{Source, read_whole};
 use crate::failure::Failure;
 use crate::input::{Mode, read_lines};
-use crate::output::say;
+use crate::output::{say, warn};
 
 /// Delayed lines without an idempotency key are sent at this size, or after `LINGER`. Tiny messages grow sevenfold when stored.
 const BATCH_BYTES: usize = 512 << 10;
@@ -38,6 +39,9 @@ pub(super) struct PublishFlags {
 impl PublishFlags {
     /// `None` for a plain put.
     pub(super) fn publisher(&self, queue: &Queue, target: &Target, blank: &NewMessage, is_json: bool) -> Option<Publisher> {
+        if self.idempotency_key.as_ref().is_some_and(|key| key.trim() != key) {
+            warn("the whitespace around the idempotency key is part of it");
+        }
         let options = self.idempotency_key.clone().into_iter().fold(PublishOptions::new(), PublishOptions::idempotency_key);
         let options = match (self.delay, self.deliver_at) {
             (Some(delay), _) => options.delay(delay),
@@ -50,6 +54,7 @@ impl PublishFlags {
             blank: blank.clone(),
             options,
             is_single: self.idempotency_key.is_some(),
+            keeps_partition: false,
             is_json,
             batch: Vec::new(),
             bytes: 0,
@@ -80,6 +85,8 @@ pub(super) struct Publisher {
     options: PublishOptions,
     /// All messages go in one request.
     is_single: bool,
+    /// Later requests go to the partition of the first.
+    keeps_partition: bool,
     is_json: bool,
     batch: Vec<NewMessage>,
     bytes: usize,
@@ -88,6 +95,7 @@ pub(super) struct Publisher {
 
 impl Publisher {
     pub(super) async fn run(mut self, source: Source, whole: bool, mode: Mode) -> Result<(), Failure> {
+        self.keeps_partition = self.target == Target::Any && matches!(source, Source::Given(_));
         let result = self.feed(source, whole, mode).await;
         if result.is_err() && self.stored > 0 {
             say(format_args!("hqueue: the first {} messages were put", self.stored));
@@ -101,6 +109,7 @@ impl Publisher {
             Source::Reader(reader, _) if whole => self.add(vec![read_whole(reader).await?]).await?,
             Source::Reader(reader, _) => {
                 let (mut lines, _reading) = read_lines(reader, mode, MAX_REQUEST_BYTES);
+                let mut checks = LineCheck::new(mode);
                 let mut send_at: Option<Instant> = None;
                 loop {
                     let can_send = !self.is_single && !self.batch.is_empty();
@@ -110,11 +119,14 @@ impl Publisher {
                     } else {
                         Ok(lines.recv().await)
                     } {
-                        Ok(Some(values)) => self.add(values.map_err(Failure::failed)?).await?,
+                        Ok(Some(values)) => {
+                            self.add(values.inspect(|lines| checks.check(lines)).map_err(Failure::failed)?).await?
+                        }
                         Ok(None) => break,
                         Err(_) => self.send().await?,
                     }
                 }
+                checks.finish();
             }
         }
         self.send().await
@@ -142,6 +154,9 @@ impl Publisher {
     async fn send(&mut self) -> Result<(), Failure> {
         if !self.batch.is_empty() {
             let published = self.queue.publish(self.target.clone(), &self.batch, &self.options).await?;
+            if self.keeps_partition {
+                self.target = Target::Partition(published.partition);
+            }
             // As with a plain put, the input is stored even if nobody reads the output.
             let _ = self.print(published);
             self.stored += self.batch.len();

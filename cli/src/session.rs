@@ -25,8 +25,18 @@ struct Shared {
     hqueue: OnceCell<HQueue>,
 }
 
+impl Connection {
+    /// Connects to the broker, or in a shell returns the connection that its commands share.
+    pub(crate) async fn open(&self) -> Result<HQueue, Failure> {
+        match Session::current().filter(|session| session.serves(self)) {
+            Some(session) => session.open().await,
+            None => self.make().await,
+        }
+    }
+}
+
 impl Session {
-    pub(super) fn new(connection: Connection, reads_commands: bool) -> Self {
+    pub(crate) fn new(connection: Connection, reads_commands: bool) -> Self {
         Self(Arc::new(Shared { connection, reads_commands, hqueue: OnceCell::new() }))
     }
 
@@ -36,12 +46,12 @@ impl Session {
     }
 
     /// Runs a command in it.
-    pub(super) async fn run<T>(&self, command: impl Future<Output = T>) -> T {
+    pub(crate) async fn run<T>(&self, command: impl Future<Output = T>) -> T {
         CURRENT.scope(self.clone(), command).await
     }
 
     /// A line may name another broker.
-    pub(crate) fn serves(&self, wanted: &Connection) -> bool {
+    fn serves(&self, wanted: &Connection) -> bool {
         let Connection { connect, zookeeper_auth, credentials, .. } = &self.0.connection;
         wanted.connect == *connect
             && wanted.credentials == *credentials

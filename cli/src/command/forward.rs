@@ -1,0 +1,104 @@
+//! `subscribe --forward-to`: a listener that posts each message to a webhook.
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use clap::builder::PossibleValuesParser;
+use hqueue::{BatchError, BatchListener, ConsumeError, Delivery, HQueue, Message, MessageListener};
+use hqueue_broker::{SubscriptionConfig, WebhookForwarder};
+use hqueue_metadata::{SigningSecret, WebhookUrl};
+use hqueue_protocol::generated::{TMessage, TMessageID};
+use hqueue_protocol::rpc::{ListSubscribers, ListSubscribersArgs};
+use parking_lot::Mutex;
+
+use super::endpoints::secrets_in;
+use crate::failure::Failure;
+use crate::output::warn;
+
+/// An outage fails every partition alike, so the same reason is repeated only after this long.
+const WARNING_INTERVAL: Duration = Duration::from_secs(5);
+
+#[derive(Args)]
+pub(super) struct Forward {
+    /// Post each message to this webhook as a broker would, and print those that it accepts. Implies --attach.
+    #[arg(long, value_name = "URL", conflicts_with_all = ["listen", "listen_cert"])]
+    forward_to: Option<String>,
+    /// Sign the requests with each secret (whsec_...) in this file, one per line. "-" reads standard input.
+    #[arg(long, value_name = "FILE", requires = "forward_to")]
+    secret_file: Option<PathBuf>,
+    /// The body of a request: one message's value, or a JSON batch [default: raw]
+    #[arg(long, value_name = "F", value_parser = PossibleValuesParser::new(["raw", "json"]), requires = "forward_to")]
+    webhook_format: Option<String>,
+}
+
+impl Forward {
+    /// The URL is validated here, because clap's errors would repeat its credentials.
+    pub(super) fn url(&self) -> Result<Option<WebhookUrl>, Failure> {
+        self.forward_to.as_deref().map(WebhookUrl::parse).transpose().map_err(Failure::usage)
+    }
+
+    pub(super) async fn open(
+        &self,
+        url: WebhookUrl,
+        hqueue: &HQueue,
+        queue: &str,
+        name: &str,
+    ) -> Result<WebhookForwarder, Failure> {
+        let secrets = secrets_in(self.secret_file.as_deref()).await?;
+        let secrets = secrets.into_iter().map(SigningSecret::try_from).collect::<Result<_, _>>().map_err(Failure::failed)?;
+        let mut options = SubscriptionConfig::default();
+        self.webhook_format.iter().try_for_each(|format| options.set("webhook-format", format)).map_err(Failure::usage)?;
+        let subscribers = hqueue.admin().call::<ListSubscribers>(&ListSubscribersArgs { queue_name: queue.into() }).await?;
+        let existing = subscribers.into_iter().find(|status| status.name.as_deref() == Some(name.as_bytes()));
+        if let Some(timeout) = existing.and_then(|status| status.options?.remove("call-timeout")) {
+            options.set("call-timeout", &timeout).map_err(Failure::failed)?;
+        }
+        let created_ms = hqueue.admin().describe_queue(queue).await?.created_ms;
+        Ok(WebhookForwarder::new(url, secrets, &options, queue, created_ms, name))
+    }
+}
+
+impl std::fmt::Debug for Forward {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let mut fields = f.debug_struct("Forward");
+        fields.field("url", &self.url()).field("secret_file", &self.secret_file).field("format", &self.webhook_format).finish()
+    }
+}
+
+pub(super) struct Forwarding<P> {
+    pub(super) webhook: WebhookForwarder,
+    pub(super) printer: P,
+    pub(super) last_warning: Mutex<Option<(String, Instant)>>,
+}
+
+impl<P: MessageListener> BatchListener for Forwarding<P> {
+    async fn consume_batch(&self, messages: &[Message]) -> Result<(), BatchError> {
+        let attempt = Delivery::current().map_or(1, |delivery| delivery.attempt());
+        let result = self.webhook.forward(&messages.iter().map(to_wire).collect::<Vec<_>>(), attempt).await;
+        for message in messages.iter().take(result.as_ref().err().map_or(usize::MAX, |failure| failure.accepted)) {
+            // The webhook has it, so it is consumed. The printer reports its own failure.
+            let _ = self.printer.consume(message).await.is_ok();
+        }
+        let Err(failure) = result else { return Ok(()) };
+        let id = messages.get(failure.accepted).map(|message| message.id.to_string()).unwrap_or_default();
+        let mut last = self.last_warning.lock();
+        if last.as_ref().is_none_or(|(reason, at)| *reason != failure.reason || at.elapsed() >= WARNING_INTERVAL) {
+            warn(format!("message {id} was not accepted: {}", failure.reason));
+            *last = Some((failure.reason.clone(), Instant::now()));
+        }
+        let error = match failure.reason {
+            reason if failure.is_rejected => ConsumeError::Rejected(reason),
+            reason if failure.is_attempt => ConsumeError::Failed(reason),
+            // Restarting a development server must not cost dead letters.
+            reason => ConsumeError::Unavailable(reason),
+        };
+        Err(error.at(failure.accepted))
+    }
+}
+
+fn to_wire(message: &Message) -> TMessage {
+    let headers = message.headers.iter().map(|(name, value)| (name.clone(), value.to_vec())).collect();
+    let id = TMessageID::new(message.id.timestamp, message.id.sequence);
+    TMessage::new(id, message.partition, message.topic.to_vec(), message.value.to_vec(), Some(headers))
+}
