@@ -17,14 +17,24 @@ using namespace apache::thrift;
 class Printer : public hqueue::HQueueSubscriberServiceIf {
   std::mutex output;  // Calls for different partitions can arrive in parallel.
 
-  int32_t consumeMessages(const std::vector<hqueue::TMessage>& messages) override {
+  void handle(const hqueue::TMessage& m) {
     std::lock_guard<std::mutex> guard(output);
-    for (const auto& m : messages) {
-      // A std::string holds any bytes.
-      std::cout << m.partitionID << '\t' << m.id.timestamp << ':' << m.id.sequenceID << '\t' << m.topic << '\t' << m.value << '\n';
+    // A std::string holds any bytes.
+    std::cout << m.partitionID << '\t' << m.id.timestamp << ':' << m.id.sequenceID << '\t' << m.topic << '\t' << m.value << std::endl;
+  }
+
+  int32_t consumeMessages(const std::vector<hqueue::TMessage>& messages) override {
+    int32_t consumed = 0;
+    try {
+      for (const auto& m : messages) {
+        handle(m);
+        consumed++;
+      }
+    } catch (const std::exception& error) {
+      std::cerr << error.what() << '\n';
+      return consumed > 0 ? consumed : -1;  // Never return 0 after a failure: it acknowledges the whole batch.
     }
-    std::cout.flush();
-    return 0;  // all consumed; k: the first k; -1: failed, try again
+    return 0;
   }
 };
 

@@ -10,18 +10,28 @@ import org.apache.thrift.transport.TServerSocket;
 /** Prints every message that a queue pushes. Usage: Consumer [PORT] */
 public class Consumer implements HQueueSubscriberService.Iface {
   // Calls for different partitions can arrive in parallel; synchronized keeps their lines apart.
+  private synchronized void handle(TMessage m) {
+    // getTopic and getValue copy exactly the bytes of the field; bufferForValue().array() may hold more than these.
+    System.out.printf("%d\t%d:%d\t", m.getPartitionID(), m.getId().getTimestamp(), m.getId().getSequenceID());
+    System.out.writeBytes(m.getTopic());
+    System.out.print('\t');
+    System.out.writeBytes(m.getValue());
+    System.out.print('\n');
+  }
+
   @Override
-  public synchronized int consumeMessages(List<TMessage> messages) {
-    for (TMessage m : messages) {
-      // getTopic and getValue copy exactly the bytes of the field; bufferForValue().array() may hold more than these.
-      System.out.printf("%d\t%d:%d\t", m.getPartitionID(), m.getId().getTimestamp(), m.getId().getSequenceID());
-      System.out.writeBytes(m.getTopic());
-      System.out.print('\t');
-      System.out.writeBytes(m.getValue());
-      System.out.print('\n');
+  public int consumeMessages(List<TMessage> messages) {
+    int consumed = 0;
+    try {
+      for (TMessage m : messages) {
+        handle(m);
+        consumed++;
+      }
+    } catch (Exception error) {
+      error.printStackTrace();
+      return consumed > 0 ? consumed : -1; // Never return 0 after a failure: it acknowledges the whole batch.
     }
-    System.out.flush();
-    return 0; // all consumed; k: the first k; -1: failed, try again
+    return 0;
   }
 
   public static void main(String[] args) throws Exception {

@@ -2,16 +2,23 @@
 const thrift = require("thrift");
 const HQueueSubscriberService = require("./generated/HQueueSubscriberService");
 
+function handle(m) {
+  // Topic and value are Buffers; the timestamp is an Int64, which a Number holds exactly.
+  const place = Buffer.from(`${m.partitionID}\t${Number(m.id.timestamp)}:${m.id.sequenceID}\t`);
+  process.stdout.write(Buffer.concat([place, m.topic, Buffer.from("\t"), m.value, Buffer.from("\n")]));
+}
+
 const handler = {
   consumeMessages(messages, result) {
-    const lines = [];
-    for (const m of messages) {
-      // Topic and value are Buffers; the timestamp is an Int64, exact as a Number until far beyond our time.
-      lines.push(Buffer.from(`${m.partitionID}\t${Number(m.id.timestamp)}:${m.id.sequenceID}\t`));
-      lines.push(m.topic, Buffer.from("\t"), m.value, Buffer.from("\n"));
+    for (const [consumed, m] of messages.entries()) {
+      try {
+        handle(m);
+      } catch (error) {
+        // Never answer 0 after a failure: it acknowledges the whole batch.
+        return consumed > 0 ? result(null, consumed) : result(error);
+      }
     }
-    process.stdout.write(Buffer.concat(lines));
-    result(null, 0); // all consumed; k: the first k; -1, or result(error): failed, try again
+    result(null, 0);
   },
 };
 

@@ -14,15 +14,17 @@ sub new { return bless {}, shift }
 
 sub consumeMessages {
     my ($self, $messages) = @_;
-    my $done = eval {
+    my $consumed = 0;
+    return 0 if eval {    # what dies outside an eval ends the process that serves the connection
         for my $m (@$messages) {
             # Topic and value are strings of bytes.
-            print join("\t", $m->partitionID, $m->id->timestamp . ':' . $m->id->sequenceID, $m->topic, $m->value), "\n";
+            print join("\t", $m->partitionID, $m->id->timestamp . ':' . $m->id->sequenceID, $m->topic, $m->value), "\n" or die $!;
+            $consumed++;
         }
         1;
     };
-    warn $@ unless $done;    # what dies in the handler ends the process that serves the connection
-    return $done ? 0 : -1;   # 0: all consumed; k: the first k; -1: failed, try again
+    warn $@;
+    return $consumed > 0 ? $consumed : -1;    # Never return 0 after a failure: it acknowledges the whole batch.
 }
 
 package main;

@@ -6,16 +6,16 @@ class Printer implements HQueue\HQueueSubscriberServiceIf
 {
     public function consumeMessages(array $messages)
     {
-        try {
-            foreach ($messages as $m) {
+        foreach ($messages as $consumed => $m) {
+            try {
                 // Topic and value are strings of bytes.
                 printf("%d\t%d:%d\t%s\t%s\n", $m->partitionID, $m->id->timestamp, $m->id->sequenceID, $m->topic, $m->value);
+            } catch (Throwable $error) { // an exception that leaves the handler ends the process
+                error_log($error);
+                return $consumed > 0 ? $consumed : -1; // Never return 0 after a failure: it acknowledges the whole batch.
             }
-            return 0; // all consumed; k: the first k
-        } catch (Throwable $error) { // an exception that leaves the handler ends the process
-            error_log($error);
-            return -1; // failed, try again
         }
+        return 0;
     }
 }
 

@@ -3,7 +3,7 @@ import sys
 
 from hqueue import HQueueService
 from hqueue.ttypes import HQueueError, TMessage
-from thrift.protocol.TBinaryProtocol import TBinaryProtocol
+from thrift.protocol.TBinaryProtocol import TBinaryProtocolAccelerated
 from thrift.transport.TSocket import TSocket
 from thrift.transport.TTransport import TBufferedTransport
 
@@ -12,7 +12,7 @@ def main(address, queue, topic, *values):
     host, port = address.rsplit(":", 1)
     transport = TBufferedTransport(TSocket(host, int(port)))
     transport.open()
-    client = HQueueService.Client(TBinaryProtocol(transport))
+    client = HQueueService.Client(TBinaryProtocolAccelerated(transport))
     messages = [TMessage(topic=topic.encode(), value=value.encode()) for value in values]
     try:
         put = client.putMessagesForIds(queue.encode(), -1, messages)  # -1: a random partition

@@ -5,7 +5,7 @@ import threading
 
 from hqueue import HQueueService
 from hqueue.ttypes import HQueueError, TErrorCode, TRegistration
-from thrift.protocol.TBinaryProtocol import TBinaryProtocol, TBinaryProtocolFactory
+from thrift.protocol.TBinaryProtocol import TBinaryProtocolAccelerated, TBinaryProtocolAcceleratedFactory
 from thrift.server.TServer import TThreadedServer
 from thrift.transport.TSocket import TServerSocket, TSocket
 from thrift.transport.TTransport import TBufferedTransport, TBufferedTransportFactory, TTransportException
@@ -19,14 +19,14 @@ def call(broker, method, *arguments):
     transport = TBufferedTransport(TSocket(host, int(port)))
     transport.open()
     try:
-        return getattr(HQueueService.Client(TBinaryProtocol(transport)), method)(*arguments)
+        return getattr(HQueueService.Client(TBinaryProtocolAccelerated(transport)), method)(*arguments)
     finally:
         transport.close()
 
 
 def main(broker, queue, name, port="9500"):
     server = TThreadedServer(HQueueSubscriberService.Processor(Printer()), TServerSocket("127.0.0.1", int(port)),
-                             TBufferedTransportFactory(), TBinaryProtocolFactory(), daemon=True)
+                             TBufferedTransportFactory(), TBinaryProtocolAcceleratedFactory(), daemon=True)
     threading.Thread(target=server.serve, daemon=True).start()
     stop = threading.Event()
     for number in (signal.SIGTERM, signal.SIGINT):

@@ -2,13 +2,14 @@
 
 Reads HQUEUE_TLS_CA from the environment.
 """
+import logging
 import os
 import ssl
 import sys
 from typing import Any
 
 from hqueue import HQueueSubscriberService
-from thrift.protocol.TBinaryProtocol import TBinaryProtocolFactory
+from thrift.protocol.TBinaryProtocol import TBinaryProtocolAcceleratedFactory
 from thrift.server.TServer import TThreadedServer
 from thrift.transport.TSSLSocket import TSSLServerSocket
 from thrift.transport.TTransport import TBufferedTransportFactory
@@ -16,9 +17,13 @@ from thrift.transport.TTransport import TBufferedTransportFactory
 
 class Printer:
     def consumeMessages(self, messages: list[Any]) -> int:
-        for m in messages:
-            sys.stdout.buffer.write(b"%d\t%d:%d\t%b\t%b\n" % (m.partitionID, m.id.timestamp, m.id.sequenceID, m.topic, m.value))
-        sys.stdout.flush()
+        for consumed, m in enumerate(messages):
+            try:
+                sys.stdout.buffer.write(b"%d\t%d:%d\t%b\t%b\n" % (m.partitionID, m.id.timestamp, m.id.sequenceID, m.topic, m.value))
+                sys.stdout.flush()
+            except Exception:
+                logging.getLogger(__name__).exception("the message will be retried")
+                return consumed or -1  # Never 0 after a failure: 0 acknowledges the whole batch.
         return 0
 
 
@@ -36,7 +41,7 @@ def main(port: str, certificate: str, key: str) -> None:
         HQueueSubscriberService.Processor(Printer()),
         TSSLServerSocket("127.0.0.1", int(port), ssl_context=context, validate_callback=require_broker),
         TBufferedTransportFactory(),
-        TBinaryProtocolFactory(),
+        TBinaryProtocolAcceleratedFactory(),
         daemon=True,
     ).serve()
 

@@ -9,7 +9,7 @@ import sys
 
 from hqueue import HQueueService
 from hqueue.ttypes import TMessage
-from thrift.protocol.TBinaryProtocol import TBinaryProtocol
+from thrift.protocol.TBinaryProtocol import TBinaryProtocolAccelerated
 from thrift.transport.TSSLSocket import TSSLSocket
 from thrift.transport.TTransport import TBufferedTransport
 
@@ -19,7 +19,7 @@ def main(address: str, queue: str, topic: str, *values: str) -> None:
     context = ssl.create_default_context(cafile=os.environ["HQUEUE_TLS_CA"])  # verifies the host too
     transport = TBufferedTransport(TSSLSocket(host, int(port), ssl_context=context))
     transport.open()
-    client = HQueueService.Client(TBinaryProtocol(transport))
+    client = HQueueService.Client(TBinaryProtocolAccelerated(transport))
     client.authenticate(os.environ["HQUEUE_TOKEN"])  # once per connection
     client.putMessages(queue.encode(), [TMessage(topic=topic.encode(), value=value.encode()) for value in values])
     transport.close()

@@ -6,12 +6,15 @@ class Printer
   OUTPUT = Mutex.new # Calls for different partitions can arrive in parallel.
 
   def consumeMessages(messages)
-    messages.each do |m|
+    messages.each_with_index do |m, consumed|
       # Topic and value are strings of bytes (ASCII-8BIT).
       OUTPUT.synchronize { $stdout.write("#{m.partitionID}\t#{m.id.timestamp}:#{m.id.sequenceID}\t".b, m.topic, "\t", m.value, "\n") }
+      $stdout.flush
+    rescue StandardError => e
+      warn e.full_message
+      return consumed > 0 ? consumed : -1 # Never return 0 after a failure: it acknowledges the whole batch.
     end
-    $stdout.flush
-    0 # all consumed; k: the first k; -1: failed, try again
+    0
   end
 end
 

@@ -1,4 +1,5 @@
 """Prints every message that a queue pushes. Usage: consumer.py [PORT]"""
+import logging
 import os
 import sys
 import threading
@@ -14,12 +15,19 @@ class Printer:
     lock = threading.Lock()  # Calls for different partitions can arrive in parallel.
 
     def consumeMessages(self, messages):
-        for m in messages or []:
-            line = b"%d\t%d:%d\t%b\t%b\n" % (m.partitionID, m.id.timestamp, m.id.sequenceID, m.topic, m.value)
-            with self.lock:
-                sys.stdout.buffer.write(line)  # topic and value are bytes
-        sys.stdout.flush()
-        return 0  # all consumed; k: the first k; -1: failed, try again
+        for consumed, m in enumerate(messages or []):
+            try:
+                self.handle(m)
+            except Exception:
+                logging.exception("the message will be retried")
+                return consumed or -1  # Never 0 after a failure: 0 acknowledges the whole batch.
+        return 0
+
+    def handle(self, m):
+        line = b"%d\t%d:%d\t%b\t%b\n" % (m.partitionID, m.id.timestamp, m.id.sequenceID, m.topic, m.value)
+        with self.lock:
+            sys.stdout.buffer.write(line)  # topic and value are bytes
+            sys.stdout.flush()
 
 
 if __name__ == "__main__":

@@ -2,12 +2,10 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"log"
 	"os"
-	"sync"
 
 	"github.com/apache/thrift/lib/go/thrift"
 
@@ -17,18 +15,22 @@ import (
 type printer struct{}
 
 // Calls for different partitions can arrive in parallel.
-var output sync.Mutex
+func handle(m *hqueue.TMessage) error {
+	// Topic and Value are []byte; an empty one may be nil.
+	_, err := fmt.Printf("%d\t%d:%d\t%s\t%s\n", m.GetPartitionID(), m.ID.Timestamp, m.ID.SequenceID, m.Topic, m.Value)
+	return err
+}
 
 func (printer) ConsumeMessages(ctx context.Context, messages []*hqueue.TMessage) (int32, error) {
-	output.Lock()
-	defer output.Unlock()
-	out := bufio.NewWriter(os.Stdout)
-	for _, m := range messages {
-		// Topic and Value are []byte; an empty one may be nil.
-		fmt.Fprintf(out, "%d\t%d:%d\t%s\t%s\n", m.GetPartitionID(), m.ID.Timestamp, m.ID.SequenceID, m.Topic, m.Value)
+	for consumed, m := range messages {
+		if err := handle(m); err != nil {
+			if consumed == 0 {
+				return -1, err // Never return 0 after a failure: it acknowledges the whole batch.
+			}
+			return int32(consumed), nil // The next call starts with the failed message.
+		}
 	}
-	// 0: all consumed; k: the first k; -1: failed, try again; an error: the same, with your reason in the broker's status
-	return 0, out.Flush()
+	return 0, nil
 }
 
 func main() {

@@ -20,8 +20,13 @@ import (
 type printer struct{}
 
 func (printer) ConsumeMessages(ctx context.Context, messages []*hqueue.TMessage) (int32, error) {
-	for _, m := range messages {
-		fmt.Printf("%d\t%d:%d\t%s\t%s\n", m.GetPartitionID(), m.ID.Timestamp, m.ID.SequenceID, m.Topic, m.Value)
+	for consumed, m := range messages {
+		_, err := fmt.Printf("%d\t%d:%d\t%s\t%s\n", m.GetPartitionID(), m.ID.Timestamp, m.ID.SequenceID, m.Topic, m.Value)
+		if err != nil && consumed == 0 {
+			return -1, err // Never return 0 after a failure: it acknowledges the whole batch.
+		} else if err != nil {
+			return int32(consumed), nil
+		}
 	}
 	return 0, nil
 }

@@ -10,6 +10,7 @@
     <!-- Where everything is made. -->
     <out>${project.basedir}/target</out>
     <idl>${project.basedir}/../../../idl/hqueue.thrift</idl>
+    <sdk>${project.basedir}/../../../sdk/java/src/main/java</sdk>
     <generated>${out}/generated-sources/thrift</generated>
   </properties>
   <dependencies>
@@ -49,10 +50,25 @@
         </executions>
       </plugin>
       <plugin>
+        <!-- The SDK is compiled in, so that it does not have to be installed first. -->
+        <groupId>org.codehaus.mojo</groupId>
+        <artifactId>build-helper-maven-plugin</artifactId>
+        <version>3.5.0</version>
+        <executions>
+          <execution>
+            <goals><goal>add-source</goal></goals>
+            <configuration><sources><source>${sdk}</source></sources></configuration>
+          </execution>
+        </executions>
+      </plugin>
+      <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-compiler-plugin</artifactId>
         <version>3.11.0</version>
-        <configuration><compilerArgument>-Xlint:-options</compilerArgument></configuration>
+        <configuration>
+          <compilerArgument>-Xlint:-options</compilerArgument>
+          <excludes><exclude>**/testing/**</exclude></excludes>
+        </configuration>
       </plugin>
       <plugin>
         <!-- Hive, HBase and Spark have a Thrift library of other versions on the class path: ours goes along under another name. -->
@@ -67,6 +83,12 @@
               <createDependencyReducedPom>false</createDependencyReducedPom>
               <relocations>
                 <relocation><pattern>org.apache.thrift</pattern><shadedPattern>com.etao.hadoop.hbase.queue.shaded.thrift</shadedPattern></relocation>
+                <!-- So that a job can use any version of the SDK itself. -->
+                <relocation>
+                  <pattern>com.etao.hadoop.hbase.queue</pattern>
+                  <shadedPattern>com.etao.hadoop.hbase.queue.shaded.sdk</shadedPattern>
+                  <excludes><exclude>%regex[com/etao/hadoop/hbase/queue/(mapreduce|thrift|shaded)(/.*)?]</exclude></excludes>
+                </relocation>
               </relocations>
               <filters>
                 <filter><artifact>*:*</artifact><excludes><exclude>META-INF/LICENSE*</exclude><exclude>META-INF/NOTICE*</exclude><exclude>META-INF/DEPENDENCIES</exclude></excludes></filter>
@@ -80,6 +102,7 @@
         <artifactId>maven-jar-plugin</artifactId>
         <version>3.3.0</version>
         <configuration>
+          <forceCreation>true</forceCreation>
           <archive><manifest><mainClass>com.etao.hadoop.hbase.queue.mapreduce.examples.Main</mainClass></manifest></archive>
         </configuration>
       </plugin>

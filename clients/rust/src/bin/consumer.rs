@@ -12,19 +12,25 @@ const CONNECTIONS: usize = 8;
 
 struct Printer;
 
+fn handle(m: TMessage) -> std::io::Result<()> {
+    let mut out = std::io::stdout().lock();
+    let id = m.id.unwrap_or_default();
+    let (time, sequence) = (id.timestamp.unwrap_or_default(), id.sequence_i_d.unwrap_or_default());
+    write!(out, "{}\t{time}:{sequence}\t", m.partition_i_d.unwrap_or_default())?;
+    // Topic and value are Vec<u8>.
+    out.write_all(&[m.topic.unwrap_or_default(), m.value.unwrap_or_default()].join(&b'\t'))?;
+    out.write_all(b"\n")
+}
+
 impl HQueueSubscriberServiceSyncHandler for Printer {
     fn handle_consume_messages(&self, messages: Vec<TMessage>) -> thrift::Result<i32> {
-        let mut out = std::io::stdout().lock();
-        for m in messages {
-            let id = m.id.unwrap_or_default();
-            let (time, sequence) = (id.timestamp.unwrap_or_default(), id.sequence_i_d.unwrap_or_default());
-            write!(out, "{}\t{time}:{sequence}\t", m.partition_i_d.unwrap_or_default())?;
-            // Topic and value are Vec<u8>.
-            out.write_all(&[m.topic.unwrap_or_default(), m.value.unwrap_or_default()].join(&b'\t'))?;
-            out.write_all(b"\n")?;
+        for (consumed, m) in (0..).zip(messages) {
+            if let Err(error) = handle(m) {
+                // Never return 0 after a failure: it acknowledges the whole batch.
+                return if consumed > 0 { Ok(consumed) } else { Err(error.into()) };
+            }
         }
-        out.flush()?;
-        Ok(0) // all consumed; k: the first k; -1 or an error: failed, try again
+        Ok(0)
     }
 }
 

@@ -1,14 +1,12 @@
 package com.etao.hadoop.hbase.queue.mapreduce;
 
-import com.etao.hadoop.hbase.queue.thrift.generated.HQueueError;
+import com.etao.hadoop.hbase.queue.HQueueException;
+import com.etao.hadoop.hbase.queue.MessageID;
+import com.etao.hadoop.hbase.queue.SdkInternals;
 import com.etao.hadoop.hbase.queue.thrift.generated.TClusterStatus;
-import com.etao.hadoop.hbase.queue.thrift.generated.TErrorCode;
-import com.etao.hadoop.hbase.queue.thrift.generated.TMessageID;
 import com.etao.hadoop.hbase.queue.thrift.generated.TPartitionStatus;
 import com.etao.hadoop.hbase.queue.thrift.generated.TQueueStatus;
 import java.io.IOException;
-import java.nio.ByteBuffer;
-import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.LinkedHashSet;
 import java.util.List;
@@ -20,7 +18,6 @@ import org.apache.hadoop.mapreduce.InputSplit;
 import org.apache.hadoop.mapreduce.JobContext;
 import org.apache.hadoop.mapreduce.RecordReader;
 import org.apache.hadoop.mapreduce.TaskAttemptContext;
-import org.apache.thrift.TException;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
@@ -59,12 +56,11 @@ public class HQueueInputFormat extends InputFormat<HQueueMessageKey, BytesWritab
     Range range = new Range(conf, System.currentTimeMillis());
     // Settings that only the tasks use: better refused here than there.
     HQueueRecordReader.check(conf);
-    try (Brokers brokers = new Brokers(conf, HQueueConfiguration.INPUT_CONNECT, "", () -> { })) {
+    try (Brokers brokers = new Brokers(conf, HQueueConfiguration.INPUT_CONNECT, queue, "", () -> { })) {
       String what = "splits of queue " + queue;
-      ByteBuffer name = ByteBuffer.wrap(queue.getBytes(StandardCharsets.UTF_8));
-      TQueueStatus status = brokers.call(what, b -> allOnline(queue, b.admin().queueStatus(name)));
-      List<String> locations = brokers.call(what, b -> allServed(queue, b.gateway().getDataLocations(name)));
-      Set<String> known = brokers.call(what, b -> addresses(b.admin().clusterStatus()));
+      TQueueStatus status = brokers.call(what, client -> allOnline(queue, SdkInternals.status(client)));
+      List<String> locations = brokers.call(what, client -> allServed(queue, SdkInternals.dataLocations(client)));
+      Set<String> known = addresses(brokers.call(what, SdkInternals::cluster));
       List<InputSplit> splits = new ArrayList<>();
       for (TPartitionStatus partition : status.getPartitions()) {
         splits.add(range.split(queue, partition, Location.of(locations.get(partition.getPartition()), known)));
@@ -75,7 +71,7 @@ public class HQueueInputFormat extends InputFormat<HQueueMessageKey, BytesWritab
   }
 
   /** A partition that is away would be missing in the result. */
-  private static TQueueStatus allOnline(String queue, TQueueStatus status) throws TException {
+  private static TQueueStatus allOnline(String queue, TQueueStatus status) throws HQueueException {
     for (TPartitionStatus partition : status.getPartitions()) {
       if (!"online".equals(partition.getState())) {
         throw offline(queue, partition.getPartition());
@@ -84,16 +80,11 @@ public class HQueueInputFormat extends InputFormat<HQueueMessageKey, BytesWritab
     return status;
   }
 
-  private static List<String> allServed(String queue, List<ByteBuffer> locations) throws TException {
-    List<String> addresses = new ArrayList<>();
-    for (ByteBuffer location : locations) {
-      String address = StandardCharsets.UTF_8.decode(location).toString();
-      if (address.isEmpty()) {
-        throw offline(queue, addresses.size());
-      }
-      addresses.add(address);
+  private static List<String> allServed(String queue, List<String> locations) throws HQueueException {
+    if (locations.contains("")) {
+      throw offline(queue, locations.indexOf(""));
     }
-    return addresses;
+    return locations;
   }
 
   private static Set<String> addresses(TClusterStatus status) {
@@ -102,9 +93,8 @@ public class HQueueInputFormat extends InputFormat<HQueueMessageKey, BytesWritab
     return addresses;
   }
 
-  private static HQueueError offline(String queue, int partition) {
-    String message = "partition " + partition + " of queue " + queue + " is offline: a job would miss its messages";
-    return new HQueueError(TErrorCode.OFFLINE.getValue(), message);
+  private static HQueueException offline(String queue, int partition) {
+    return SdkInternals.offline("partition " + partition + " of queue " + queue + " is offline: a job would miss its messages");
   }
 
   @Override
@@ -122,19 +112,19 @@ public class HQueueInputFormat extends InputFormat<HQueueMessageKey, BytesWritab
       start = conf.getTrimmed(HQueueConfiguration.INPUT_START, "earliest");
       stop = conf.getTrimmed(HQueueConfiguration.INPUT_STOP, "latest");
       this.nowMs = nowMs;
-      TMessageID from = start(null);
-      TMessageID to = stop(null);
-      if (!start.equals("latest") && !stop.equals("latest") && Ids.ORDER.compare(from, to) >= 0) {
+      MessageID from = start(null);
+      MessageID to = stop(null);
+      if (!start.equals("latest") && !stop.equals("latest") && from.compareTo(to) >= 0) {
         throw new HQueueRefusedException(HQueueConfiguration.INPUT_START + " (" + start + ") is not before "
             + HQueueConfiguration.INPUT_STOP + " (" + stop + "): the range is empty");
       }
     }
 
-    private TMessageID start(TMessageID last) throws HQueueRefusedException {
+    private MessageID start(MessageID last) throws HQueueRefusedException {
       return Positions.resolve(HQueueConfiguration.INPUT_START, start, nowMs, last);
     }
 
-    private TMessageID stop(TMessageID last) throws HQueueRefusedException {
+    private MessageID stop(MessageID last) throws HQueueRefusedException {
       return Positions.resolve(HQueueConfiguration.INPUT_STOP, stop, nowMs, last);
     }
 
@@ -143,19 +133,19 @@ public class HQueueInputFormat extends InputFormat<HQueueMessageKey, BytesWritab
       if (!partition.isSetLastID()) {
         return new HQueueInputSplit(number, at, Ids.FIRST, Ids.FIRST, null, 0);
       }
-      TMessageID first = Ids.parse(partition.getFirstID());
-      TMessageID last = Ids.parse(partition.getLastID());
-      TMessageID end = Ids.successor(last);
-      TMessageID from = start(last);
-      TMessageID to = Ids.smaller(stop(last), end);
+      MessageID first = Ids.parse(partition.getFirstID());
+      MessageID last = Ids.parse(partition.getLastID());
+      MessageID end = last.successor();
+      MessageID from = start(last);
+      MessageID to = Ids.smaller(stop(last), end);
       if (from.equals(Ids.FIRST)) {
         // What expired before the job began is nothing that the job misses.
         from = first;
-      } else if (Ids.ORDER.compare(from, first) < 0) {
+      } else if (from.compareTo(first) < 0) {
         LOG.warn("queue {} partition {}: the range begins at {}, the oldest message is {}: the task counts the expired messages",
-            queue, number, Ids.text(from), Ids.text(first));
+            queue, number, from, first);
       }
-      boolean isEmpty = Ids.ORDER.compare(from, to) >= 0;
+      boolean isEmpty = from.compareTo(to) >= 0;
       return new HQueueInputSplit(number, at, from, to, to.equals(end) ? last : null, isEmpty ? 0 : partition.getBytes());
     }
   }

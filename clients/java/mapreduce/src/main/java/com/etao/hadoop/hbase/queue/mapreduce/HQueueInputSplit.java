@@ -1,6 +1,6 @@
 package com.etao.hadoop.hbase.queue.mapreduce;
 
-import com.etao.hadoop.hbase.queue.thrift.generated.TMessageID;
+import com.etao.hadoop.hbase.queue.MessageID;
 import java.io.DataInput;
 import java.io.DataOutput;
 import java.io.IOException;
@@ -13,15 +13,15 @@ public class HQueueInputSplit extends InputSplit implements Writable {
   private String host = "";
   /** host:port of a broker there; empty: none is known. */
   private String broker = "";
-  private TMessageID start = Ids.FIRST;
-  private TMessageID stop = Ids.FIRST;
+  private MessageID start = Ids.FIRST;
+  private MessageID stop = Ids.FIRST;
   /** The last message of the range is known to be this one; null: it is not known. */
-  private TMessageID last;
+  private MessageID last;
   private long bytes;
 
   public HQueueInputSplit() {}
 
-  HQueueInputSplit(int partition, Location at, TMessageID start, TMessageID stop, TMessageID last, long bytes) {
+  HQueueInputSplit(int partition, Location at, MessageID start, MessageID stop, MessageID last, long bytes) {
     this.partition = partition;
     host = at.host;
     broker = at.broker;
@@ -42,28 +42,28 @@ public class HQueueInputSplit extends InputSplit implements Writable {
 
   /** The start of the range (inclusive), such as 1700000000000:12. */
   public String getStart() {
-    return Ids.text(start);
+    return start.toString();
   }
 
   /** The end of the range (exclusive). */
   public String getStop() {
-    return Ids.text(stop);
+    return stop.toString();
   }
 
-  TMessageID start() {
+  MessageID start() {
     return start;
   }
 
-  TMessageID stop() {
+  MessageID stop() {
     return stop;
   }
 
-  TMessageID last() {
+  MessageID last() {
     return last;
   }
 
   boolean isEmpty() {
-    return Ids.ORDER.compare(start, stop) >= 0;
+    return start.compareTo(stop) >= 0;
   }
 
   /** The size of the whole partition in bytes, because the size of the range is unknown. 0 if the range is empty. */
@@ -103,14 +103,14 @@ public class HQueueInputSplit extends InputSplit implements Writable {
     bytes = in.readLong();
   }
 
-  private static void write(DataOutput out, TMessageID id) throws IOException {
+  private static void write(DataOutput out, MessageID id) throws IOException {
     out.writeLong(id.getTimestamp());
     out.writeShort(id.getSequenceID());
   }
 
-  private static TMessageID read(DataInput in) throws IOException {
+  private static MessageID read(DataInput in) throws IOException {
     long timestamp = in.readLong();
-    return new TMessageID(timestamp, in.readShort());
+    return new MessageID(timestamp, in.readShort());
   }
 
   @Override

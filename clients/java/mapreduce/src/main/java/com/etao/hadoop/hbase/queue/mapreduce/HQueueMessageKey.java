@@ -1,11 +1,10 @@
 package com.etao.hadoop.hbase.queue.mapreduce;
 
-import com.etao.hadoop.hbase.queue.thrift.generated.TMessage;
-import com.etao.hadoop.hbase.queue.thrift.generated.TMessageID;
+import com.etao.hadoop.hbase.queue.Message;
+import com.etao.hadoop.hbase.queue.MessageID;
 import java.io.DataInput;
 import java.io.DataOutput;
 import java.io.IOException;
-import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.util.Collections;
 import java.util.Map;
@@ -46,16 +45,15 @@ public class HQueueMessageKey implements WritableComparable<HQueueMessageKey> {
     headers = other.headers;
   }
 
-  void set(int partition, TMessage message) {
-    TMessageID id = message.getId();
+  void set(int partition, Message message) {
+    MessageID id = message.getId();
     this.partition = (short) partition;
     timestamp = id.getTimestamp();
     sequence = id.getSequenceID();
     topic = message.getTopic();
     headers = Collections.emptyMap();
-    if (message.isSetHeaders()) {
-      headers = new TreeMap<>();
-      message.getHeaders().forEach((name, value) -> headers.put(name, bytes(value)));
+    if (!message.getHeaders().isEmpty()) {
+      headers = new TreeMap<>(message.getHeaders());
     }
   }
 
@@ -132,12 +130,6 @@ public class HQueueMessageKey implements WritableComparable<HQueueMessageKey> {
   private static byte[] readBytes(DataInput in) throws IOException {
     byte[] bytes = new byte[WritableUtils.readVInt(in)];
     in.readFully(bytes);
-    return bytes;
-  }
-
-  private static byte[] bytes(ByteBuffer buffer) {
-    byte[] bytes = new byte[buffer.remaining()];
-    buffer.duplicate().get(bytes);
     return bytes;
   }
 

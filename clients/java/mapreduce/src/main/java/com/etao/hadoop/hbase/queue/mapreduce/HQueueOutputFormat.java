@@ -1,9 +1,8 @@
 package com.etao.hadoop.hbase.queue.mapreduce;
 
+import com.etao.hadoop.hbase.queue.SdkInternals;
 import com.etao.hadoop.hbase.queue.thrift.generated.TQueueDescription;
 import java.io.IOException;
-import java.nio.ByteBuffer;
-import java.nio.charset.StandardCharsets;
 import org.apache.hadoop.conf.Configuration;
 import org.apache.hadoop.io.Writable;
 import org.apache.hadoop.mapreduce.JobContext;
@@ -40,9 +39,8 @@ public class HQueueOutputFormat extends OutputFormat<Writable, Writable> {
     Configuration conf = context.getConfiguration();
     String queue = HQueueConfiguration.required(conf, HQueueConfiguration.OUTPUT_QUEUE);
     HQueueRecordWriter.check(conf);
-    try (Brokers brokers = new Brokers(conf, HQueueConfiguration.OUTPUT_CONNECT, "", () -> { })) {
-      ByteBuffer name = ByteBuffer.wrap(queue.getBytes(StandardCharsets.UTF_8));
-      TQueueDescription found = brokers.call("output into queue " + queue, b -> b.admin().describeQueue(name));
+    try (Brokers brokers = new Brokers(conf, HQueueConfiguration.OUTPUT_CONNECT, queue, "", () -> { })) {
+      TQueueDescription found = brokers.call("output into queue " + queue, SdkInternals::describe);
       if (!"enabled".equals(found.getState())) {
         throw new HQueueRefusedException("output into queue " + queue + ": it is " + found.getState() + " and takes no messages");
       }

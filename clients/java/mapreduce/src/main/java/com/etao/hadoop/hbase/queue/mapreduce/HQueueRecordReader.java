@@ -1,15 +1,13 @@
 package com.etao.hadoop.hbase.queue.mapreduce;
 
-import com.etao.hadoop.hbase.queue.thrift.generated.HQueueError;
-import com.etao.hadoop.hbase.queue.thrift.generated.HQueueService;
-import com.etao.hadoop.hbase.queue.thrift.generated.TErrorCode;
-import com.etao.hadoop.hbase.queue.thrift.generated.TMessage;
-import com.etao.hadoop.hbase.queue.thrift.generated.TMessageID;
-import com.etao.hadoop.hbase.queue.thrift.generated.TMessageScan;
-import com.etao.hadoop.hbase.queue.thrift.generated.TScanReport;
+import com.etao.hadoop.hbase.queue.HQueue;
+import com.etao.hadoop.hbase.queue.HQueueException;
+import com.etao.hadoop.hbase.queue.Message;
+import com.etao.hadoop.hbase.queue.MessageID;
+import com.etao.hadoop.hbase.queue.PartitionScanner;
+import com.etao.hadoop.hbase.queue.Scan;
 import java.io.IOException;
 import java.nio.ByteBuffer;
-import java.nio.charset.StandardCharsets;
 import java.util.Collections;
 import java.util.Iterator;
 import java.util.List;
@@ -18,8 +16,6 @@ import org.apache.hadoop.io.BytesWritable;
 import org.apache.hadoop.mapreduce.InputSplit;
 import org.apache.hadoop.mapreduce.RecordReader;
 import org.apache.hadoop.mapreduce.TaskAttemptContext;
-import org.apache.thrift.TException;
-import org.apache.thrift.transport.TTransportException;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
@@ -36,25 +32,23 @@ public class HQueueRecordReader extends RecordReader<HQueueMessageKey, BytesWrit
   private TaskAttemptContext context;
   private HQueueInputSplit split;
   private String queue;
-  private ByteBuffer queueName;
   private List<ByteBuffer> topics;
   private int batch;
   private boolean failsOnMissing;
   private Brokers brokers;
 
   /** The scanner, while it is open. */
-  private Integer scanner;
-  /** The next batch has been asked for. */
-  private boolean isAsked;
-  private boolean wasOpened;
+  private PartitionScanner scanner;
+  private boolean wasLost;
   /** What the open scanner has reported so far. */
-  private TScanReport reported = new TScanReport(0, 0);
+  private long reportedExpired;
+  private long reportedDamaged;
   /** What all scanners have reported. */
   private long missing;
 
-  private Iterator<TMessage> messages = Collections.emptyIterator();
+  private Iterator<Message> messages = Collections.emptyIterator();
   /** The last message that came. */
-  private TMessageID last;
+  private MessageID last;
   private boolean isAtEnd;
 
   /** Refuses settings that cannot be. */
@@ -70,11 +64,10 @@ public class HQueueRecordReader extends RecordReader<HQueueMessageKey, BytesWrit
     this.context = context;
     this.split = (HQueueInputSplit) split;
     queue = HQueueConfiguration.required(conf, HQueueConfiguration.INPUT_QUEUE);
-    queueName = ByteBuffer.wrap(queue.getBytes(StandardCharsets.UTF_8));
     topics = HQueueConfiguration.topics(conf);
     batch = HQueueConfiguration.number(conf, HQueueConfiguration.INPUT_BATCH, 1000, 1_000_000);
     failsOnMissing = HQueueConfiguration.oneOf(conf, HQueueConfiguration.INPUT_ON_MISSING, "count", "fail").equals("fail");
-    brokers = new Brokers(conf, HQueueConfiguration.INPUT_CONNECT, this.split.getBroker(), context);
+    brokers = new Brokers(conf, HQueueConfiguration.INPUT_CONNECT, queue, this.split.getBroker(), context);
     isAtEnd = this.split.isEmpty();
   }
 
@@ -86,113 +79,72 @@ public class HQueueRecordReader extends RecordReader<HQueueMessageKey, BytesWrit
       }
       readBatch();
     }
-    TMessage message = messages.next();
+    Message message = messages.next();
     key.set(split.getPartition(), message);
-    ByteBuffer bytes = message.value;
-    value.set(bytes.array(), bytes.arrayOffset() + bytes.position(), bytes.remaining());
+    value.set(message.getValue(), 0, message.getValue().length);
     return true;
   }
 
   private void readBatch() throws IOException, InterruptedException {
-    TMessageID before = last;
-    Batch came = brokers.call(where(), this::exchange);
-    note(came.report, before);
-    if (came.messages.isEmpty()) {
+    MessageID before = last;
+    List<Message> came = brokers.call(where(), this::exchange);
+    note(before);
+    if (came.isEmpty()) {
       checkEnd();
       isAtEnd = true;
       return;
     }
     long bytes = 0;
-    for (TMessage message : came.messages) {
-      bytes += message.value.remaining();
+    for (Message message : came) {
+      bytes += message.getValue().length;
     }
-    last = came.messages.get(came.messages.size() - 1).getId();
-    context.getCounter(HQueueCounter.MESSAGES_READ).increment(came.messages.size());
+    last = came.get(came.size() - 1).getId();
+    context.getCounter(HQueueCounter.MESSAGES_READ).increment(came.size());
     context.getCounter(HQueueCounter.BYTES_READ).increment(bytes);
-    messages = came.messages.iterator();
+    messages = came.iterator();
   }
 
   private String where() {
     return "reading queue " + queue + " partition " + split.getPartition();
   }
 
-  private static final class Batch {
-    final List<TMessage> messages;
-    final TScanReport report;
-
-    Batch(List<TMessage> messages, TScanReport report) {
-      this.messages = messages;
-      this.report = report;
-    }
-  }
-
-  /** Gets the next batch and what was passed over on the way to it, and asks for the one behind it, so that the broker works meanwhile. */
-  private Batch exchange(Brokers brokers) throws TException {
-    HQueueService.Client gateway = brokers.gateway();
+  /** After a failure, such as a scanner that was not used for 60 s, the next call opens a new one. */
+  private List<Message> exchange(HQueue client) throws HQueueException {
     if (scanner == null) {
-      open(gateway);
+      Scan scan = new Scan(last == null ? split.start() : last.successor(), split.stop()).setBatchSize(batch);
+      topics.forEach(topic -> scan.addTopic(topic.array()));
+      scanner = client.getPartitionScanner((short) split.getPartition(), scan);
+      reportedExpired = 0;
+      reportedDamaged = 0;
     }
     try {
-      if (!isAsked) {
-        ask(brokers);
+      List<Message> came = scanner.nextBatch();
+      if (wasLost) {
+        context.getCounter(HQueueCounter.REOPENED_SCANNERS).increment(1);
+        LOG.info("{}: resumed after {}", where(), last == null ? "the start" : last);
       }
-      isAsked = false;
-      Batch came = new Batch(gateway.recv_messageScannerGetList(), brokers.beside().recv_messageScannerReport());
-      if (!came.messages.isEmpty()) {
-        askAhead(brokers);
-      }
+      wasLost = false;
       return came;
-    } catch (TException error) {
-      // The connection goes with it, and so does what it still owes.
+    } catch (HQueueException error) {
+      wasLost = last != null;
       scanner = null;
-      isAsked = false;
-      throw isScannerGone(error) ? new TTransportException(error.getMessage()) : error;
-    }
-  }
-
-  /** A scanner that was not used for 60 s is closed; so are all when the broker ends. It is opened anew. */
-  private static boolean isScannerGone(TException error) {
-    return error instanceof HQueueError && ((HQueueError) error).getCode() == TErrorCode.NOT_FOUND.getValue();
-  }
-
-  private void open(HQueueService.Client gateway) throws TException {
-    TMessageScan scan = new TMessageScan()
-        .setStartID(last == null ? split.start() : Ids.successor(last)).setStopID(split.stop()).setTopics(topics);
-    scanner = gateway.messageScannerOpen(queueName, (short) split.getPartition(), scan);
-    reported = new TScanReport(0, 0);
-    if (wasOpened) {
-      context.getCounter(HQueueCounter.REOPENED_SCANNERS).increment(1);
-      LOG.info("{}: resuming after {}", where(), last == null ? "the start" : Ids.text(last));
-    }
-    wasOpened = true;
-  }
-
-  private void ask(Brokers brokers) throws TException {
-    brokers.gateway().send_messageScannerGetList(scanner, batch);
-    brokers.beside().send_messageScannerReport(scanner);
-  }
-
-  private void askAhead(Brokers brokers) {
-    try {
-      ask(brokers);
-      isAsked = true;
-    } catch (TException error) {
-      LOG.debug("{}: {}: retrying the next batch", where(), error.getMessage());
+      throw error;
     }
   }
 
   /** Counts and reports what was passed over since the last batch. */
-  private void note(TScanReport report, TMessageID before) throws IOException {
-    long expired = report.getExpired() - reported.getExpired();
-    long damaged = report.getDamaged() - reported.getDamaged();
-    reported = report;
+  private void note(MessageID before) throws IOException {
+    long expired = scanner.getExpired() - reportedExpired;
+    long damaged = scanner.getDamaged() - reportedDamaged;
+    reportedExpired += expired;
+    reportedDamaged += damaged;
     if (expired + damaged == 0) {
       return;
     }
     missing += expired + damaged;
     context.getCounter(HQueueCounter.EXPIRED_MESSAGES).increment(expired);
     context.getCounter(HQueueCounter.DAMAGED_MESSAGES).increment(damaged);
-    String what = where() + ": after " + (before == null ? "the start, " + split.getStart() : Ids.text(before)) + ", " + expired
+    String what = where() + ": after " + (before == null ? "the start, " + split.getStart() : before) + ", " + expired
         + " messages expired before they were read and " + damaged + " are damaged on the broker's disk";
     LOG.warn(what);
     context.setStatus(what);
@@ -203,10 +155,10 @@ public class HQueueRecordReader extends RecordReader<HQueueMessageKey, BytesWrit
 
   /** The range's last message was there when the splits were made: it was read, or it is known why not. */
   private void checkEnd() throws IOException {
-    boolean isLastThere = last != null && split.last() != null && Ids.ORDER.compare(last, split.last()) >= 0;
+    boolean isLastThere = last != null && split.last() != null && last.compareTo(split.last()) >= 0;
     if (split.last() != null && !isLastThere && missing == 0 && topics.isEmpty()) {
-      throw new HQueueRefusedException(where() + ": its messages up to " + Ids.text(split.last()) + " existed when the splits were computed,"
-          + " now they end at " + (last == null ? "the start" : Ids.text(last))
+      throw new HQueueRefusedException(where() + ": its messages up to " + split.last() + " existed when the splits were computed,"
+          + " now they end at " + (last == null ? "the start" : last)
           + ", and the broker reports none as expired or damaged: was the queue truncated, or recreated?");
     }
   }
@@ -234,8 +186,10 @@ public class HQueueRecordReader extends RecordReader<HQueueMessageKey, BytesWrit
 
   @Override
   public void close() {
+    if (scanner != null) {
+      scanner.close();
+    }
     if (brokers != null) {
-      // An open scanner closes by itself.
       brokers.close();
     }
   }

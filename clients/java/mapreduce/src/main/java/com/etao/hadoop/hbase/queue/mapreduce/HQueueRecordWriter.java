@@ -1,11 +1,10 @@
 package com.etao.hadoop.hbase.queue.mapreduce;
 
-import com.etao.hadoop.hbase.queue.thrift.generated.HQueueError;
-import com.etao.hadoop.hbase.queue.thrift.generated.HQueueService;
-import com.etao.hadoop.hbase.queue.thrift.generated.TErrorCode;
-import com.etao.hadoop.hbase.queue.thrift.generated.TMessage;
+import com.etao.hadoop.hbase.queue.HQueue;
+import com.etao.hadoop.hbase.queue.HQueueException;
+import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import com.etao.hadoop.hbase.queue.Message;
 import java.io.IOException;
-import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -18,7 +17,6 @@ import org.apache.hadoop.io.NullWritable;
 import org.apache.hadoop.io.Writable;
 import org.apache.hadoop.mapreduce.RecordWriter;
 import org.apache.hadoop.mapreduce.TaskAttemptContext;
-import org.apache.thrift.TException;
 
 /** Puts records in batches. Each batch is acknowledged before the next one is sent. */
 public class HQueueRecordWriter extends RecordWriter<Writable, Writable> {
@@ -33,7 +31,6 @@ public class HQueueRecordWriter extends RecordWriter<Writable, Writable> {
 
   private final TaskAttemptContext context;
   private final String queue;
-  private final ByteBuffer queueName;
   private final String usualTopic;
   private final boolean keepsPartition;
   private final boolean isKeyed;
@@ -46,7 +43,7 @@ public class HQueueRecordWriter extends RecordWriter<Writable, Writable> {
   private int partitions;
 
   private static final class Batch {
-    final List<TMessage> messages = new ArrayList<>();
+    final List<Message> messages = new ArrayList<>();
     long bytes;
   }
 
@@ -61,7 +58,6 @@ public class HQueueRecordWriter extends RecordWriter<Writable, Writable> {
     Configuration conf = context.getConfiguration();
     this.context = context;
     queue = HQueueConfiguration.required(conf, HQueueConfiguration.OUTPUT_QUEUE);
-    queueName = ByteBuffer.wrap(queue.getBytes(StandardCharsets.UTF_8));
     usualTopic = conf.get(HQueueConfiguration.OUTPUT_TOPIC, "");
     String partitioning = HQueueConfiguration.oneOf(conf, HQueueConfiguration.OUTPUT_PARTITION, "random", "same", "key");
     keepsPartition = partitioning.equals("same");
@@ -69,24 +65,26 @@ public class HQueueRecordWriter extends RecordWriter<Writable, Writable> {
     batchMessages = HQueueConfiguration.number(conf, HQueueConfiguration.OUTPUT_BATCH, 1000, 100_000);
     batchBytes =
         HQueueConfiguration.number(conf, HQueueConfiguration.OUTPUT_BATCH_BYTES, 1 << 20, HQueueConfiguration.MAX_BATCH_BYTES);
-    brokers = new Brokers(conf, HQueueConfiguration.OUTPUT_CONNECT, "", context);
+    brokers = new Brokers(conf, HQueueConfiguration.OUTPUT_CONNECT, queue, "", context);
   }
 
   @Override
   public void write(Writable key, Writable value) throws IOException, InterruptedException {
-    TMessage message = new TMessage(ByteBuffer.wrap(topic(key)), ByteBuffer.wrap(bytes("value", value)));
+    Message message = new Message(topic(key), bytes("value", value));
     short partition = ANY_PARTITION;
     if (key instanceof HQueueMessageKey) {
-      ((HQueueMessageKey) key).getHeaders().forEach((name, header) -> message.putToHeaders(name, ByteBuffer.wrap(header)));
+      for (Map.Entry<String, byte[]> header : ((HQueueMessageKey) key).getHeaders().entrySet()) {
+        message = message.withHeader(header.getKey(), header.getValue());
+      }
       partition = keepsPartition ? (short) ((HQueueMessageKey) key).getPartition() : ANY_PARTITION;
     } else if (keepsPartition) {
       throw new HQueueRefusedException(HQueueConfiguration.OUTPUT_PARTITION + " is same: the key has to be an HQueueMessageKey, it is a "
           + key.getClass().getName());
     } else if (isKeyed && key != null && !(key instanceof NullWritable)) {
-      message.putToHeaders(KEY_HEADER, ByteBuffer.wrap(bytes("key", key)));
+      message = message.withKey(bytes("key", key));
     }
-    if (isKeyed && message.isSetHeaders() && message.headers.containsKey(KEY_HEADER)) {
-      partition = partitionOf(message.headers.get(KEY_HEADER).array());
+    if (isKeyed && message.getHeaders().containsKey(KEY_HEADER)) {
+      partition = partitionOf(message.getHeaders().get(KEY_HEADER));
     }
     long length = encodedLength(message);
     Batch batch = batches.computeIfAbsent(partition, none -> new Batch());
@@ -101,26 +99,19 @@ public class HQueueRecordWriter extends RecordWriter<Writable, Writable> {
     }
   }
 
-  private static long encodedLength(TMessage message) {
-    long length = MESSAGE_OVERHEAD + message.value.remaining() + message.topic.remaining();
-    if (message.isSetHeaders()) {
-      for (Map.Entry<String, ByteBuffer> header : message.headers.entrySet()) {
-        length += HEADER_OVERHEAD + header.getKey().getBytes(StandardCharsets.UTF_8).length + header.getValue().remaining();
-      }
+  private static long encodedLength(Message message) {
+    long length = MESSAGE_OVERHEAD + message.getValue().length + message.getTopic().length;
+    for (Map.Entry<String, byte[]> header : message.getHeaders().entrySet()) {
+      length += HEADER_OVERHEAD + header.getKey().getBytes(StandardCharsets.UTF_8).length + header.getValue().length;
     }
     return length;
   }
 
-  /** The 64-bit FNV-1a hash of the key modulo the partition count, as in the Rust SDK. */
   private short partitionOf(byte[] key) throws IOException, InterruptedException {
     if (partitions == 0) {
-      partitions = brokers.call("output into queue " + queue, b -> b.admin().describeQueue(queueName)).getPartitions();
+      partitions = brokers.call("output into queue " + queue, HQueue::getPartitionCount);
     }
-    long hash = 0xcbf29ce484222325L;
-    for (byte b : key) {
-      hash = (hash ^ (b & 0xff)) * 0x100000001b3L;
-    }
-    return (short) Long.remainderUnsigned(hash, partitions);
+    return HQueue.partitionOf(key, partitions);
   }
 
   private byte[] topic(Writable key) throws HQueueRefusedException {
@@ -152,7 +143,7 @@ public class HQueueRecordWriter extends RecordWriter<Writable, Writable> {
       Put put = new Put(partition, batch.messages);
       brokers.call("putting " + count + " messages into queue " + queue, put);
       context.getCounter(HQueueCounter.MESSAGES_PUT).increment(count);
-      context.getCounter(HQueueCounter.BYTES_PUT).increment(batch.messages.stream().mapToLong(m -> m.value.remaining()).sum());
+      context.getCounter(HQueueCounter.BYTES_PUT).increment(batch.messages.stream().mapToLong(m -> m.getValue().length).sum());
     }
     waitingBytes -= batch.bytes;
     batch.messages.clear();
@@ -168,31 +159,25 @@ public class HQueueRecordWriter extends RecordWriter<Writable, Writable> {
   /** A put, again if it fails. */
   private final class Put implements Brokers.Call<Void> {
     private final short partition;
-    private final List<TMessage> messages;
+    private final List<Message> messages;
     /** An earlier try may have put them: no answer came. */
     private boolean isDoubtful;
 
-    Put(short partition, List<TMessage> messages) {
+    Put(short partition, List<Message> messages) {
       this.partition = partition;
       this.messages = messages;
     }
 
     @Override
-    public Void on(Brokers brokers) throws TException {
+    public Void on(HQueue client) throws HQueueException {
       if (isDoubtful) {
         context.getCounter(HQueueCounter.MESSAGES_PUT_AGAIN).increment(messages.size());
       }
-      isDoubtful = true;
-      HQueueService.Client gateway = brokers.gateway();
       try {
-        if (partition == ANY_PARTITION) {
-          gateway.putMessages(queueName, messages);
-        } else {
-          gateway.putMessagesWithPid(queueName, partition, messages);
-        }
-      } catch (HQueueError refused) {
-        isDoubtful = refused.getCode() == TErrorCode.FAILED.getValue();
-        throw refused;
+        client.put(partition, messages);
+      } catch (HQueueException error) {
+        isDoubtful = error.getCode() == Code.CONNECTION_LOST || error.getCode() == Code.TIMEOUT || error.getCode() == Code.FAILED;
+        throw error;
       }
       return null;
     }

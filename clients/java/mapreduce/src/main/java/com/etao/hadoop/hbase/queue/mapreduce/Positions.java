@@ -1,6 +1,6 @@
 package com.etao.hadoop.hbase.queue.mapreduce;
 
-import com.etao.hadoop.hbase.queue.thrift.generated.TMessageID;
+import com.etao.hadoop.hbase.queue.MessageID;
 import java.time.DateTimeException;
 import java.time.OffsetDateTime;
 import java.util.concurrent.TimeUnit;
@@ -22,12 +22,12 @@ final class Positions {
    *
    * @throws HQueueRefusedException if the text, the value of {@code setting}, is no position
    */
-  static TMessageID resolve(String setting, String text, long nowMs, TMessageID last) throws HQueueRefusedException {
+  static MessageID resolve(String setting, String text, long nowMs, MessageID last) throws HQueueRefusedException {
     if (text.equalsIgnoreCase("earliest")) {
       return Ids.FIRST;
     }
     if (text.equalsIgnoreCase("latest")) {
-      return last == null ? Ids.FIRST : Ids.successor(last);
+      return last == null ? Ids.FIRST : last.successor();
     }
     if (text.equalsIgnoreCase("now")) {
       return atTime(nowMs);
@@ -50,8 +50,8 @@ final class Positions {
     }
   }
 
-  private static TMessageID atTime(long ms) {
-    return new TMessageID(Math.max(ms, 0), (short) 0);
+  private static MessageID atTime(long ms) {
+    return new MessageID(Math.max(ms, 0), (short) 0);
   }
 
   private static TimeUnit unit(String name) {

@@ -1,0 +1,154 @@
+"""Adapter processes, and checks on what they print and what the brokers store."""
+
+import json
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+from collections import defaultdict
+from pathlib import Path
+
+from hqueue_sdk import testing
+
+HERE = Path(__file__).resolve().parent.parent
+TIMEOUT = 60
+ADAPTERS = {
+    "rust": [os.environ.get("HQUEUE_RUST_ADAPTER", HERE / "../../target/debug/examples/conformance")],
+    "java": [HERE / "java/adapter"],
+    "python": [sys.executable, "-X", "utf8", HERE / "python/adapter.py"],
+}
+
+
+def wait(what, condition):
+    deadline = time.monotonic() + TIMEOUT
+    while not (result := condition()):
+        assert time.monotonic() < deadline, f"timed out: {what}"
+        time.sleep(0.05)
+    return result
+
+
+class Adapter:
+    def __init__(self, language, arguments, environment):
+        inherited = {name: value for name, value in os.environ.items() if not name.startswith("HQUEUE_")}
+        self.lines = []
+        self.process = subprocess.Popen(
+            [*ADAPTERS[language], *map(str, arguments)],
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            env=inherited | {name: str(value) for name, value in environment.items()},
+            encoding="utf-8",
+            start_new_session=True,
+        )
+        self.reader = threading.Thread(target=self._read, daemon=True)
+        self.reader.start()
+
+    def _read(self):
+        for line in self.process.stdout:
+            self.lines.append(line.split())
+
+    def send(self, lines):
+        self.process.stdin.writelines(f"{line}\n" for line in lines)
+        self.process.stdin.flush()
+
+    def said(self, event):
+        """The remaining words of each line that starts with `event`."""
+        return [line[1:] for line in list(self.lines) if line[0] == event]
+
+    def values(self, event):
+        return [words[0] for words in self.said(event)]
+
+    def wait_for(self, event, *values):
+        def is_printed():
+            has_ended = not self.reader.is_alive()
+            found = set(values) <= set(self.values(event)) if values else self.said(event)
+            assert found or not has_ended, f"the adapter ended before {event}: {self.lines[-5:]}"
+            return found
+
+        wait(f"{event} {values[:5]}", is_printed)
+
+    def finish(self, lines=(), status=0):
+        """Sends the last input, and waits for the exit. A status of None allows any."""
+        try:
+            self.send(lines)
+            self.process.stdin.close()
+        except BrokenPipeError:
+            pass
+        code = self.process.wait(TIMEOUT)
+        self.reader.join(TIMEOUT)
+        assert status in (None, code), self.lines[-5:]
+        return self
+
+    def close(self):
+        if self.process.poll() is None:
+            os.killpg(self.process.pid, signal.SIGKILL)
+        self.process.wait()
+        print(*self.process.args[-4:], "printed last:", *map(" ".join, self.lines[-30:]), sep="\n")
+
+
+class Broker(testing.Broker):
+    def rows(self, *arguments):
+        return [json.loads(line) for line in self.run(*arguments, "--format", "json").splitlines()]
+
+    def put(self, *values, flags=()):
+        self.run("put", "q", "--topic", "t", *flags, *values)
+
+    def add_subscriber(self, *flags):
+        self.run("add_subscriber", "q", "s", "--from", "earliest", "--retry-min", "50ms", "--retry-max", "200ms", *flags)
+
+    def subscription(self):
+        return self.rows("status", "q")[0]["subscriptions"][0]
+
+    def wait_until_consumed(self):
+        wait("no lag", lambda: self.subscription()["lag_messages"] == 0)
+
+    def close(self):
+        print("the broker logged last:", *(self.directory / "log").read_text().splitlines()[-30:], sep="\n")
+        super().close()
+
+
+def partition_of(key, partitions):
+    hashed = 0xCBF29CE484222325
+    for byte in key.encode():
+        hashed = (hashed ^ byte) * 0x100000001B3 % 2**64
+    return hashed % partitions
+
+
+class Load:
+    """Numbered messages over a few keys. A value is KEY.NUMBER."""
+
+    KEYS = tuple(f"k{n}" for n in range(24))
+
+    def __init__(self, producer):
+        self.producer = producer
+        self.values = []
+
+    def send(self, count):
+        numbers = range(len(self.values), len(self.values) + count)
+        values = [f"{self.KEYS[n % len(self.KEYS)]}.{n}" for n in numbers]
+        self.values += values
+        self.producer.send(f"t {key_of(value)} {value}" for value in values)
+        return values
+
+    def check_stored(self, broker):
+        """Each message is stored once, in the order of its key, and where its receipt says."""
+        assert self.producer.said("error") == []
+        stored = broker.rows("scan", "q")
+        assert by_key(row["value"] for row in stored) == by_key(self.values)
+        assert sorted(self.producer.said("ok")) == sorted([row["value"], str(row["partition"]), row["id"]] for row in stored)
+
+    def check_consumed(self, listener):
+        """A crash may repeat messages, but none overtakes an earlier one of its key."""
+        assert by_key(dict.fromkeys(listener.values("done"))) == by_key(self.values)
+
+
+def key_of(value):
+    return value.split(".")[0]
+
+
+def by_key(values):
+    grouped = defaultdict(list)
+    for value in values:
+        grouped[key_of(value)].append(value)
+    return grouped

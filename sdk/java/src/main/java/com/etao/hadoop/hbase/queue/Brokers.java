@@ -1,0 +1,177 @@
+package com.etao.hadoop.hbase.queue;
+
+import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import java.util.ArrayDeque;
+import java.util.Collections;
+import java.util.Deque;
+import java.util.List;
+import java.util.function.Function;
+
+/** A list of brokers, of which one is in use, and a pool of connections to it. Thread-safe. */
+final class Brokers implements AutoCloseable {
+  private static final int MAX_IDLE = 16;
+
+  final List<String> addresses;
+  final Dialer dialer;
+  /** Null if only one broker is configured. */
+  private final Watchdog watchdog;
+  private final Deque<Connection> idle = new ArrayDeque<>();
+  private int current;
+  private boolean closed;
+
+  Brokers(List<String> addresses, Dialer dialer) {
+    this(addresses, dialer, addresses.size() > 1 ? new Watchdog(dialer) : null);
+  }
+
+  private Brokers(List<String> addresses, Dialer dialer, Watchdog watchdog) {
+    this.addresses = addresses;
+    this.dialer = dialer;
+    this.watchdog = watchdog;
+  }
+
+  /** A separate pool for one broker, with the same settings. */
+  Brokers only(String address) {
+    return new Brokers(Collections.singletonList(address), dialer, watchdog);
+  }
+
+  /** Makes a call, and repeats it only if the broker did nothing for lack of a session and there is another. */
+  <T> T call(String method, Encoder.Fields arguments, Decoder.Value<T> result) throws HQueueException {
+    return tryInTurn(false, method, arguments, result, value -> null);
+  }
+
+  /** Makes a call that is safe to repeat, and tries the other brokers if this one cannot answer. */
+  <T> T callAny(String method, Encoder.Fields arguments, Decoder.Value<T> result) throws HQueueException {
+    return tryInTurn(true, method, arguments, result, value -> null);
+  }
+
+  /** Like {@link #call} for publishMany, whose result has an outcome for each batch. */
+  void publish(Encoder.Fields arguments, List<Batch> batches) throws HQueueException {
+    tryInTurn(false, "publishMany", arguments, in -> Batch.readOutcomes(in, batches),
+        value -> batches.stream().map(batch -> batch.error).filter(error -> error != null && error.lacksSession()).findAny().orElse(null));
+  }
+
+  /** {@code errorIn} finds an error inside a result, or returns null. */
+  private <T> T tryInTurn(boolean isRepeatable, String method, Encoder.Fields arguments, Decoder.Value<T> result,
+      Function<T, HQueueException> errorIn) throws HQueueException {
+    for (int attempt = 1;; attempt++) {
+      Connection connection = take();
+      try {
+        T value = connection.call(method, arguments, result);
+        HQueueException error = errorIn.apply(value);
+        if (error != null) {
+          failed(connection.address, error);
+        }
+        return value;
+      } catch (HQueueException error) {
+        failed(connection.address, error);
+        if (attempt >= addresses.size() || !error.needsAnotherBroker() || (!isRepeatable && error.mayHaveTakenEffect())) {
+          throw error;
+        }
+      } finally {
+        release(connection);
+      }
+    }
+  }
+
+  /** The owner of each partition, or an empty string for one that has none. */
+  List<String> owners(String queue) throws HQueueException {
+    return callAny("getQueueLocations", out -> out.string(1, queue), in -> in.list(Decoder::string));
+  }
+
+  /** Returns a connection for the caller alone, who must release or close it. */
+  Connection take() throws HQueueException {
+    for (Connection connection; (connection = pollIdle()) != null; connection.close()) {
+      if (connection.isAlive()) {
+        return connection;
+      }
+    }
+    int first = current();
+    int fallback = -1;
+    HQueueException failure = null;
+    for (int step = 0; step < addresses.size(); step++) {
+      int index = (first + step) % addresses.size();
+      try {
+        return use(index, dialAndPing(addresses.get(index)));
+      } catch (HQueueException error) {
+        fallback = fallback < 0 && error.lacksSession() ? index : fallback;
+        // A rejected token says more than a broker that is down.
+        failure = failure == null || failure.isTransient() ? error : failure;
+      }
+    }
+    if (fallback < 0) {
+      throw failure;
+    }
+    // A broker without a ZooKeeper session is better than none.
+    return use(fallback, dialer.dial(addresses.get(fallback)));
+  }
+
+  /** The operating system accepts connections for a frozen broker too. */
+  private Connection dialAndPing(String address) throws HQueueException {
+    Connection connection = dialer.dial(address);
+    if (addresses.size() > 1) {
+      try {
+        connection.setTimeout(Watchdog.PATIENCE_MS);
+        connection.call("ping", out -> { }, null);
+      } catch (HQueueException error) {
+        if (error.lacksSession() || connection.isClosed()) {
+          connection.close();
+          throw error.isTransient() && !error.lacksSession() ? new HQueueException(Code.UNREACHABLE, error.getMessage(), error) : error;
+        }
+      }
+      connection.setTimeout(dialer.timeoutMs);
+    }
+    return connection;
+  }
+
+  /** Takes back a connection that has no unanswered calls. */
+  synchronized void release(Connection connection) {
+    if (closed || connection.isClosed() || idle.size() == MAX_IDLE || !connection.address.equals(addresses.get(current))) {
+      connection.close();
+    } else {
+      idle.push(connection);
+    }
+  }
+
+  /** Moves on to the next broker if the error calls for that. */
+  synchronized void failed(String address, HQueueException error) {
+    if (error.needsAnotherBroker() && address.equals(addresses.get(current))) {
+      closeIdle();
+      current = (current + 1) % addresses.size();
+    }
+  }
+
+  synchronized void checkOpen() throws HQueueException {
+    if (closed) {
+      throw new HQueueException(Code.CLOSED, "the queue has been closed");
+    }
+  }
+
+  private synchronized Connection pollIdle() throws HQueueException {
+    checkOpen();
+    return idle.poll();
+  }
+
+  private synchronized int current() {
+    return current;
+  }
+
+  private synchronized Connection use(int index, Connection connection) {
+    if (index != current) {
+      closeIdle();
+      current = index;
+    }
+    connection.setWatchdog(watchdog);
+    return connection;
+  }
+
+  private void closeIdle() {
+    idle.forEach(Connection::close);
+    idle.clear();
+  }
+
+  @Override
+  public synchronized void close() {
+    closed = true;
+    closeIdle();
+  }
+}

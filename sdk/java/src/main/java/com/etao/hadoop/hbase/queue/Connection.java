@@ -1,0 +1,210 @@
+package com.etao.hadoop.hbase.queue;
+
+import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import java.io.BufferedInputStream;
+import java.io.DataInputStream;
+import java.io.EOFException;
+import java.io.IOException;
+import java.io.OutputStream;
+import java.lang.ref.WeakReference;
+import java.net.Socket;
+import java.net.SocketTimeoutException;
+import java.util.concurrent.Future;
+import javax.net.ssl.SSLHandshakeException;
+import org.apache.thrift.TApplicationException;
+import org.apache.thrift.TException;
+import org.apache.thrift.protocol.TMessageType;
+import org.apache.thrift.protocol.TProtocolException;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+
+/** A framed connection to one broker. One thread may send while another receives. Any I/O failure closes it. */
+final class Connection implements AutoCloseable {
+  static final int MAX_REQUEST_BYTES = 16 << 20;
+  private static final int MAX_REPLY_BYTES = 32 << 20;
+  /** A frame up to this size fits into the socket's buffer, so writing it needs no timeout. */
+  private static final int SMALL_FRAME_BYTES = 4096;
+  /** Checking for a closed connection takes 1 ms, so one that has just been used is trusted. */
+  private static final long TRUSTED_MS = 20;
+  private static final Logger LOG = LoggerFactory.getLogger(Connection.class);
+
+  final String address;
+  private final Socket tcp;
+  private final DataInputStream in;
+  private final OutputStream out;
+  /** The buffers are reused until the next garbage collection, so that an idle connection does not keep its largest frames. */
+  private WeakReference<Encoder> spareEncoder = new WeakReference<>(null);
+  private WeakReference<byte[]> spareFrame = new WeakReference<>(null);
+  private long receivedMs = Threads.nowMs();
+  private volatile int timeoutMs;
+  /** The timeout for which another thread has closed the connection, or 0. */
+  private volatile int abandonedAfterMs;
+  /** Null unless the client has other brokers to turn to. */
+  private Watchdog watchdog;
+
+  /** {@code socket} is {@code tcp} itself, or the TLS layer over it. */
+  Connection(String address, Socket tcp, Socket socket, int timeoutMs) throws IOException, TException {
+    this.address = address;
+    this.tcp = tcp;
+    this.timeoutMs = timeoutMs;
+    in = new DataInputStream(new BufferedInputStream(socket.getInputStream()));
+    out = socket.getOutputStream();
+  }
+
+  void setTimeout(long ms) {
+    timeoutMs = (int) Math.min(ms, Integer.MAX_VALUE);
+  }
+
+  void setWatchdog(Watchdog watchdog) {
+    this.watchdog = watchdog;
+  }
+
+  /** Fails the blocked call with a timeout. */
+  void abandon(int afterMs) {
+    abandonedAfterMs = afterMs;
+    close();
+  }
+
+  private void beginWait() {
+    if (watchdog != null) {
+      watchdog.add(this);
+    }
+  }
+
+  private void endWait() {
+    if (watchdog != null) {
+      watchdog.remove(this);
+    }
+  }
+
+  /** {@code result} is null for a void method. */
+  <T> T call(String method, Encoder.Fields arguments, Decoder.Value<T> result) throws HQueueException {
+    send(method, arguments);
+    return receive(method, result);
+  }
+
+  /** Sends a call or, if {@code method} is null, a frame of a stream. */
+  void send(String method, Encoder.Fields fields) throws HQueueException {
+    Encoder encoder = spareEncoder.get();
+    try {
+      if (encoder == null) {
+        encoder = new Encoder();
+        spareEncoder = new WeakReference<>(encoder);
+      }
+      (method == null ? encoder.frame() : encoder.frame().callHeader(method)).body(fields);
+    } catch (TException error) {
+      throw lost(error);
+    }
+    if (encoder.size() > MAX_REQUEST_BYTES) {
+      throw new HQueueException(Code.TOO_LARGE, "a request of " + encoder.size() + " bytes exceeds the limit of " + MAX_REQUEST_BYTES);
+    }
+    Future<?> timer = encoder.size() <= SMALL_FRAME_BYTES ? null : Threads.after(timeoutMs, () -> abandon(timeoutMs));
+    beginWait();
+    try {
+      encoder.sendTo(out);
+    } catch (IOException error) {
+      throw lost(error);
+    } finally {
+      endWait();
+      if (timer != null) {
+        timer.cancel(false);
+      }
+    }
+  }
+
+  /** Receives the reply to the oldest unanswered call. */
+  <T> T receive(String method, Decoder.Value<T> result) throws HQueueException {
+    try {
+      Decoder reply = readFrame();
+      if (reply.protocol().readMessageBegin().type == TMessageType.EXCEPTION) {
+        TApplicationException error = TApplicationException.readFrom(reply.protocol());
+        throw error.getType() == TApplicationException.UNKNOWN_METHOD
+            ? new HQueueException(Code.UNSUPPORTED, "the broker at " + address + " is too old: it has no method " + method)
+            : new HQueueException(Code.FAILED, method + " failed at " + address + ": " + error.getMessage());
+      }
+      boolean hasField = reply.nextField();
+      if (hasField && reply.field() == 1) {
+        throw HQueueException.read(reply);
+      }
+      if (result != null && !hasField) {
+        throw new TProtocolException("the reply to " + method + " has no result");
+      }
+      return result == null ? null : result.read(reply);
+    } catch (TException error) {
+      throw lost(error);
+    }
+  }
+
+  /** Receives a frame of a stream. */
+  <T> T receiveFrame(Decoder.Value<T> value) throws HQueueException {
+    try {
+      return value.read(readFrame());
+    } catch (TException error) {
+      throw lost(error);
+    }
+  }
+
+  private Decoder readFrame() throws HQueueException, TException {
+    beginWait();
+    try {
+      tcp.setSoTimeout(timeoutMs);
+      int length = in.readInt();
+      if (length < 1 || length > MAX_REPLY_BYTES) {
+        throw new TProtocolException("the peer does not answer like a broker: check the port and the TLS settings");
+      }
+      byte[] frame = spareFrame.get();
+      if (frame == null || frame.length < length) {
+        frame = new byte[length + length / 4];
+        spareFrame = new WeakReference<>(frame);
+      }
+      in.readFully(frame, 0, length);
+      receivedMs = Threads.nowMs();
+      return new Decoder(frame, length);
+    } catch (IOException error) {
+      throw lost(error);
+    } finally {
+      endWait();
+    }
+  }
+
+  /** Whether an idle connection is still open. Otherwise a put on it would fail with an unknown outcome. */
+  boolean isAlive() {
+    if (Threads.nowMs() - receivedMs < TRUSTED_MS) {
+      return true;
+    }
+    try {
+      tcp.setSoTimeout(1);
+      in.read();
+      return false;
+    } catch (IOException error) {
+      return error instanceof SocketTimeoutException;
+    }
+  }
+
+  boolean isClosed() {
+    return tcp.isClosed();
+  }
+
+  private HQueueException lost(Exception cause) {
+    close();
+    if (abandonedAfterMs > 0 || cause instanceof SocketTimeoutException) {
+      int waitedMs = abandonedAfterMs > 0 ? abandonedAfterMs : timeoutMs;
+      return new HQueueException(Code.TIMEOUT, address + " did not answer within " + waitedMs + " ms", cause);
+    }
+    if (cause instanceof SSLHandshakeException) {
+      return new HQueueException(Code.UNTRUSTED, address + " rejected the TLS handshake: " + cause.getMessage(), cause);
+    }
+    String why = cause instanceof EOFException ? "the broker closed it" : cause.getMessage();
+    return new HQueueException(Code.CONNECTION_LOST, "lost the connection to " + address + ": " + why, cause);
+  }
+
+  /** Closes the TCP socket, because closing the TLS layer would wait for a blocked writer. */
+  @Override
+  public void close() {
+    try {
+      tcp.close();
+    } catch (IOException error) {
+      LOG.debug("cannot close the connection to {}", address, error);
+    }
+  }
+}

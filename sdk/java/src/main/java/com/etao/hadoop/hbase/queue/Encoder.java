@@ -1,0 +1,171 @@
+package com.etao.hadoop.hbase.queue;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.io.ByteArrayOutputStream;
+import java.io.IOException;
+import java.io.OutputStream;
+import java.nio.ByteBuffer;
+import java.util.Arrays;
+import java.util.Collection;
+import java.util.Map;
+import java.util.function.Function;
+import org.apache.thrift.TException;
+import org.apache.thrift.protocol.TBinaryProtocol;
+import org.apache.thrift.protocol.TField;
+import org.apache.thrift.protocol.TList;
+import org.apache.thrift.protocol.TMap;
+import org.apache.thrift.protocol.TMessage;
+import org.apache.thrift.protocol.TMessageType;
+import org.apache.thrift.protocol.TProtocol;
+import org.apache.thrift.protocol.TType;
+import org.apache.thrift.transport.TIOStreamTransport;
+
+/** Builds one frame in Thrift's binary protocol. Field numbers come from idl/hqueue.thrift. A null value is an absent field. */
+final class Encoder {
+  private static final int PREFIX_BYTES = 4;
+
+  /** Writes the fields of a struct. */
+  interface Fields {
+    void write(Encoder out) throws TException;
+  }
+
+  /** Exposes the array, so that a frame is sent without another copy. */
+  private static final class Buffer extends ByteArrayOutputStream {
+    private static final int TAIL_BYTES = 4096;
+
+    /** Leaves room after a large value, or the next field would double the array. */
+    @Override
+    public void write(byte[] bytes, int offset, int length) {
+      if (length > buf.length) {
+        buf = Arrays.copyOf(buf, count + length + TAIL_BYTES);
+      }
+      super.write(bytes, offset, length);
+    }
+
+    void sendTo(OutputStream socket) throws IOException {
+      ByteBuffer.wrap(buf).putInt(count - PREFIX_BYTES);
+      socket.write(buf, 0, count);
+    }
+  }
+
+  private final Buffer buffer = new Buffer();
+  private final TProtocol protocol;
+
+  Encoder() throws TException {
+    protocol = new TBinaryProtocol(new TIOStreamTransport(buffer));
+  }
+
+  /** Starts a new frame, leaving room for its length. */
+  Encoder frame() throws TException {
+    buffer.reset();
+    protocol.writeI32(0);
+    return this;
+  }
+
+  Encoder callHeader(String method) throws TException {
+    protocol.writeMessageBegin(new TMessage(method, TMessageType.CALL, 0));
+    return this;
+  }
+
+  Encoder body(Fields fields) throws TException {
+    fields.write(this);
+    protocol.writeFieldStop();
+    return this;
+  }
+
+  int size() {
+    return buffer.size() - PREFIX_BYTES;
+  }
+
+  void sendTo(OutputStream socket) throws IOException {
+    buffer.sendTo(socket);
+  }
+
+  Encoder bool(int id, boolean value) throws TException {
+    field(id, TType.BOOL).writeBool(value);
+    return this;
+  }
+
+  Encoder i16(int id, short value) throws TException {
+    field(id, TType.I16).writeI16(value);
+    return this;
+  }
+
+  Encoder i32(int id, int value) throws TException {
+    field(id, TType.I32).writeI32(value);
+    return this;
+  }
+
+  Encoder i64(int id, long value) throws TException {
+    field(id, TType.I64).writeI64(value);
+    return this;
+  }
+
+  Encoder string(int id, String value) throws TException {
+    return binary(id, value == null ? null : value.getBytes(UTF_8));
+  }
+
+  Encoder binary(int id, byte[] value) throws TException {
+    if (value != null) {
+      field(id, TType.STRING).writeBinary(ByteBuffer.wrap(value));
+    }
+    return this;
+  }
+
+  Encoder id(int id, MessageID value) throws TException {
+    return value == null ? this : struct(id, value::write);
+  }
+
+  Encoder struct(int id, Fields fields) throws TException {
+    field(id, TType.STRUCT);
+    return body(fields);
+  }
+
+  <T> Encoder structs(int id, Collection<T> items, Function<T, Fields> fields) throws TException {
+    field(id, TType.LIST).writeListBegin(new TList(TType.STRUCT, items.size()));
+    for (T item : items) {
+      body(fields.apply(item));
+    }
+    return this;
+  }
+
+  Encoder binaries(int id, Collection<byte[]> items) throws TException {
+    field(id, TType.LIST).writeListBegin(new TList(TType.STRING, items.size()));
+    for (byte[] item : items) {
+      protocol.writeBinary(ByteBuffer.wrap(item));
+    }
+    return this;
+  }
+
+  Encoder i16s(int id, Collection<Short> items) throws TException {
+    field(id, TType.LIST).writeListBegin(new TList(TType.I16, items.size()));
+    for (short item : items) {
+      protocol.writeI16(item);
+    }
+    return this;
+  }
+
+  Encoder mapByName(int id, Map<String, byte[]> entries) throws TException {
+    field(id, TType.MAP).writeMapBegin(new TMap(TType.STRING, TType.STRING, entries.size()));
+    for (Map.Entry<String, byte[]> entry : entries.entrySet()) {
+      protocol.writeString(entry.getKey());
+      protocol.writeBinary(ByteBuffer.wrap(entry.getValue()));
+    }
+    return this;
+  }
+
+  Encoder mapByPartition(int id, Map<Short, ?> entries) throws TException {
+    field(id, TType.MAP).writeMapBegin(new TMap(TType.I16, TType.STRING, entries.size()));
+    for (Map.Entry<Short, ?> entry : entries.entrySet()) {
+      protocol.writeI16(entry.getKey());
+      protocol.writeString(entry.getValue().toString());
+    }
+    return this;
+  }
+
+  private TProtocol field(int id, byte type) throws TException {
+    protocol.writeFieldBegin(new TField("", type, (short) id));
+    return protocol;
+  }
+}

@@ -1,0 +1,42 @@
+package com.etao.hadoop.hbase.queue;
+
+import java.util.Collections;
+import java.util.List;
+
+/** Passes the unconsumed messages of a push to the application, and records the outcome in the push. */
+interface Handler {
+  void handle(Push push);
+
+  static Handler ofListeners(List<MessageListener> listeners) {
+    return push -> {
+      try {
+        for (; push.consumed < push.messages.size() && !push.abandoned; push.consumed++) {
+          for (MessageListener listener : listeners) {
+            listener.onMessage(push.messages.get(push.consumed));
+          }
+        }
+      } catch (Throwable error) {
+        push.fail(error);
+      }
+    };
+  }
+
+  static Handler ofBatches(BatchListener listener) {
+    return push -> {
+      List<Message> batch = Collections.unmodifiableList(push.messages.subList(push.consumed, push.messages.size()));
+      try {
+        listener.onMessages(batch);
+        push.consumed += batch.size();
+      } catch (BatchException error) {
+        boolean isValid = error.index >= 0 && error.index < batch.size();
+        push.consumed += isValid ? error.index : 0;
+        push.fail(isValid ? error.getCause() : error);
+      } catch (RejectException error) {
+        // It does not say which message is meant, and rejecting the first could dead-letter a good one.
+        push.fail(batch.size() == 1 ? error : new IllegalStateException("a RejectException needs a BatchException: " + error.getMessage(), error));
+      } catch (Throwable error) {
+        push.fail(error);
+      }
+    };
+  }
+}

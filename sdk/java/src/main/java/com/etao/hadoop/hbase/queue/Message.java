@@ -1,0 +1,152 @@
+package com.etao.hadoop.hbase.queue;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.util.Collections;
+import java.util.LinkedHashMap;
+import java.util.Map;
+import java.util.Objects;
+import org.apache.thrift.TException;
+import org.apache.thrift.protocol.TProtocolException;
+
+/** A message. It copies the arrays that it is given. Do not modify the ones that it returns. Text is encoded as UTF-8. */
+public final class Message {
+  private static final String KEY_HEADER = "hq-key";
+
+  private final byte[] topic;
+  private final byte[] value;
+  private final Map<String, byte[]> headers;
+  private final short partition;
+  private final MessageID id;
+  private int attempt = 1;
+
+  /** A topic has 1 to 255 bytes. */
+  public Message(byte[] topic, byte[] value) {
+    this(topic.clone(), value.clone(), Collections.emptyMap(), PutOptions.ANY_PARTITION, null);
+  }
+
+  public Message(String topic, byte[] value) {
+    this(topic.getBytes(UTF_8), value);
+  }
+
+  public Message(String topic, String value) {
+    this(topic, value.getBytes(UTF_8));
+  }
+
+  private Message(byte[] topic, byte[] value, Map<String, byte[]> headers, short partition, MessageID id) {
+    this.topic = topic;
+    this.value = value;
+    this.headers = headers;
+    this.partition = partition;
+    this.id = id;
+  }
+
+  /** Returns a copy with a key. Messages with the same key go to the same partition. An empty key counts as none. */
+  public Message withKey(byte[] key) {
+    return withHeader(KEY_HEADER, key);
+  }
+
+  public Message withKey(String key) {
+    return withKey(key.getBytes(UTF_8));
+  }
+
+  /** Returns a copy with this header added or replaced. */
+  public Message withHeader(String name, byte[] content) {
+    Map<String, byte[]> more = new LinkedHashMap<>(headers);
+    more.put(Objects.requireNonNull(name, "name"), content.clone());
+    return new Message(topic, value, more, partition, id);
+  }
+
+  public Message withHeader(String name, String content) {
+    return withHeader(name, content.getBytes(UTF_8));
+  }
+
+  public byte[] getTopic() {
+    return topic;
+  }
+
+  public byte[] getValue() {
+    return value;
+  }
+
+  /** The value, decoded as UTF-8. */
+  public String getText() {
+    return new String(value, UTF_8);
+  }
+
+  /** The key, or null if there is none. */
+  public byte[] getKey() {
+    byte[] key = headers.get(KEY_HEADER);
+    return key == null || key.length == 0 ? null : key;
+  }
+
+  /** The headers, never null. The key is among them as {@code hq-key}. */
+  public Map<String, byte[]> getHeaders() {
+    return Collections.unmodifiableMap(headers);
+  }
+
+  /** The partition of a received message, otherwise -1. */
+  public short getPartition() {
+    return partition;
+  }
+
+  /** The id of a received message, otherwise null. */
+  public MessageID getId() {
+    return id;
+  }
+
+  /** Which attempt to deliver this message to a listener this is, from 1. */
+  public int getAttempt() {
+    return attempt;
+  }
+
+  void setAttempt(int attempt) {
+    this.attempt = attempt;
+  }
+
+  /** An upper bound of the encoded size. */
+  long size() {
+    long size = 24L + topic.length + value.length;
+    for (Map.Entry<String, byte[]> header : headers.entrySet()) {
+      size += 8 + 3L * header.getKey().length() + header.getValue().length;
+    }
+    return size;
+  }
+
+  Encoder.Fields fields() {
+    return out -> {
+      out.binary(3, topic).binary(4, value);
+      if (!headers.isEmpty()) {
+        out.mapByName(5, headers);
+      }
+    };
+  }
+
+  static Message read(Decoder in) throws TException {
+    MessageID id = null;
+    short partition = PutOptions.ANY_PARTITION;
+    byte[] topic = null;
+    byte[] value = null;
+    Map<String, byte[]> headers = Collections.emptyMap();
+    while (in.nextField()) {
+      switch (in.field()) {
+        case 1: id = MessageID.read(in); break;
+        case 2: partition = in.i16(); break;
+        case 3: topic = in.binary(); break;
+        case 4: value = in.binary(); break;
+        case 5: headers = in.mapByName(); break;
+        default: in.skip();
+      }
+    }
+    if (id == null || topic == null || value == null) {
+      throw new TProtocolException("a message lacks its id, topic or value");
+    }
+    return new Message(topic, value, headers, partition, id);
+  }
+
+  @Override
+  public String toString() {
+    String place = id == null ? "" : "partition " + partition + ", id " + id + ", ";
+    return "Message(" + place + "topic " + new String(topic, UTF_8) + ", " + value.length + " bytes)";
+  }
+}

@@ -1,0 +1,179 @@
+package com.etao.hadoop.hbase.queue;
+
+import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import java.io.Closeable;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Deque;
+import java.util.List;
+import java.util.Map;
+import java.util.TreeMap;
+import org.apache.thrift.TException;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+
+/**
+ * Reads stored messages, one partition after the other, without a subscription. After a failure it resumes behind the last message, for
+ * up to {@link HQueueBuilder#retryFor}; after an exception it can be called again. For one thread at a time.
+ */
+public abstract class MessageScanner implements Closeable {
+  private static final Logger LOG = LoggerFactory.getLogger(MessageScanner.class);
+
+  private final HQueue queue;
+  /** The partitions that have not ended, the current one first. */
+  private final TreeMap<Short, Scan> scans = new TreeMap<>();
+  private final Deque<Message> buffered = new ArrayDeque<>();
+  private Connection connection;
+  /** The broker's scanner on that connection. While there is one, a batch has been requested from it. */
+  private Integer scanner;
+  /** Where the current partition continues; null before its first message. */
+  private MessageID resume;
+  /** The totals, and their values when the broker's scanner was opened. */
+  private long expired;
+  private long damaged;
+  private long expiredBefore;
+  private long damagedBefore;
+  private boolean closed;
+
+  MessageScanner(HQueue queue, Map<Short, Scan> scans) {
+    this.queue = queue;
+    scans.forEach((partition, scan) -> this.scans.put(partition, scan.copy()));
+  }
+
+  /** Returns the next message, or null at the end. */
+  public Message next() throws HQueueException {
+    fill();
+    return buffered.poll();
+  }
+
+  /** Returns the next messages, all of one partition, or an empty list at the end. */
+  public List<Message> nextBatch() throws HQueueException {
+    fill();
+    List<Message> batch = new ArrayList<>(buffered);
+    buffered.clear();
+    return batch;
+  }
+
+  /** How many messages, of any topic, were skipped so far because they are damaged on the broker's disk. An upper bound. */
+  public long getDamaged() {
+    return damaged;
+  }
+
+  /** How many messages, of any topic, were skipped so far because they expired or were dropped by the size limit. An upper bound. */
+  public long getExpired() {
+    return expired;
+  }
+
+  @Override
+  public void close() {
+    closed = true;
+    buffered.clear();
+    try {
+      if (scanner != null) {
+        // Frees the broker's read-ahead sooner than its timeout would.
+        connection.send("messageScannerClose", out -> out.i32(1, scanner));
+      }
+    } catch (HQueueException error) {
+      LOG.debug("cannot close a scanner of {}: {}", queue.name, error.getMessage());
+    }
+    disconnect();
+  }
+
+  private void fill() throws HQueueException {
+    if (closed) {
+      throw new HQueueException(Code.CLOSED, "the scanner has been closed");
+    }
+    long firstFailureMs = 0;
+    for (int failures = 0; buffered.isEmpty() && !scans.isEmpty();) {
+      try {
+        read(scans.firstKey(), scans.firstEntry().getValue());
+        failures = 0;
+      } catch (HQueueException error) {
+        // A broker closes a scanner that is not used for 60 s.
+        boolean isGone = scanner != null && error.getCode() == Code.NOT_FOUND;
+        HQueueException failure = isGone ? new HQueueException(Code.CONNECTION_LOST, error.getMessage(), error) : error;
+        if (connection != null) {
+          queue.brokers.failed(connection.address, error);
+        }
+        disconnect();
+        firstFailureMs = failures == 0 ? Threads.nowMs() : firstFailureMs;
+        if (!failure.isTransient() || Threads.nowMs() - firstFailureMs >= queue.retryForMs) {
+          throw failure;
+        }
+        Threads.sleep(Threads.backoffMs(failures++));
+      }
+    }
+  }
+
+  /** Receives one batch and requests the next, so that the broker works while the application does. */
+  private void read(short partition, Scan scan) throws HQueueException {
+    queue.brokers.checkOpen();
+    if (scanner == null) {
+      open(partition, scan);
+    }
+    List<Message> batch = connection.receive("messageScannerGetList", in -> in.list(Message::read));
+    connection.receive("messageScannerReport", in -> readReport(in, partition));
+    if (batch.isEmpty()) {
+      endPartition();
+      return;
+    }
+    buffered.addAll(batch);
+    resume = buffered.getLast().getId().successor();
+    try {
+      request(scan);
+    } catch (HQueueException error) {
+      // The connection is closed now, so the next read fails and reopens the scanner.
+      LOG.debug("cannot read ahead in {}: {}", queue.name, error.getMessage());
+    }
+  }
+
+  private void open(short partition, Scan scan) throws HQueueException {
+    connection = queue.brokers.take();
+    Encoder.Fields range = out -> out.id(1, resume == null ? scan.start : resume).id(2, scan.stop).binaries(3, scan.topics);
+    scanner = connection.call("messageScannerOpen", out -> out.string(1, queue.name).i16(2, partition).struct(3, range), Decoder::i32);
+    expiredBefore = expired;
+    damagedBefore = damaged;
+    request(scan);
+  }
+
+  private void request(Scan scan) throws HQueueException {
+    connection.send("messageScannerGetList", out -> out.i32(1, scanner).i32(2, scan.batchSize));
+    connection.send("messageScannerReport", out -> out.i32(1, scanner));
+  }
+
+  private Void readReport(Decoder in, short partition) throws TException {
+    long known = damaged;
+    while (in.nextField()) {
+      switch (in.field()) {
+        case 1: expired = expiredBefore + in.i64(); break;
+        case 2: damaged = damagedBefore + in.i64(); break;
+        default: in.skip();
+      }
+    }
+    if (damaged > known) {
+      LOG.warn("skipped {} damaged messages in partition {} of {}", damaged - known, partition, queue.name);
+    }
+    return null;
+  }
+
+  private void endPartition() {
+    scans.pollFirstEntry();
+    resume = null;
+    try {
+      connection.call("messageScannerClose", out -> out.i32(1, scanner), null);
+    } catch (HQueueException error) {
+      LOG.debug("cannot close a scanner of {}: {}", queue.name, error.getMessage());
+    }
+    queue.brokers.release(connection);
+    connection = null;
+    scanner = null;
+  }
+
+  private void disconnect() {
+    if (connection != null) {
+      connection.close();
+    }
+    connection = null;
+    scanner = null;
+  }
+}

@@ -1,0 +1,71 @@
+package com.etao.hadoop.hbase.queue;
+
+import java.util.Collections;
+import java.util.List;
+import org.apache.thrift.TException;
+
+/** Where a put was stored. */
+public final class PutResult {
+  private short partition;
+  private List<MessageID> ids = Collections.emptyList();
+  private boolean duplicate;
+  private String handle;
+  /** The queue's partition count, or 0 if the broker did not say. */
+  int partitions;
+  boolean forwarded;
+
+  private PutResult() {}
+
+  public short getPartition() {
+    return partition;
+  }
+
+  /** The id of the first message, or null for a delayed put. */
+  public MessageID getId() {
+    return ids.isEmpty() ? null : ids.get(0);
+  }
+
+  /** The ids in the order of the messages. Empty for a delayed put, whose messages get their ids when they are due. */
+  public List<MessageID> getIds() {
+    return Collections.unmodifiableList(ids);
+  }
+
+  /** Whether an earlier put with the same idempotency key had stored the messages. */
+  public boolean isDuplicate() {
+    return duplicate;
+  }
+
+  /** What identifies a delayed put to {@code hqueue delayed}, otherwise null. */
+  public String getHandle() {
+    return handle;
+  }
+
+  /** The result for one message of a producer's batch. */
+  PutResult of(int index) {
+    PutResult one = new PutResult();
+    one.partition = partition;
+    one.ids = Collections.singletonList(ids.get(index));
+    return one;
+  }
+
+  static PutResult read(Decoder in) throws TException {
+    PutResult result = new PutResult();
+    while (in.nextField()) {
+      switch (in.field()) {
+        case 1: result.partition = in.i16(); break;
+        case 2: result.ids = in.list(MessageID::read); break;
+        case 3: result.duplicate = in.bool(); break;
+        case 4: result.handle = in.string(); break;
+        case 6: result.partitions = in.i32(); break;
+        case 7: result.forwarded = in.bool(); break;
+        default: in.skip();
+      }
+    }
+    return result;
+  }
+
+  @Override
+  public String toString() {
+    return "PutResult(partition " + partition + ", " + (handle == null ? "ids " + ids : "delayed as " + handle) + (duplicate ? ", duplicate)" : ")");
+  }
+}

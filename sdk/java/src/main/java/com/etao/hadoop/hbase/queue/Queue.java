@@ -1,0 +1,68 @@
+package com.etao.hadoop.hbase.queue;
+
+import java.io.Closeable;
+import java.util.Collections;
+import java.util.List;
+import java.util.Map;
+
+/**
+ * One queue of a broker or cluster. Thread-safe: share one instance. Get it from {@link HQueue}. Applications should not implement this
+ * interface, which may gain methods.
+ */
+public interface Queue extends Closeable {
+  /** Stores a message in the partition of its key, or in a random one. It is durable when this returns. Puts are not retried. */
+  default PutResult put(Message message) throws HQueueException {
+    return put(message, new PutOptions());
+  }
+
+  /** Stores messages together in one partition. They must all have the same key, or none. */
+  default PutResult put(List<Message> messages) throws HQueueException {
+    return put(messages, new PutOptions());
+  }
+
+  default PutResult put(short partition, Message message) throws HQueueException {
+    return put(message, new PutOptions().setPartition(partition));
+  }
+
+  default PutResult put(short partition, List<Message> messages) throws HQueueException {
+    return put(messages, new PutOptions().setPartition(partition));
+  }
+
+  default PutResult put(Message message, PutOptions options) throws HQueueException {
+    return put(Collections.singletonList(message), options);
+  }
+
+  PutResult put(List<Message> messages, PutOptions options) throws HQueueException;
+
+  /** Creates a producer, which batches and retries puts. */
+  Producer createProducer() throws HQueueException;
+
+  /** Creates a subscriber that passes each message to the listeners, in list order. If one fails, all get the message again. */
+  HQueueSubscriber createSubscriber(Subscription subscription, List<MessageListener> listeners) throws HQueueException;
+
+  /** Creates and starts a subscriber. */
+  default HQueueSubscriber subscribe(Subscription subscription, MessageListener listener) throws HQueueException {
+    HQueueSubscriber subscriber = createSubscriber(subscription, Collections.singletonList(listener));
+    subscriber.start();
+    return subscriber;
+  }
+
+  /** Creates and starts a subscriber that gets several messages at a time. */
+  HQueueSubscriber subscribeBatches(Subscription subscription, BatchListener listener) throws HQueueException;
+
+  /** Creates a consumer that fetches messages itself. */
+  PullConsumer createPullConsumer(Subscription subscription) throws HQueueException;
+
+  QueueScanner getQueueScanner(Scan scan) throws HQueueException;
+
+  PartitionScanner getPartitionScanner(short partition, Scan scan) throws HQueueException;
+
+  CombinedPartitionScanner getCombinedPartitionScanner(Map<Short, Scan> scans) throws HQueueException;
+
+  /** Asks the broker how many partitions the queue has. */
+  int getPartitionCount() throws HQueueException;
+
+  /** Drains the queue's subscribers, flushes its producers, and closes its connections. Throws as {@link Producer#close} does. */
+  @Override
+  void close() throws HQueueException;
+}

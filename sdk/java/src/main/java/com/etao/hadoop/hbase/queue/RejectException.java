@@ -1,0 +1,10 @@
+package com.etao.hadoop.hbase.queue;
+
+/** Thrown by a listener for a message that can never be consumed. By default it becomes a dead letter. */
+public class RejectException extends RuntimeException {
+  private static final long serialVersionUID = 1;
+
+  public RejectException(String reason) {
+    super(reason);
+  }
+}

@@ -1,0 +1,50 @@
+package com.etao.hadoop.hbase.queue;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import java.util.ArrayList;
+import java.util.List;
+
+/** Which messages a scanner returns. Later changes do not affect a scanner that has been created. */
+public final class Scan {
+  final MessageID start;
+  final MessageID stop;
+  final List<byte[]> topics = new ArrayList<>();
+  int batchSize = 1000;
+
+  /** All messages. */
+  public Scan() {
+    this(null, null);
+  }
+
+  /** From {@code start} (inclusive; null: the oldest message) to {@code stop} (exclusive; null: the newest). */
+  public Scan(MessageID start, MessageID stop) {
+    this.start = start;
+    this.stop = stop;
+  }
+
+  /** Returns only the topics that have been added. */
+  public Scan addTopic(byte[] topic) {
+    topics.add(topic.clone());
+    return this;
+  }
+
+  public Scan addTopic(String topic) {
+    return addTopic(topic.getBytes(UTF_8));
+  }
+
+  /** The most messages per call to the broker. Default: 1000. */
+  public Scan setBatchSize(int messages) {
+    if (messages < 1) {
+      throw new IllegalArgumentException("the batch size must be positive, not " + messages);
+    }
+    batchSize = messages;
+    return this;
+  }
+
+  Scan copy() {
+    Scan copy = new Scan(start, stop).setBatchSize(batchSize);
+    copy.topics.addAll(topics);
+    return copy;
+  }
+}

@@ -1,0 +1,124 @@
+package com.etao.hadoop.hbase.queue;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.List;
+import java.util.Map;
+import java.util.Objects;
+import java.util.Set;
+import java.util.TreeMap;
+import java.util.TreeSet;
+import java.util.concurrent.Executor;
+import org.apache.thrift.TException;
+
+/** What a subscriber or pull consumer reads, and how. Later changes do not affect one that has been created. */
+public final class Subscription {
+  final String name;
+  final Set<Short> partitions = new TreeSet<>();
+  final List<byte[]> topics = new ArrayList<>();
+  int concurrency = 16;
+  Executor executor;
+  int drainTimeoutMs = 30_000;
+  private final Map<Short, MessageID> partitionStarts = new TreeMap<>();
+  private final Map<String, byte[]> options = new TreeMap<>();
+  private String start;
+
+  /** Subscribes to all topics. Processes that use the same name share the messages. */
+  public Subscription(String name) {
+    this.name = Objects.requireNonNull(name, "name");
+  }
+
+  /** Subscribes to these topics, or to all if the set is null or empty. */
+  public Subscription(String name, Set<String> topics) {
+    this(name);
+    if (topics != null) {
+      topics.forEach(topic -> this.topics.add(topic.getBytes(UTF_8)));
+    }
+  }
+
+  /** Reads only these partitions. A new subscriber starts each at its id or, if that is null, at {@link #setStart the start}. */
+  public Subscription addPartitions(Set<Pair<Short, MessageID>> added) {
+    for (Pair<Short, MessageID> partition : added) {
+      partitions.add(partition.getFirst());
+      if (partition.getSecond() != null) {
+        partitionStarts.put(partition.getFirst(), partition.getSecond());
+      }
+    }
+    return this;
+  }
+
+  /** Where a new subscriber starts: {@code earliest}, {@code latest} (the default), {@code -10m}, an RFC 3339 time or an id. */
+  public Subscription setStart(String position) {
+    start = position;
+    return this;
+  }
+
+  /**
+   * Sets an option of {@code hqueue add_subscriber} for a new subscriber, such as {@code ordering} to {@code key}. An existing
+   * subscriber keeps its options: change them with {@code hqueue set_subscriber}.
+   */
+  public Subscription setOption(String option, String value) {
+    options.put(option, value.getBytes(UTF_8));
+    return this;
+  }
+
+  /** How many listener calls run at a time, from 1 to 256. Default: 16. */
+  public Subscription setConcurrency(int calls) {
+    if (calls < 1 || calls > 256) {
+      throw new IllegalArgumentException("the concurrency is 1 to 256, not " + calls);
+    }
+    concurrency = calls;
+    return this;
+  }
+
+  /** Runs the listeners on this executor instead of the subscriber's own threads. The subscriber does not shut it down. */
+  public Subscription setExecutor(Executor listenerExecutor) {
+    executor = listenerExecutor;
+    return this;
+  }
+
+  /** How long {@link HQueueSubscriber#stop} waits for listeners and brokers. Default: 30 s. */
+  public Subscription setDrainTimeout(Duration timeout) {
+    drainTimeoutMs = Threads.millis(timeout);
+    return this;
+  }
+
+  Subscription copy() {
+    Subscription copy = new Subscription(name).setStart(start).setConcurrency(concurrency).setExecutor(executor);
+    copy.drainTimeoutMs = drainTimeoutMs;
+    copy.topics.addAll(topics);
+    copy.partitions.addAll(partitions);
+    copy.partitionStarts.putAll(partitionStarts);
+    copy.options.putAll(options);
+    return copy;
+  }
+
+  boolean hasOptions() {
+    return !options.isEmpty();
+  }
+
+  void writeRegistration(Encoder out) throws TException {
+    out.string(1, name).string(2, "").binaries(3, topics).i16s(4, partitions).string(5, start).mapByPartition(6, partitionStarts)
+        .string(9, Integer.toString(concurrency));
+  }
+
+  /** Adds the subscriber to the queue, unless it exists. */
+  void create(HQueue queue) throws HQueueException {
+    if (!partitionStarts.isEmpty()) {
+      throw new HQueueException(Code.INVALID, "a start id per partition cannot be combined with options or pulling: use setStart");
+    }
+    Encoder.Fields spec = out -> out.string(1, name).binaries(2, Collections.emptyList()).binaries(3, topics).i16s(4, partitions)
+        .string(5, start).mapByName(6, options);
+    try {
+      queue.brokers.callAny("addSubscriber", out -> out.string(1, queue.name).struct(2, spec), null);
+    } catch (HQueueException error) {
+      if (error.getCode() != Code.EXISTS) {
+        throw error;
+      }
+    }
+  }
+}

@@ -1,0 +1,56 @@
+package com.etao.hadoop.hbase.queue;
+
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import com.etao.hadoop.hbase.queue.testing.TestBroker;
+import java.io.ByteArrayOutputStream;
+import java.io.PrintStream;
+import java.net.URL;
+import java.net.URLClassLoader;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.Map;
+import java.util.regex.Pattern;
+import java.util.stream.Collectors;
+import javax.tools.ToolProvider;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.RegisterExtension;
+import org.junit.jupiter.api.io.TempDir;
+
+/** Compiles the examples of docs/java.md for Java 8, and runs them: the statements as one program, and then the test class. */
+class ManualTest {
+  private static final String IMPORTS = String.join("", "import com.etao.hadoop.hbase.queue.*; import com.etao.hadoop.hbase.queue.testing.*;",
+      "import java.time.*; import java.util.Collections; import java.util.concurrent.*; import org.junit.jupiter.api.*;",
+      "import org.junit.jupiter.api.extension.*; import static org.junit.jupiter.api.Assertions.*;\n");
+
+  @RegisterExtension
+  final TestBroker broker = new TestBroker();
+
+  @Test
+  void theExamplesWork(@TempDir Path directory) throws Exception {
+    Map<Boolean, String> code = Pattern.compile("(?s)```java\n(.*?)```").matcher(Files.readString(Path.of("../../docs/java.md"))).results()
+        .map(block -> block.group(1)).collect(Collectors.partitioningBy(block -> block.startsWith("class "), Collectors.joining()));
+    Path source = Files.writeString(directory.resolve("Manual.java"), IMPORTS + code.get(true)
+        + "public class Manual { public static void statements() throws Exception {\n" + code.get(false).replaceAll("broker\\d:9190", broker.getAddress()) + "}\n"
+        + "public static void test() throws Exception { OrdersTest test = new OrdersTest();"
+        + "try (TestBroker broker = test.broker) { broker.start(); test.storesAnOrder(); } } }");
+    assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, "--release", "8", "-Xlint:-options", source.toString()));
+    broker.createQueue("orders", 8);
+    ByteArrayOutputStream printed = new ByteArrayOutputStream();
+    PrintStream standard = System.out;
+    try (URLClassLoader loader = new URLClassLoader(new URL[] {directory.toUri().toURL()}, getClass().getClassLoader())) {
+      System.setProperty("hqueue.connect", broker.getAddress());
+      System.setOut(new PrintStream(printed, true));
+      loader.loadClass("Manual").getMethod("statements").invoke(null);
+      loader.loadClass("Manual").getMethod("test").invoke(null);
+    } finally {
+      System.setOut(standard);
+      System.clearProperty("hqueue.connect");
+    }
+    for (String line : List.of("stored as ", "billing order 18, attempt 1", "reporting order 18", "found order 18")) {
+      assertTrue(printed.toString().contains(line), printed.toString());
+    }
+  }
+}

@@ -1,0 +1,179 @@
+package com.etao.hadoop.hbase.queue;
+
+import static com.etao.hadoop.hbase.queue.Fixtures.await;
+import static com.etao.hadoop.hbase.queue.Fixtures.failure;
+import static com.etao.hadoop.hbase.queue.Fixtures.message;
+import static com.etao.hadoop.hbase.queue.Fixtures.putWords;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
+
+import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import com.etao.hadoop.hbase.queue.testing.TestBroker;
+import java.time.Duration;
+import java.util.Collections;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CopyOnWriteArrayList;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.RegisterExtension;
+
+class SubscriberTest {
+  @RegisterExtension
+  static final TestBroker BROKER = new TestBroker();
+
+  private final List<String> seen = new CopyOnWriteArrayList<>();
+
+  private static Subscription quick() {
+    return new Subscription("s").setStart("earliest").setOption("retry-min", "10ms").setOption("retry-max", "50ms");
+  }
+
+  /** Fails the first time that it sees a value which names a failure. */
+  private void script(Message message) {
+    String value = message.getText();
+    boolean isFirst = !seen.contains(value + "#1");
+    seen.add(value + "#" + message.getAttempt());
+    if (isFirst && value.equals("fail")) {
+      throw new AssertionError("not yet");
+    } else if (isFirst && value.equals("busy")) {
+      throw new BusyException("later");
+    } else if (value.equals("reject")) {
+      throw new RejectException("no such customer");
+    }
+  }
+
+  private void checkOutcomes(String name, HQueueSubscriber subscriber) throws Exception {
+    await(() -> seen.contains("z#1"));
+    subscriber.close();
+    assertEquals("fail#1 fail#2 a#1 busy#1 busy#1 b#1 reject#1 z#1", String.join(" ", seen));
+    String letters = BROKER.run("dlq", "list", name, "s", "--format", "json");
+    assertTrue(letters.lines().count() == 1 && letters.contains("no such customer"), letters);
+  }
+
+  @Test
+  void outcomesOfAListener() throws Exception {
+    Queue queue = BROKER.createQueue("single", 1);
+    putWords(queue, 0, "fail a busy b reject z");
+    checkOutcomes("single", queue.subscribe(quick(), this::script));
+  }
+
+  @Test
+  void outcomesOfABatchListener() throws Exception {
+    Queue queue = BROKER.createQueue("batch", 1);
+    putWords(queue, 0, "fail a busy b reject z");
+    checkOutcomes("batch", queue.subscribeBatches(quick(), messages -> {
+      for (int index = 0; index < messages.size(); index++) {
+        try {
+          script(messages.get(index));
+        } catch (RuntimeException | AssertionError error) {
+          throw new BatchException(index, error);
+        }
+      }
+    }));
+  }
+
+  @Test
+  void listenersRunInOrderOnTheChosenTopicsAndPartitions() throws Exception {
+    Queue queue = BROKER.createQueue("filtered", 2);
+    putWords(queue, 0, "elsewhere");
+    MessageID start = putWords(queue, 1, "early wanted").getIds().get(1);
+    queue.put((short) 1, List.of(new Message("other", "filtered"), message("last")));
+    Subscription subscription = new Subscription("s", Set.of("t")).addPartitions(Set.of(new Pair<>((short) 1, start)));
+    HQueueSubscriber subscriber = queue.createSubscriber(subscription, List.of(m -> seen.add("1" + m.getText()), m -> seen.add("2" + m.getText())));
+    subscriber.start();
+    await(() -> seen.contains("2last"));
+    subscriber.stop("done");
+    assertEquals(List.of("1wanted", "2wanted", "1last", "2last"), seen);
+  }
+
+  @Test
+  void keysOfOnePartitionRunInParallelOnTheCallersExecutor() throws Exception {
+    Queue queue = BROKER.createQueue("parallel", 1);
+    ExecutorService executor = Executors.newCachedThreadPool(task -> new Thread(task, "mine"));
+    CountDownLatch finish = new CountDownLatch(1);
+    try (HQueueSubscriber subscriber = queue.subscribe(quick().setOption("ordering", "key").setConcurrency(4).setExecutor(executor), message -> {
+      seen.add(Thread.currentThread().getName());
+      finish.await();
+    })) {
+      for (int key = 1; key <= 4; key++) {
+        int running = key;
+        queue.put(message(key).withKey("key-" + key));
+        await(() -> seen.size() == running);
+      }
+      finish.countDown();
+    }
+    assertEquals(Collections.nCopies(4, "mine"), seen);
+    assertTrue(executor.shutdownNow().isEmpty());
+  }
+
+  @Test
+  void aListenerSlowerThanTheCallTimeoutRunsOnce() throws Exception {
+    Queue queue = BROKER.createQueue("slow", 1);
+    putWords(queue, 0, "slow next");
+    try (HQueueSubscriber subscriber = queue.subscribe(quick().setOption("call-timeout", "1s"), message -> {
+      seen.add("begin " + message.getText());
+      Thread.sleep(message.getText().equals("slow") ? 2500 : 0);
+      seen.add("end " + message.getText());
+    })) {
+      await(() -> seen.contains("end next"));
+    }
+    assertEquals(List.of("begin slow", "end slow", "begin next", "end next"), seen.subList(0, 4));
+  }
+
+  @Test
+  void aListenerCanStopItsSubscriberAndIsAcknowledged() throws Exception {
+    Queue queue = BROKER.createQueue("stop", 1);
+    CompletableFuture<HQueueSubscriber> first = new CompletableFuture<>();
+    first.complete(queue.subscribe(quick(), message -> first.get().stop("enough")));
+    putWords(queue, 0, "stop");
+    first.get().awaitStop();
+    putWords(queue, 0, "after");
+    try (HQueueSubscriber second = queue.subscribe(quick(), message -> seen.add(message.getText()))) {
+      await(() -> seen.contains("after"));
+    }
+    assertEquals(List.of("after"), seen);
+  }
+
+  @Test
+  void itAttachesAgainAfterACrashAndDrainsWhileTheBrokerIsDown() throws Exception {
+    Queue queue = BROKER.createQueue("crash", 1);
+    HQueueSubscriber subscriber = queue.subscribe(quick(), message -> {
+      BROKER.kill();
+      seen.add("killed");
+      Thread.sleep(300);
+      seen.add("finished");
+    });
+    BROKER.kill();
+    BROKER.start();
+    queue.put(message("v"), new PutOptions().setDelay(Duration.ofSeconds(1)));
+    await(() -> seen.contains("killed"));
+    subscriber.close();
+    BROKER.start();
+    assertEquals(List.of("killed", "finished"), seen);
+  }
+
+  @Test
+  void aStuckListenerDelaysCloseOnlyUntilTheDrainTimeout() throws Exception {
+    Queue queue = BROKER.createQueue("stuck", 1);
+    putWords(queue, 0, "stuck");
+    MessageListener stuck = message -> {
+      seen.add(message.getText());
+      new CountDownLatch(1).await();
+    };
+    for (int runs : new int[] {1, 2}) {
+      try (HQueueSubscriber subscriber = queue.subscribe(quick().setDrainTimeout(Duration.ofMillis(100)), stuck)) {
+        await(() -> seen.size() == runs);
+      }
+    }
+    assertEquals(List.of("stuck", "stuck"), seen);
+  }
+
+  @Test
+  void theFirstAttachReportsItsError() throws Exception {
+    Queue queue = HQueue.builder("nothing").connect(BROKER.getAddress()).build();
+    failure(Code.NOT_FOUND, () -> queue.subscribe(new Subscription("s"), this::script));
+  }
+}

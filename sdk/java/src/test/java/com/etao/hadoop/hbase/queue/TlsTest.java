@@ -1,0 +1,64 @@
+package com.etao.hadoop.hbase.queue;
+
+import static com.etao.hadoop.hbase.queue.Fixtures.failure;
+import static com.etao.hadoop.hbase.queue.Fixtures.message;
+import static com.etao.hadoop.hbase.queue.Fixtures.text;
+import static org.junit.jupiter.api.Assertions.assertEquals;
+
+import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import com.etao.hadoop.hbase.queue.testing.TestBroker;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.List;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Supplier;
+import java.util.stream.Collectors;
+import javax.net.ssl.SSLContext;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.io.TempDir;
+
+class TlsTest {
+  @TempDir
+  Path directory;
+
+  private String auth(String action, String... words) throws Exception {
+    ProcessBuilder command = new ProcessBuilder(System.getenv().getOrDefault("HQUEUE_BIN", "hqueue"), "auth", action, directory.toString());
+    command.command().addAll(List.of(words));
+    Process process = command.start();
+    String output = text(process.getInputStream().readAllBytes());
+    assertEquals(0, process.waitFor());
+    return output;
+  }
+
+  @Test
+  void credentialsAndHostNamesAreChecked() throws Exception {
+    Path token = Files.writeString(directory.resolve("admin.token"), auth("init", "--host", "127.0.0.1"));
+    Path ca = directory.resolve("ca.pem");
+    auth("add", "writer", "--grant", "produce:q");
+    List<Path> identity = auth("cert", "writer", "--kind", "client").lines().map(Path::of).collect(Collectors.toList());
+    Path utf16 = Files.writeString(directory.resolve("utf16.token"), Files.readString(token), StandardCharsets.UTF_16);
+    try (TestBroker broker = new TestBroker("--security", directory.toString())) {
+      broker.start();
+      broker.run("create", "q", "--partitions", "1", "--ttl", "1h", "--tls-ca", ca.toString(), "--token-file", token.toString());
+      Supplier<HQueueBuilder> builder = () -> HQueue.builder("q").connect(broker.getAddress());
+      try (Queue writer = builder.get().tlsCa(ca).tlsIdentity(identity.get(0), identity.get(1)).build();
+          Queue admin = builder.get().tlsCa(ca).tokenFile(utf16).build()) {
+        CompletableFuture<String> received = new CompletableFuture<>();
+        admin.subscribe(new Subscription("s"), message -> received.complete(message.getText()));
+        writer.createProducer().send(message("secret"));
+        assertEquals("secret", received.get());
+        failure(Code.FORBIDDEN, () -> writer.subscribe(new Subscription("s"), message -> { }));
+        Thread.sleep(50);
+        assertEquals(1, writer.getPartitionCount(), "an idle TLS connection survives its check");
+      }
+      String otherName = broker.getAddress().replace("127.0.0.1", "localhost");
+      SSLContext context = Pem.context(Files.readString(ca), null, null);
+      failure(Code.UNTRUSTED, builder.get().sslContext(context).connect(otherName).build()::getPartitionCount);
+      failure(Code.UNTRUSTED, builder.get().tls().build()::getPartitionCount);
+      failure(Code.UNAUTHENTICATED, builder.get().sslContext(context).token("hq_wrong").build()::getPartitionCount);
+      failure(Code.UNAUTHENTICATED, builder.get().build()::getPartitionCount);
+      failure(Code.INVALID, builder.get().tlsCa(token)::build);
+    }
+  }
+}

@@ -1,0 +1,154 @@
+"""Measures the Python SDK, and optionally confluent-kafka, and prints JSON.
+
+Throughput: one process produces keyed 1 KiB messages as fast as it can while another consumes them, and the rate is the consumer's.
+Slow listeners: the share of `concurrency` that a listener of 5 ms reaches on a backlog.
+"""
+
+import argparse
+import contextlib
+import itertools
+import json
+import multiprocessing
+import os
+import time
+from collections.abc import Callable, Iterator
+from multiprocessing.synchronize import Event
+
+import hqueue_sdk
+from hqueue_sdk.testing import Broker
+
+PARTITIONS = 4
+CONCURRENCY = 16
+HANDLER_SECONDS = 0.005
+VALUE = os.urandom(1024)
+KEYS = [f"key-{n}" for n in range(1000)]
+
+
+class Meter:
+    """Counts from any thread."""
+
+    def __init__(self) -> None:
+        self.count = itertools.count()
+
+    def tick(self, _message: object) -> None:
+        next(self.count)
+
+    def rate(self, warm_up: float, seconds: float, sleep: Callable[[float], object] = time.sleep) -> float:
+        sleep(warm_up)
+        first, started = next(self.count), time.monotonic()
+        sleep(seconds)
+        return (next(self.count) - first - 1) / (time.monotonic() - started)
+
+
+@contextlib.contextmanager
+def producing(produce: Callable[[str, str, Event], None], address: str, queue: str) -> Iterator[None]:
+    context = multiprocessing.get_context("spawn")
+    stop = context.Event()
+    process = context.Process(target=produce, args=(address, queue, stop))
+    process.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        process.join()
+    if process.exitcode != 0:
+        raise RuntimeError("the producer failed")
+
+
+def produce_hqueue(url: str, queue: str, stop: Event) -> None:
+    with hqueue_sdk.connect(url) as client, client.queue(queue).producer() as producer:
+        while not stop.is_set():
+            for key in KEYS:
+                producer.send("t", VALUE, key=key)
+
+
+def hqueue_throughput(warm_up: float, seconds: float) -> float:
+    meter = Meter()
+    with Broker() as broker, hqueue_sdk.connect(broker.url) as client:
+        broker.create_queue("q", PARTITIONS)
+        with client.queue("q").subscribe("s", meter.tick), producing(produce_hqueue, broker.url, "q"):
+            return meter.rate(warm_up, seconds)
+
+
+def slow_share(ordering: str, partitions: int, warm_up: float, seconds: float) -> float:
+    meter = Meter()
+
+    def handle(message: hqueue_sdk.Message) -> None:
+        time.sleep(HANDLER_SECONDS)
+        meter.tick(message)
+
+    ideal = CONCURRENCY / HANDLER_SECONDS
+    with Broker() as broker, hqueue_sdk.connect(broker.url) as client:
+        broker.create_queue("q", partitions)
+        broker.run("add_subscriber", "q", "s", "--ordering", ordering, "--from", "earliest")
+        with client.queue("q").producer() as producer:
+            for n in range(round(2 * ideal * (warm_up + seconds))):
+                producer.send("t", VALUE, key=KEYS[n % len(KEYS)], partition=n % partitions)
+        with client.queue("q").subscribe("s", handle, concurrency=CONCURRENCY):
+            return meter.rate(warm_up, seconds) / ideal
+
+
+def produce_kafka(bootstrap: str, topic: str, stop: Event) -> None:
+    from confluent_kafka import Producer
+
+    producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "linger.ms": 5, "queue.buffering.max.kbytes": 32768})
+    while not stop.is_set():
+        for key in KEYS:
+            while True:
+                try:
+                    producer.produce(topic, VALUE, key)
+                    break
+                except BufferError:
+                    producer.poll(0.001)
+        producer.poll(0)
+    producer.flush()
+
+
+def kafka_throughput(bootstrap: str, warm_up: float, seconds: float) -> float:
+    from confluent_kafka import Consumer
+    from confluent_kafka.admin import AdminClient, NewTopic
+
+    topic, meter, admin = f"bench-{os.urandom(4).hex()}", Meter(), AdminClient({"bootstrap.servers": bootstrap})
+    # HQueue syncs every batch too.
+    admin.create_topics([NewTopic(topic, PARTITIONS, 1, config={"flush.messages": "1"})])[topic].result()
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": topic, "auto.offset.reset": "earliest", "fetch.queue.backoff.ms": 5})
+    consumer.subscribe([topic])
+
+    def consume(duration: float) -> None:
+        end = time.monotonic() + duration
+        while time.monotonic() < end:
+            for message in consumer.consume(1000, 0.1):
+                meter.tick(message.value())
+
+    try:
+        # Joining the group takes seconds, in which a backlog would build up.
+        while not consumer.assignment():
+            consume(0.1)
+        with producing(produce_kafka, bootstrap, topic):
+            return meter.rate(warm_up, seconds, consume)
+    finally:
+        consumer.close()
+        admin.delete_topics([topic])[topic].result()
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, epilog="The broker is $HQUEUE_BIN, with its data under $TMPDIR.")
+    parser.add_argument("--seconds", type=float, default=5, help="length of each measurement")
+    parser.add_argument("--warm-up", type=float, default=2, help="seconds before each measurement")
+    parser.add_argument("--kafka", metavar="HOST:PORT", help="also measure confluent-kafka against this broker")
+    parser.add_argument("--kafka-warm-up", type=float, default=18, help="seconds for Kafka's JVM to warm up")
+    options = parser.parse_args()
+    times = (options.warm_up, options.seconds)
+    results = {
+        "messages_per_second": round(hqueue_throughput(*times)),
+        "concurrency": CONCURRENCY,
+        "share_of_concurrency_by_partition": round(slow_share("partition", CONCURRENCY, *times), 3),
+        "share_of_concurrency_by_key": round(slow_share("key", 1, *times), 3),
+    }
+    if options.kafka:
+        results["kafka_messages_per_second"] = round(kafka_throughput(options.kafka, options.kafka_warm_up, options.seconds))
+    print(json.dumps(results))
+
+
+if __name__ == "__main__":
+    main()

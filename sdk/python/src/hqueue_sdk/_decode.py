@@ -1,0 +1,186 @@
+"""The replies and frames of idl/hqueue.thrift that the SDK reads, described for Thrift's accelerated decoder."""
+
+from collections.abc import Sequence
+from typing import Any, ClassVar, TypeVar
+
+from thrift.protocol.TBinaryProtocol import TBinaryProtocolAccelerated
+from thrift.transport.TTransport import TMemoryBuffer
+
+from . import _encode
+from ._errors import BrokerError, NetworkError, UnsupportedError
+from ._message import Message, MessageId
+
+Kind = tuple[int, Any]
+"""A Thrift type and its arguments."""
+
+VOID: Kind = (1, None)
+BOOL: Kind = (_encode.BOOL, None)
+I16: Kind = (_encode.I16, None)
+I32: Kind = (_encode.I32, None)
+I64: Kind = (_encode.I64, None)
+TEXT: Kind = (_encode.STRING, "UTF8")
+BINARY: Kind = (_encode.STRING, "BINARY")
+_EXCEPTION = 3
+_UNKNOWN_METHOD = 1
+
+
+class Struct:
+    """An absent field keeps the default of its class."""
+
+    thrift_spec: ClassVar[tuple[Any, ...]] = ()
+
+    def read(self, protocol: Any) -> None:
+        """Called only if `thrift` was installed without its C extension."""
+        protocol.readStruct(self, self.thrift_spec)
+
+
+def _spec(**fields: tuple[int, Kind]) -> tuple[Any, ...]:
+    by_id = {field: (field, kind, name, arguments, None) for name, (field, (kind, arguments)) in fields.items()}
+    return tuple(map(by_id.get, range(max(by_id) + 1)))
+
+
+def struct(cls: type[Struct]) -> Kind:
+    return _encode.STRUCT, [cls, cls.thrift_spec]
+
+
+def list_of(item: Kind) -> Kind:
+    return _encode.LIST, (*item, False)
+
+
+class Id(Struct):
+    timestamp = 0
+    sequence = 0
+    thrift_spec = _spec(timestamp=(1, I64), sequence=(2, I16))
+
+    def public(self) -> MessageId:
+        return MessageId(self.timestamp, self.sequence)
+
+
+class Received(Message, Struct):
+    # The decoder then builds a message without running any Python code.
+    __init__ = object.__init__
+    thrift_spec = _spec(
+        _id=(1, struct(Id)),
+        partition=(2, I16),
+        _topic=(3, BINARY),
+        value=(4, BINARY),
+        headers=(5, (_encode.MAP, (*TEXT, *BINARY, False))),
+    )
+
+
+MESSAGES = list_of(struct(Received))
+
+
+class Refusal(Struct):
+    code = 0
+    message = ""
+    reason: int | None = None
+    thrift_spec = _spec(code=(1, I32), message=(2, TEXT), reason=(3, I32))
+
+    def public(self) -> BrokerError:
+        return BrokerError(self.message, self.code, self.reason)
+
+
+class Published(Struct):
+    partition = 0
+    ids: Sequence[Id] = ()
+    duplicate = False
+    handle: str | None = None
+    partitions = 0
+    forwarded = False
+    thrift_spec = _spec(
+        partition=(1, I16), ids=(2, list_of(struct(Id))), duplicate=(3, BOOL), handle=(4, TEXT), partitions=(6, I32), forwarded=(7, BOOL)
+    )
+
+
+class Outcome(Struct):
+    result: Published | None = None
+    error = Refusal()
+    thrift_spec = _spec(result=(1, struct(Published)), error=(2, struct(Refusal)))
+
+
+class Attached(Struct):
+    address = ""
+    owners: Sequence[str] = ()
+    heartbeat_ms = 1000
+    thrift_spec = _spec(address=(1, TEXT), owners=(2, list_of(TEXT)), heartbeat_ms=(3, I32))
+
+
+class Pushed(Struct):
+    id = 0
+    partition = 0
+    attempt = 1
+    ordering = "partition"
+    messages: Sequence[Message] = ()
+    thrift_spec = _spec(id=(1, I64), partition=(3, I16), attempt=(4, I32), ordering=(5, TEXT), messages=(6, MESSAGES))
+
+
+class BrokerFrame(Struct):
+    pushes: Sequence[Pushed] = ()
+    cancelled: Sequence[int] = ()
+    owners: Sequence[str] | None = None
+    error: Refusal | None = None
+    thrift_spec = _spec(
+        pushes=(1, list_of(struct(Pushed))), cancelled=(2, list_of(I64)), owners=(3, list_of(TEXT)), error=(4, struct(Refusal))
+    )
+
+
+class Fetched(Struct):
+    messages: Sequence[Message] = ()
+    next = Id()
+    committed = Id()
+    damaged = 0
+    thrift_spec = _spec(messages=(1, MESSAGES), next=(2, struct(Id)), committed=(3, struct(Id)), damaged=(4, I64))
+
+
+class ScanReport(Struct):
+    expired = 0
+    damaged = 0
+    thrift_spec = _spec(expired=(1, I64), damaged=(2, I64))
+
+
+class _ApplicationException(Struct):
+    message = ""
+    kind = 0
+    thrift_spec = _spec(message=(1, TEXT), kind=(2, I32))
+
+
+class _Reply(Struct):
+    result: Any = None
+    error: Refusal | None = None
+
+
+S = TypeVar("S", bound=Struct)
+
+
+def _read(data: bytes, offset: int, target: S, spec: tuple[Any, ...]) -> S:
+    transport = TMemoryBuffer(data, offset)
+    protocol = TBinaryProtocolAccelerated(transport)
+    try:
+        if protocol._fast_decode is None:
+            protocol.readStruct(target, spec)
+        else:
+            protocol._fast_decode(target, protocol, [type(target), spec])
+    except Exception as error:
+        raise NetworkError(f"the broker sent an invalid frame: {error!r}", maybe_stored=True) from error
+    return target
+
+
+def broker_frame(data: bytes) -> BrokerFrame:
+    return _read(data, 0, BrokerFrame(), BrokerFrame.thrift_spec)
+
+
+def reply(data: bytes, method: str, returns: Kind) -> Any:
+    """Returns the result of a call, or raises its error."""
+    header = 12 + int.from_bytes(data[4:8], "big")
+    if data[:2] != b"\x80\x01" or len(data) <= header:
+        raise NetworkError("the reply is not from an HQueue broker", maybe_stored=True)
+    if data[3] == _EXCEPTION:
+        exception = _read(data, header, _ApplicationException(), _ApplicationException.thrift_spec)
+        if exception.kind == _UNKNOWN_METHOD:
+            raise UnsupportedError(f"the broker is too old for this SDK: it has no method {method}. Upgrade the broker")
+        raise BrokerError(exception.message)
+    answer = _read(data, header, _Reply(), _spec(result=(0, returns), error=(1, struct(Refusal))))
+    if answer.error is not None:
+        raise answer.error.public()
+    return answer.result

@@ -1,0 +1,102 @@
+"""Requests in Thrift's binary protocol. The numbers are the field ids in idl/hqueue.thrift.
+
+Joining byte strings is faster than Thrift's encoder, and lets a producer encode each message once, on the caller's thread.
+"""
+
+import functools
+import struct
+from collections.abc import Iterable, Mapping, Sequence
+
+from ._message import KEY_HEADER, Data, MessageId, key_hash, to_bytes, with_key
+
+BOOL, I16, I32, I64, STRING, STRUCT, MAP, LIST = 2, 6, 8, 10, 11, 12, 13, 15
+STOP = b"\0"
+MAX_REQUEST_BYTES = 16 << 20
+_CALL = b"\x80\x01\x00\x01"
+_FORMATS = {BOOL: ">?", I16: ">h", I32: ">i", I64: ">q"}
+
+length = struct.Struct(">i").pack
+_field = struct.Struct(">bh").pack
+
+
+def _number(kind: int, value: int) -> bytes:
+    try:
+        return struct.pack(_FORMATS[kind], value)
+    except struct.error as error:
+        raise ValueError(f"invalid number {value!r}: {error}") from None
+
+
+def _sized(value: Data) -> bytes:
+    data = to_bytes(value)
+    return length(len(data)) + data
+
+
+def number(field: int, kind: int, value: int | None) -> bytes:
+    return b"" if value is None else _field(kind, field) + _number(kind, value)
+
+
+def string(field: int, value: Data | None) -> bytes:
+    return b"" if value is None else _field(STRING, field) + _sized(value)
+
+
+def nested(field: int, *fields: bytes) -> bytes:
+    return b"".join((_field(STRUCT, field), *fields, STOP))
+
+
+def sequence(field: int, kind: int, items: Sequence[bytes], then: bytes = b"") -> bytes:
+    """A list of encoded items, in which each struct ends with its own STOP. Appending `then` here saves a copy."""
+    return b"".join((_field(LIST, field), bytes([kind]), length(len(items)), *items, then))
+
+
+def topics(field: int, names: Data | Iterable[Data]) -> bytes:
+    return sequence(field, STRING, [_sized(name) for name in ([names] if isinstance(names, str | bytes) else names)])
+
+
+def partitions(field: int, numbers: Iterable[int]) -> bytes:
+    return sequence(field, I16, [_number(I16, each) for each in numbers])
+
+
+def message_id(field: int, value: MessageId | None) -> bytes:
+    return b"" if value is None else nested(field, number(1, I64, value.timestamp), number(2, I16, value.sequence))
+
+
+def call(method: str, *arguments: bytes) -> bytes:
+    return frame(_CALL, _sized(method), length(0), *arguments)
+
+
+def frame(*parts: bytes) -> bytes:
+    size = sum(map(len, parts)) + len(STOP)
+    if size > MAX_REQUEST_BYTES:
+        raise ValueError(f"a request of {size} bytes exceeds the limit of {MAX_REQUEST_BYTES}")
+    return b"".join((length(size), *parts, STOP))
+
+
+# A TMessage is its head, the length of its value, the value, and its tail.
+
+
+@functools.lru_cache(maxsize=1024)
+def message_head(topic: Data) -> bytes:
+    if not 1 <= len(to_bytes(topic)) <= 255:
+        raise ValueError("a topic has 1 to 255 bytes")
+    return string(3, topic) + _field(STRING, 4)
+
+
+def message_tail(key: Data | None, headers: Mapping[str, Data] | None) -> tuple[bytes, int | None]:
+    """Also returns the hash of the key, if there is one."""
+    merged = with_key(headers, key)
+    if not merged:
+        return STOP, None
+    if not all(isinstance(name, str) for name in merged):
+        raise TypeError("the name of a header must be str")
+    entries = (_sized(name.encode()) + _sized(value) for name, value in merged.items())
+    tail = b"".join((_field(MAP, 5), bytes([STRING, STRING]), length(len(merged)), *entries, STOP))
+    return tail, key_hash(merged[KEY_HEADER]) if merged.get(KEY_HEADER) else None
+
+
+@functools.lru_cache(maxsize=16384)
+def key_tail(key: Data | None) -> tuple[bytes, int | None]:
+    return message_tail(key, None)
+
+
+def message(topic: Data, value: Data, headers: Mapping[str, Data] | None) -> bytes:
+    return message_head(topic) + _sized(value) + message_tail(None, headers)[0]

@@ -1,0 +1,97 @@
+"""The errors that the SDK raises, and the outcomes that a listener raises."""
+
+import enum
+
+_NOT_OWNER = 1
+_NO_SESSION = 2
+_EARLIER_FAILED = 3
+
+
+class ErrorCode(enum.IntEnum):
+    """Why a broker refused a call."""
+
+    INVALID = 1
+    NOT_FOUND = 2
+    EXISTS = 3
+    WRONG_STATE = 4
+    TOO_LARGE = 5
+    OFFLINE = 6
+    NO_SPACE = 7
+    BUSY = 8
+    FAILED = 9
+    UNAUTHENTICATED = 10
+    FORBIDDEN = 11
+
+
+class Error(Exception):
+    """The base class of the SDK's errors. Invalid arguments raise `ValueError` or `TypeError` instead."""
+
+    retryable = False
+    """Whether the same call can succeed later."""
+    maybe_stored = False
+    """Whether the call may have taken effect despite the error."""
+
+
+class BrokerError(Error):
+    """A broker refused the call."""
+
+    def __init__(self, message: str, code: int = ErrorCode.FAILED, reason: int | None = None) -> None:
+        super().__init__(message)
+        try:
+            self.code = ErrorCode(code)
+        except ValueError:
+            self.code = ErrorCode.FAILED
+        self._reason = reason
+        uncertain = self.code in (ErrorCode.OFFLINE, ErrorCode.BUSY, ErrorCode.FAILED)
+        self.retryable = uncertain or self.code is ErrorCode.NO_SPACE
+        did_nothing = ((ErrorCode.OFFLINE, _NOT_OWNER), (ErrorCode.OFFLINE, _NO_SESSION), (ErrorCode.BUSY, _EARLIER_FAILED))
+        self.maybe_stored = uncertain and (self.code, reason) not in did_nothing
+
+
+class NetworkError(Error):
+    """No broker could be reached or verified, or the connection was lost or timed out."""
+
+    def __init__(self, message: str, *, retryable: bool = True, maybe_stored: bool = False) -> None:
+        super().__init__(message)
+        self.retryable = retryable
+        self.maybe_stored = maybe_stored
+
+
+class UnsupportedError(Error):
+    """The broker is older than this SDK requires."""
+
+
+class DamagedError(Error):
+    """A scan has returned all readable messages, but others are damaged on the broker's disk."""
+
+
+class ClosedError(Error):
+    """The client or producer was closed."""
+
+
+class Busy(Exception):
+    """Raised by a listener: deliver the message again later, without counting an attempt."""
+
+
+class Reject(Exception):
+    """Raised by a listener: the message can never be consumed. The text is stored with its dead letter."""
+
+
+class FailedAt(Exception):
+    """Raised by a batch listener: the messages before `index` are consumed, and `error` is the outcome of the one at `index`."""
+
+    def __init__(self, index: int, error: BaseException) -> None:
+        super().__init__(index, error)
+        self.index = index
+        self.error = error
+
+
+def is_transient(error: Error) -> bool:
+    """Whether the SDK retries this error by itself."""
+    if isinstance(error, BrokerError):
+        return error.code in (ErrorCode.OFFLINE, ErrorCode.BUSY)
+    return error.retryable
+
+
+def needs_another_broker(error: Error) -> bool:
+    return isinstance(error, NetworkError) or (isinstance(error, BrokerError) and error._reason == _NO_SESSION)

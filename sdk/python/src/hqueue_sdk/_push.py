@@ -1,0 +1,156 @@
+"""Runs a listener over one push, and keeps the order when pushes are abandoned. docs/protocol.md has the rules."""
+
+import contextlib
+import functools
+import inspect
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator
+from typing import Any
+
+from . import _decode, _encode, _runtime
+from ._encode import I32, I64, STOP
+from ._errors import Busy, FailedAt, Reject
+from ._message import KEY_HEADER, Message, MessageId
+
+_FAILED, _BUSY, _REJECTED = 1, 2, 3
+_MAX_REASON_BYTES = 1024
+_REMEMBER_SECONDS = 600
+
+Listener = Callable[[Any], object]
+
+
+class Push:
+    def __init__(self, pushed: _decode.Pushed, is_batch: bool) -> None:
+        self.id = pushed.id
+        self.partition = pushed.partition
+        self.messages = pushed.messages
+        self.consumed = 0
+        self.is_abandoned = False
+        self.must_stop = False
+        """Set from the I/O thread: start no further message."""
+        self._ordering = pushed.ordering
+        self._is_batch = is_batch
+        self._failure = _BUSY
+        self._reason = "the consumer is stopping"
+        if self.messages:
+            self.messages[0].attempt = pushed.attempt
+
+    def abandon(self) -> None:
+        self.is_abandoned = self.must_stop = True
+
+    def decline(self, reason: str) -> None:
+        self._reason = reason
+
+    def run(self, listener: Listener) -> None:
+        try:
+            for argument in self._arguments():
+                result = listener(argument)
+                if result is not None and inspect.isawaitable(result):
+                    raise TypeError("the listener returned an awaitable: use hqueue_sdk.aio")
+        except BaseException as error:  # noqa: BLE001 - even SystemExit must not end the thread or leave the push unanswered
+            self._fail(error)
+
+    async def run_async(self, listener: Listener) -> None:
+        try:
+            for argument in self._arguments():
+                result = listener(argument)
+                if inspect.isawaitable(result):
+                    await result
+        except BaseException as error:
+            self._fail(error)
+            if not isinstance(error, Exception):
+                raise
+
+    def _arguments(self) -> Iterator[Message | list[Message]]:
+        """What to call the listener with. Asking for the next argument acknowledges the previous one."""
+        remaining = list(self.messages[self.consumed :])
+        if not self._is_batch:
+            for message in remaining:
+                if self.must_stop:
+                    return
+                yield message
+                self.consumed += 1
+        elif not self.must_stop:
+            yield remaining
+            self.consumed = len(self.messages)
+
+    def _fail(self, error: BaseException) -> None:
+        remaining = len(self.messages) - self.consumed
+        is_located = not self._is_batch or remaining == 1
+        if self._is_batch and isinstance(error, FailedAt) and isinstance(error.index, int) and 0 <= error.index < remaining:
+            self.consumed += error.index
+            error, is_located = error.error, True
+        text = ""
+        with contextlib.suppress(Exception):
+            text = str(error)
+        if isinstance(error, Busy):
+            self._failure, self._reason = _BUSY, text
+        # A batch that is rejected without an index fails instead, so that no innocent message becomes a dead letter.
+        elif isinstance(error, Reject) and is_located:
+            self._failure, self._reason = _REJECTED, text
+        else:
+            self._failure, self._reason = _FAILED, f"{type(error).__name__}: {text}".removesuffix(": ")
+            _runtime.log.warning("the listener failed on %r", self.messages[self.consumed], exc_info=error)
+
+    def result(self) -> bytes:
+        """The encoded TPushResult."""
+        fields = _encode.number(1, I64, self.id) + _encode.number(2, I32, self.consumed)
+        if self.consumed < len(self.messages):
+            reason = self._reason.encode(errors="replace")[:_MAX_REASON_BYTES].decode(errors="ignore")
+            fields += _encode.number(3, I32, self._failure) + _encode.string(4, reason or None)
+        return fields + STOP
+
+    def conflicts_with(self, other: "Push") -> bool:
+        if self._ordering == "key":
+            return not self._keys.isdisjoint(other._keys)
+        if self._ordering == "none":
+            return not self._ids.isdisjoint(other._ids)
+        return True
+
+    @functools.cached_property
+    def _keys(self) -> set[bytes]:
+        return {message.headers.get(KEY_HEADER, b"") for message in self.messages}
+
+    @functools.cached_property
+    def _ids(self) -> set[MessageId]:
+        return {message.id for message in self.messages}
+
+
+class Ledger:
+    """A subscriber's unfinished pushes, and the messages that its abandoned pushes have consumed."""
+
+    def __init__(self) -> None:
+        self.unfinished: dict[int, set[Push]] = {}
+        self._consumed: defaultdict[int, dict[MessageId, float]] = defaultdict(dict)
+
+    def admit(self, push: Push) -> bool:
+        """Returns whether the push needs the listener. Otherwise its result is ready."""
+        if not push.messages:
+            return False
+        if any(push.conflicts_with(other) for other in self.unfinished.get(push.partition, ())):
+            push.decline("the listener is still handling an earlier push")
+            return False
+        if self._consumed.get(push.partition):
+            self._skip_consumed(push)
+        if push.consumed == len(push.messages):
+            return False
+        self.unfinished.setdefault(push.partition, set()).add(push)
+        return True
+
+    def _skip_consumed(self, push: Push) -> None:
+        remembered, now = self._consumed[push.partition], time.monotonic()
+        for message in push.messages:
+            first = message.id
+            if remembered.pop(first, now) <= now:
+                self._consumed[push.partition] = {each: until for each, until in remembered.items() if each < first and until > now}
+                return
+            push.consumed += 1
+
+    def finish(self, push: Push) -> None:
+        self.unfinished[push.partition].remove(push)
+        if not self.unfinished[push.partition]:
+            del self.unfinished[push.partition]
+        if push.is_abandoned:
+            until = time.monotonic() + _REMEMBER_SECONDS
+            self._consumed[push.partition].update((message.id, until) for message in push.messages[: push.consumed])

@@ -1,0 +1,142 @@
+"""Reads stored messages, one partition after the other."""
+
+import asyncio
+import contextlib
+from collections import deque
+from collections.abc import Iterable, Mapping
+
+from . import _decode, _encode, _runtime
+from ._client import BaseQueue, Resource
+from ._connection import Connection, Retries
+from ._encode import I16, I32
+from ._errors import BrokerError, DamagedError, Error, ErrorCode
+from ._message import Data, Message, MessageId, Position, position_id
+
+_PAGE_MESSAGES = 1000
+
+
+class Reader(Resource):
+    """A source of messages for an iterator. One thread or task uses it at a time."""
+
+    _buffer: deque[Message]
+
+    async def _fill(self) -> bool:
+        """Waits until the buffer has messages. Returns False at the end."""
+        raise NotImplementedError
+
+    def _take(self) -> Message:
+        return self._buffer.popleft()
+
+
+class BaseScanner(Reader, _runtime.ForkAware):
+    def __init__(
+        self,
+        queue: BaseQueue,
+        *,
+        start: Position = "earliest",
+        stop: Position | None = None,
+        topics: Data | Iterable[Data] = (),
+        partitions: Iterable[int] | Mapping[int, Position] | None = None,
+        skip_damaged: bool = False,
+    ) -> None:
+        """Iterates over the stored messages from `start` to just before `stop`, partition by partition.
+
+        `partitions` selects some, and as a mapping gives each its own start. If messages were damaged on the broker's disk, the iteration
+        ends with a `DamagedError`, unless `skip_damaged` is set.
+        """
+        self.damaged = 0
+        """How many messages were skipped so far because they are damaged."""
+        self.expired = 0
+        """How many messages expired before the scan reached them."""
+        self._queue = queue
+        self._brokers = queue._brokers
+        self._start = position_id(start)
+        self._filter = _encode.message_id(2, None if stop is None else position_id(stop)) + _encode.topics(3, topics)
+        self._skip_damaged = skip_damaged
+        self._buffer = deque()
+        self._remaining: dict[int, MessageId] | None = None
+        """Where to continue in each unfinished partition."""
+        if isinstance(partitions, Mapping):
+            self._remaining = {partition: position_id(position) for partition, position in partitions.items()}
+        elif partitions is not None:
+            self._remaining = dict.fromkeys(partitions, self._start)
+        super().__init__()
+
+    def _reset(self) -> None:
+        self._lock = asyncio.Lock()
+        self._connection: Connection | None = None
+        self._scanner_id: int | None = None
+        self._reported = _decode.ScanReport()
+
+    def __del__(self) -> None:
+        """A loop that ends early must not leave its scanner open on the broker."""
+        if getattr(self, "_connection", None) is not None:
+            _runtime.loop().call_soon_threadsafe(lambda: _runtime.spawn(self._close()))
+
+    async def _fill(self) -> bool:
+        async with self._lock:
+            if self._remaining is None:
+                self._remaining = dict.fromkeys(range(len(await self._brokers.locations(self._queue.name))), self._start)
+            retries = Retries(self._brokers.timeout)
+            while self._remaining and not self._buffer:
+                try:
+                    await self._read_page(self._remaining)
+                except Error as error:
+                    has_expired = self._scanner_id is not None and isinstance(error, BrokerError) and error.code is ErrorCode.NOT_FOUND
+                    if self._connection is not None:
+                        self._brokers.note_failure(self._connection.address, error)
+                    self._disconnect()
+                    if not has_expired:
+                        await retries.pause_or_raise(error)
+            if self._buffer:
+                return True
+            if self.damaged and not self._skip_damaged:
+                raise DamagedError(f"the scan of queue {self._queue.name} skipped {self.damaged} damaged messages")
+            return False
+
+    async def _read_page(self, remaining: dict[int, MessageId]) -> None:
+        partition, timeout = next(iter(remaining)), self._brokers.timeout
+        if self._connection is None or not self._connection.is_open:
+            self._disconnect()
+            self._connection = await self._brokers.acquire()
+        call = self._connection.call
+        if self._scanner_id is None:
+            scan = _encode.nested(3, _encode.message_id(1, remaining[partition]), self._filter)
+            arguments = [_encode.string(1, self._queue.name), _encode.number(2, I16, partition), scan]
+            self._scanner_id = await call("messageScannerOpen", _decode.I32, arguments, timeout)
+            self._reported = _decode.ScanReport()
+        scanner = _encode.number(1, I32, self._scanner_id)
+        messages = await call("messageScannerGetList", _decode.MESSAGES, [scanner, _encode.number(2, I32, _PAGE_MESSAGES)], timeout)
+        # Asked after every page, since the counts are lost with the scanner.
+        report = await call("messageScannerReport", _decode.struct(_decode.ScanReport), [scanner], timeout)
+        self.damaged += report.damaged - self._reported.damaged
+        self.expired += report.expired - self._reported.expired
+        self._reported = report
+        if messages:
+            self._buffer.extend(messages)
+            remaining[partition] = messages[-1].id.successor()
+        else:
+            del remaining[partition]
+            await self._close_scanner()
+
+    async def _close_scanner(self) -> None:
+        connection, scanner_id = self._connection, self._scanner_id
+        self._connection = self._scanner_id = None
+        if connection is not None:
+            if scanner_id is not None:
+                # The broker closes an unused scanner by itself.
+                with contextlib.suppress(Error):
+                    await connection.call("messageScannerClose", _decode.VOID, [_encode.number(1, I32, scanner_id)], self._brokers.timeout)
+            self._brokers.release(connection)
+
+    def _disconnect(self) -> None:
+        if self._connection is not None:
+            self._connection.close()
+        self._connection = self._scanner_id = None
+
+    async def _close(self) -> None:
+        """Ends the scan early."""
+        async with self._lock:
+            self._remaining, self._skip_damaged = {}, True
+            self._buffer.clear()
+            await self._close_scanner()

@@ -1,0 +1,46 @@
+"""Tells a frozen broker from a slow call, by pinging the broker on another connection."""
+
+import asyncio
+import contextlib
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING
+
+from . import _runtime
+from ._errors import Error
+
+if TYPE_CHECKING:
+    from ._connection import Connection
+
+CHECK_SECONDS = 0.5
+"""How long a call waits before its broker is pinged, and the pause between pings."""
+PATIENCE_SECONDS = 2.5
+
+
+class Watchdog:
+    """Closes the connections with a late reply if their broker is silent. One task per broker runs while there are any."""
+
+    def __init__(self, ping: Callable[[str], Awaitable[None]]) -> None:
+        self._ping = ping
+        self._late: dict[str, set[Connection]] = {}
+
+    def add(self, connection: "Connection") -> None:
+        if connection.address not in self._late:
+            self._late[connection.address] = set()
+            _runtime.spawn(self._watch(connection.address))
+        self._late[connection.address].add(connection)
+
+    def discard(self, connection: "Connection") -> None:
+        if late := self._late.get(connection.address):
+            late.discard(connection)
+
+    async def _watch(self, address: str) -> None:
+        while late := self._late[address]:
+            try:
+                # A broker that refuses the ping or its connection is not frozen.
+                with contextlib.suppress(Error):
+                    await asyncio.wait_for(self._ping(address), PATIENCE_SECONDS)
+            except asyncio.TimeoutError:
+                for connection in late:
+                    connection.close(f"no reply to ping within {PATIENCE_SECONDS:g} s")
+            await asyncio.sleep(CHECK_SECONDS)
+        del self._late[address]

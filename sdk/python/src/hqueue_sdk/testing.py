@@ -1,0 +1,93 @@
+"""A real broker for tests. With pytest, ask for the fixture `hqueue_broker`."""
+
+import os
+import re
+import shutil
+import subprocess
+import tempfile
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+__all__ = ["Broker"]
+
+_START_SECONDS = 60
+
+
+class Broker:
+    """A broker process on a free port, with a temporary data directory. The program is $HQUEUE_BIN, or else `hqueue` on the PATH.
+
+    `arguments` are its command and flags, by default `standalone`.
+    """
+
+    def __init__(self, *arguments: str) -> None:
+        program = shutil.which(os.environ.get("HQUEUE_BIN") or "hqueue")
+        if program is None:
+            raise FileNotFoundError("cannot find the broker: set HQUEUE_BIN, or put hqueue on the PATH")
+        self.address = "127.0.0.1:0"
+        self.directory = Path(tempfile.mkdtemp(prefix="hqueue-"))
+        """Holds `data` and `log`."""
+        self.process: subprocess.Popen[bytes] | None = None
+        self._program = program
+        self._arguments = arguments or ("standalone",)
+        # The settings of a real cluster must not reach this broker or its commands.
+        self._environment = {name: value for name, value in os.environ.items() if not name.startswith("HQUEUE_")}
+        try:
+            self.start()
+        except BaseException:
+            self.close()
+            raise
+
+    @property
+    def url(self) -> str:
+        return f"hqueue://{self.address}"
+
+    def start(self) -> None:
+        """Starts the broker again after `kill`, with the same address and data."""
+        if self.process is not None and self.process.poll() is None:
+            return
+        log = self.directory / "log"
+        flags = ["--data", str(self.directory / "data"), "--listen", self.address, "--http", "127.0.0.1:0"]
+        with log.open("ab") as output:
+            offset = output.tell()
+            command = [self._program, *self._arguments, *flags]
+            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, env=self._environment)
+        deadline = time.monotonic() + _START_SECONDS
+        while not (serving := re.search(rb"serving on (127\.0\.0\.1:\d+)\D", log.read_bytes()[offset:])):
+            if self.process.poll() is not None or time.monotonic() > deadline:
+                raise RuntimeError(f"the broker did not start:\n{log.read_text(errors='replace')}")
+            time.sleep(0.01)
+        self.address = serving[1].decode()
+
+    def run(self, *arguments: str) -> str:
+        """Runs an `hqueue` command against this broker, and returns its output."""
+        environment = {**self._environment, "HQUEUE_CONNECT": self.url}
+        done = subprocess.run(
+            [self._program, *arguments], stdin=subprocess.DEVNULL, capture_output=True, text=True, env=environment, check=False
+        )
+        if done.returncode != 0:
+            raise RuntimeError(f"hqueue {' '.join(arguments)} failed: {done.stderr}")
+        return done.stdout
+
+    def create_queue(self, name: str, partitions: int = 1) -> None:
+        self.run("create", name, "--partitions", str(partitions), "--ttl", "1d")
+
+    def kill(self) -> None:
+        """Ends the broker as a crash would."""
+        if self.process is not None:
+            self.process.kill()
+            self.process.wait()
+
+    def close(self) -> None:
+        """Kills the broker and deletes its data."""
+        self.kill()
+        shutil.rmtree(self.directory, ignore_errors=True)
+
+    def __enter__(self) -> "Self":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()

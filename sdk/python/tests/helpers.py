@@ -1,0 +1,43 @@
+import json
+import subprocess
+import sys
+import time
+
+TIMEOUT = 60
+
+
+def wait(condition):
+    deadline = time.monotonic() + TIMEOUT
+    while not condition():
+        assert time.monotonic() < deadline
+        time.sleep(0.02)
+
+
+def values(messages):
+    return [message.text() for message in messages]
+
+
+def fill(queue, count, partition=0, padding=""):
+    expected = [f"{n}{padding}" for n in range(count)]
+    with queue.producer() as producer:
+        for value in expected:
+            producer.send("t", value, partition=partition)
+    return expected
+
+
+def rows(broker, *arguments):
+    return [json.loads(line) for line in broker.run(*arguments, "--format", "json").splitlines()]
+
+
+def subscription(broker):
+    return rows(broker, "status", "q")[0]["subscriptions"][0]
+
+
+def add_subscriber(broker, *flags):
+    broker.run("add_subscriber", "q", "s", "--from", "earliest", "--retry-min", "20ms", "--retry-max", "50ms", *flags)
+
+
+def run_python(code, *arguments):
+    done = subprocess.run([sys.executable, "-c", code, *arguments], capture_output=True, text=True, timeout=TIMEOUT, check=False)
+    assert done.returncode == 0, done.stderr
+    return done

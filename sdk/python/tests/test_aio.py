@@ -1,0 +1,110 @@
+import asyncio
+import os
+import signal
+
+import pytest
+from helpers import TIMEOUT, add_subscriber, fill, rows, subscription, values
+
+import hqueue_sdk
+from hqueue_sdk import aio
+
+
+def run(broker, body):
+    async def main():
+        async with aio.connect(broker.url) as client:
+            await asyncio.wait_for(body(client.queue("q")), TIMEOUT)
+
+    asyncio.run(main())
+
+
+def test_put_produce_scan_and_pull(broker):
+    async def body(queue):
+        await asyncio.gather(*(queue.put("t", str(n), partition=0) for n in range(100)))
+        producer = await queue.producer(buffer_bytes=500)
+        deliveries = [await producer.send("t", str(n), partition=1) for n in range(100, 200)]
+        ids = [(await delivery).id for delivery in deliveries]
+        assert [message.id async for message in queue.scan(partitions=[1])] == ids
+        async with queue.pull("s", start="earliest", idle_timeout=0) as messages:
+            assert sorted([int(message.value) async for message in messages]) == list(range(200))
+            assert await messages.commit()
+
+    run(broker, body)
+    assert subscription(broker)["lag_messages"] == 0
+
+
+def test_listeners_run_concurrently_on_the_callers_loop(broker, queue):
+    add_subscriber(broker)
+    fill(queue, 3)
+    queue.put("t", "other", partition=1)
+    seen = []
+
+    async def body(queue):
+        loop, other_started = asyncio.get_running_loop(), asyncio.Event()
+
+        async def listener(message):
+            assert asyncio.get_running_loop() is loop
+            if message.partition == 1:
+                return other_started.set()
+            await other_started.wait()
+            seen.append((message.text(), message.attempt))
+            if message.value == b"1":
+                raise hqueue_sdk.Reject("no") if message.attempt > 1 else ValueError("once")
+            if message.value == b"2":
+                await subscriber.close()
+
+        async with queue.subscribe("s", listener) as subscriber:
+            await subscriber.run()
+
+    run(broker, body)
+    assert seen == [("0", 1), ("1", 1), ("1", 2), ("2", 1)]
+    assert [row["value"] for row in rows(broker, "dlq", "list", "q", "s")] == ["1"]
+    assert subscription(broker)["lag_messages"] == 0
+
+
+def test_cancelling_a_wait_loses_nothing(broker):
+    async def body(queue):
+        async with queue.producer() as producer, queue.pull("s") as messages:
+            with pytest.raises(asyncio.TimeoutError):
+                await asyncio.wait_for(anext(messages), 0.1)
+            broker.process.send_signal(signal.SIGSTOP)
+            deliveries = [await producer.send("t", value, key="k") for value in "abc"]
+            for waiting in (deliveries[1], producer.flush(), anext(queue.scan())):
+                with pytest.raises(asyncio.TimeoutError):
+                    await asyncio.wait_for(waiting, 0.1)
+            broker.process.send_signal(signal.SIGCONT)
+            assert len(await asyncio.gather(*deliveries)) == 3
+            assert values([await anext(messages) for _ in range(3)]) == list("abc")
+
+    run(broker, body)
+
+
+def test_one_signal_ends_every_run(broker):
+    async def body(queue):
+        before = signal.getsignal(signal.SIGINT)
+        subscribers = [await queue.subscribe(name, print) for name in "ab"]
+        runs = asyncio.gather(*(subscriber.run() for subscriber in subscribers))
+        await asyncio.sleep(0)
+        os.kill(os.getpid(), signal.SIGINT)
+        await runs
+        assert signal.getsignal(signal.SIGINT) is before
+
+    run(broker, body)
+
+
+def test_cancelling_the_task_that_subscribed_drains(broker, queue):
+    queue.put("t", "v")
+
+    async def body(queue):
+        async def listener(_):
+            task.cancel()
+            await asyncio.sleep(0.2)
+
+        async def consume():
+            async with queue.subscribe_batch("s", listener, start="earliest") as subscriber:
+                await subscriber.run()
+
+        task = asyncio.create_task(consume())
+        await asyncio.wait([task])
+
+    run(broker, body)
+    assert subscription(broker)["lag_messages"] == 0

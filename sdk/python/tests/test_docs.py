@@ -1,0 +1,63 @@
+"""Runs the examples of the README and of docs/python.md."""
+
+import os
+import re
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from helpers import TIMEOUT, rows, wait
+
+import hqueue_sdk
+
+ROOT = Path(__file__).resolve().parents[3]
+
+
+def examples(page):
+    return [code for code in re.findall(r"```py(?:thon)?\n(.*?)```", (ROOT / page).read_text(), re.DOTALL) if "hqueue_sdk" in code]
+
+
+def run(code, broker, queue, tmp_path):
+    """An example that runs until a signal gets one when it has consumed its queue."""
+    file = tmp_path / "example.py"
+    file.write_text("import hqueue_sdk\n" + code.replace("hqueue://127.0.0.1:9190", broker.url))
+    command = [sys.executable, *(["-m", "pytest", "-q"] if "def test_" in code else []), file]
+    environment = os.environ | {"HQUEUE_CONNECT": broker.url}
+    with subprocess.Popen(command, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            if ".run()" in code:
+                wait(lambda: [each["lag_messages"] for each in rows(broker, "status", queue)[0]["subscriptions"]] == [0])
+                wait(lambda: catches_sigterm(process))
+                process.terminate()
+            output, errors = process.communicate(timeout=TIMEOUT)
+        finally:
+            process.kill()
+    assert (process.returncode, errors) == (0, ""), output
+    return output
+
+
+def catches_sigterm(process):
+    mask = re.search(r"SigCgt:\s*(\w+)", Path(f"/proc/{process.pid}/status").read_text())[1]
+    return int(mask, 16) >> (signal.SIGTERM - 1) & 1
+
+
+def test_the_readme(hqueue_broker, tmp_path):
+    [code] = examples("README.md")
+    assert len(code.splitlines()) < 15
+    hqueue_broker.create_queue("q1", 4)
+    assert run(code, hqueue_broker, "q1", tmp_path).splitlines() == [f"customer-42 order {n}" for n in range(3)]
+
+
+MANUAL = examples("docs/python.md")
+PRINTS = [r"2 \d+:\d+ False", r"\d+:\d+", "paid k b'17' 1", "^17$", r"(?s)\d+:\d+ b'17'.*^b'17'", "(?s)Receipt.*b'order 18'", "1 passed"]
+
+
+@pytest.mark.parametrize(("code", "prints"), list(zip(MANUAL, PRINTS, strict=True)), ids=range(len(MANUAL)))
+def test_the_manual(hqueue_broker, tmp_path, code, prints):
+    hqueue_broker.create_queue("orders", 4)
+    with hqueue_sdk.connect(hqueue_broker.url) as client:
+        client.queue("orders").put("paid", "17", key="k")
+        client.queue("orders").put("paid", "no key, no JSON")
+    assert re.search(prints, run(code, hqueue_broker, "orders", tmp_path), re.MULTILINE)

@@ -1,0 +1,40 @@
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+PACKAGE = Path(__file__).resolve().parent.parent
+
+USER = """
+import hqueue_sdk, hqueue_sdk.aio
+
+def listener(message: hqueue_sdk.Message) -> None: ...
+
+async def unused(queue: hqueue_sdk.aio.Queue, blocking: hqueue_sdk.Queue) -> hqueue_sdk.Receipt:
+    blocking.subscribe("s", listener, concurrency=1).close()
+    blocking.subscribe_batch("s", listener)  # type: ignore[arg-type]
+    blocking.put("t", 17)  # type: ignore[arg-type]
+    async with queue.producer(retry_for=1) as producer:
+        return await (await producer.send("t", b""))
+
+with hqueue_sdk.connect("URL") as client:
+    receipt: hqueue_sdk.Receipt = client.queue("q").put("t", "v", key="a")
+    print(receipt.partition, hqueue_sdk.__file__)
+"""
+
+
+def test_a_wheel_built_from_a_git_url_works_and_is_typed(broker, tmp_path):
+    def run(*command):
+        return subprocess.run(command, cwd=tmp_path, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+    shutil.copytree(PACKAGE, tmp_path / "repository/sdk/python", ignore=shutil.ignore_patterns("__pycache__"))
+    git = ["git", "-C", "repository", "-c", "user.name=test", "-c", "user.email=test@example.com", "-c", "commit.gpgsign=false"]
+    for arguments in (["init", "-q"], ["add", "."], ["commit", "-qm", "test"]):
+        run(*git, *arguments)
+    run(sys.executable, "-m", "venv", "--without-pip", "venv")
+    pip, python = [sys.executable, "-m", "pip", "--disable-pip-version-check"], tmp_path / "venv/bin/python"
+    run(*pip, "wheel", "--no-deps", f"git+file://{tmp_path}/repository#subdirectory=sdk/python")
+    run(*pip, "--python", python, "install", "--no-compile", *tmp_path.glob("hqueue_sdk-*-py3-none-any.whl"))
+    (tmp_path / "user.py").write_text(USER.replace("URL", broker.url))
+    assert run(python, "user.py").startswith(f"0 {tmp_path}/venv/")
+    assert run(sys.executable, "-m", "mypy", "--strict", "--python-executable", python, "user.py").startswith("Success")

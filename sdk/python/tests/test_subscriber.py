@@ -1,0 +1,148 @@
+"""What is particular to Python. sdk/conformance has the rules that all SDKs share."""
+
+import sys
+import threading
+
+import pytest
+from helpers import TIMEOUT, add_subscriber, fill, rows, run_python, subscription, values, wait
+
+import hqueue_sdk
+
+
+def test_topics_partitions_and_start(queue):
+    queue.put("a", "too early", partition=1)
+    seen = []
+    with queue.subscribe("s", seen.append, topics="a", partitions=[1]):
+        for topic, value, partition in [("a", "other partition", 0), ("b", "other topic", 1), ("a", "wanted", 1)]:
+            queue.put(topic, value, partition=partition)
+        wait(lambda: seen)
+    assert values(seen) == ["wanted"]
+
+
+class Unprintable(Exception):
+    def __str__(self):
+        raise ValueError
+
+
+def raising(error):
+    def listener(_):
+        raise error
+
+    return listener
+
+
+class Awaitable:
+    def __await__(self):
+        yield
+
+
+@pytest.mark.parametrize(
+    ("listener", "reason"),
+    [
+        (lambda _: sys.exit(3), "SystemExit: 3"),
+        (raising(StopIteration()), "StopIteration"),
+        (raising(Unprintable()), "Unprintable"),
+        (raising(ValueError("\ud800" + "é" * 2_000_000)), "ValueError: ?éé"),
+        (lambda _: Awaitable(), "use hqueue_sdk.aio"),
+    ],
+    ids=["exit", "stop-iteration", "unprintable", "huge", "awaitable"],
+)
+def test_odd_failures_are_not_acknowledged(broker, queue, caplog, listener, reason):
+    # pytest-xdist cannot report a log that holds a lone surrogate.
+    caplog.set_level("ERROR", "hqueue_sdk")
+    add_subscriber(broker)
+    queue.put("t", "v")
+    with queue.subscribe("s", listener):
+        wait(lambda: reason in (subscription(broker)["last_error"] or ""))
+    assert subscription(broker)["delivered"] == 0
+
+
+def test_an_async_listener_is_refused(queue):
+    async def listener(_):
+        pass
+
+    for subscribe in (queue.subscribe, queue.subscribe_batch):
+        with pytest.raises(TypeError, match="aio"):
+            subscribe("s", listener)
+
+
+@pytest.mark.parametrize("error", [hqueue_sdk.Reject("bad"), hqueue_sdk.FailedAt(99, hqueue_sdk.Reject("bad"))])
+def test_a_batch_without_a_valid_index_loses_no_innocent_message(broker, queue, error):
+    add_subscriber(broker)
+    fill(queue, 4)
+    consumed = []
+
+    def listener(messages):
+        if "2" in values(messages):
+            raise error if len(messages) > 1 else hqueue_sdk.Reject("bad")
+        consumed.extend(values(messages))
+        messages.clear()
+
+    with queue.subscribe_batch("s", listener):
+        wait(lambda: "3" in consumed)
+    assert consumed == ["0", "1", "3"]
+    assert [row["value"] for row in rows(broker, "dlq", "list", "q", "s")] == ["2"]
+
+
+def test_concurrency_is_a_limit(queue):
+    fill(queue, 20, partition=0)
+    fill(queue, 20, partition=1)
+    threads = []
+    with queue.subscribe("s", lambda _: threads.append(threading.current_thread()), start="earliest", concurrency=1):
+        wait(lambda: len(threads) == 40)
+    [thread] = set(threads)
+    wait(lambda: not thread.is_alive())
+
+
+def test_the_io_thread_starts_only_the_first_worker(broker, client, monkeypatch):
+    broker.create_queue("wide", 8)
+    queue, starts, start = client.queue("wide"), [], threading.Thread.start
+    for partition in range(8):
+        queue.put("t", "v", partition=partition)
+    monkeypatch.setattr(threading.Thread, "start", lambda thread: (starts.append((threading.current_thread().name, thread)), start(thread)))
+    together = threading.Barrier(9, timeout=TIMEOUT)
+    with queue.subscribe_batch(name="s", listener=lambda _: together.wait(), start="earliest", concurrency=8):
+        together.wait()
+    workers = [(starter, thread) for starter, thread in starts if thread.name.startswith("hqueue-s-")]
+    assert (len(workers), [starter for starter, _ in workers].count("hqueue-io")) == (8, 1)
+    wait(lambda: not any(thread.is_alive() for _, thread in workers))
+
+
+@pytest.mark.parametrize("method", ["stop", "close"])
+def test_a_listener_can_end_its_subscriber(broker, queue, method):
+    subscriber = queue.subscribe("s", lambda _: getattr(subscriber, method)(), drain_timeout=10 * TIMEOUT)
+    queue.put("t", "v")
+    subscriber.run()
+    assert subscription(broker)["lag_messages"] == 0
+
+
+def test_a_hung_listener_delays_closing_only_until_the_timeout(broker, queue):
+    started, release = threading.Event(), threading.Event()
+    queue.put("t", "v")
+    with queue.subscribe("s", lambda _: (started.set(), release.wait()), start="earliest", drain_timeout=0.2):
+        assert started.wait(TIMEOUT)
+    assert subscription(broker)["lag_messages"] == 1
+    release.set()
+
+
+FORKING_LISTENER = """
+import multiprocessing, signal, sys, time, hqueue_sdk
+
+def listener(_):
+    while signal.getsignal(signal.SIGTERM) is signal.SIG_DFL:
+        time.sleep(0.01)
+    child = multiprocessing.get_context("fork").Process(target=time.sleep, args=(30,))
+    child.start()
+    child.terminate()
+    child.join()
+    print(child.exitcode, signal.pthread_sigmask(signal.SIG_BLOCK, ()))
+    subscriber.stop()
+
+subscriber = hqueue_sdk.connect(sys.argv[1]).queue("q").subscribe("s", listener, start="earliest")
+subscriber.run()
+"""
+
+
+def test_a_child_forked_during_run_can_be_terminated(broker, queue):
+    queue.put("t", "v")
+    assert run_python(FORKING_LISTENER, broker.url).stdout == "-15 set()\n"
