@@ -52,6 +52,7 @@ const MORE_SCENARIOS: &[(&str, &str)] = &[
     ("handlers", "Handlers of 1, 5 and 50 ms, in the SDK and in a stock Java server"),
     ("headline", "The published comparison: the SDK against warm, tuned peers"),
     ("features", "The cost of TLS, idempotency keys, HTTP puts and webhooks"),
+    ("spread", "Latency of keyed messages on 1, 32 and 256 partitions"),
     ("delayed", "A million pending delayed messages"),
     ("soak", "One broker at full speed with retention active"),
 ];
@@ -81,9 +82,12 @@ struct RunOptions {
     /// How long `soak` runs, in seconds
     #[arg(long, default_value_t = 600)]
     soak_seconds: u64,
-    /// Run only the `headline` or `handlers` cases whose name starts with this
+    /// Run only the `headline` or `handlers` cases whose name starts with this; for `spread`, `sync` or `async`
     #[arg(long, default_value = "")]
     case: String,
+    /// Messages per second in `spread`
+    #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    spread_rate: u32,
     /// GiB that `restart`, `catchup`, `backlog` and the last step of `growth` store
     #[arg(long, default_value_t = 1.0)]
     store_gib: f64,
@@ -226,6 +230,7 @@ async fn run(options: RunOptions) -> Outcome<()> {
         report.scenarios.extend(match scenario.as_str() {
             "headline" => scenarios::run_headline(&bench, &options.case).await?,
             "features" => scenarios::run_features(&bench).await?,
+            "spread" => scenarios::run_spread(&bench, &options.case, options.spread_rate).await?,
             "delayed" => scenarios::run_delayed(&bench).await?,
             "soak" => scenarios::run_soak(&bench, Duration::from_secs(options.soak_seconds)).await?,
             "handlers" => scenarios::run_handlers(&bench, &options.case).await?,

@@ -1,4 +1,4 @@
-//! The `headline` and `soak` scenarios run, count every message and produce the results page. Their speed is not checked.
+//! The `headline`, `soak` and `spread` scenarios run, count every message and produce the results page. Their speed is not checked.
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
@@ -59,4 +59,31 @@ fn the_published_scenarios_count_every_message() {
     succeed(bench(directory.path()).args(["report", "run.json", "--page", "page.md"]));
     let page = std::fs::read_to_string(directory.path().join("page.md")).unwrap();
     assert!(page.contains("| tput-1k, sync | msgs/s, hqueue-sdk over floor |") && page.contains("## Sustained load"), "{page}");
+}
+
+#[test]
+#[ignore = "slow"]
+fn spread_compares_partition_counts_within_each_round() {
+    let directory = tempfile::tempdir().unwrap();
+    let beside = Path::new(env!("CARGO_BIN_EXE_hqueue-bench")).with_file_name("hqueue");
+    let binary = std::env::var_os("HQUEUE_BIN").map_or(beside, Into::into);
+    let mut run = bench(directory.path());
+    run.args(["run", "spread", "--case", "sync", "--rounds", "2", "--puts", "300", "--json", "run.json"]);
+    succeed(run.arg("--hqueue").arg(&binary).arg("--other").arg(&binary));
+
+    let report = Report::read_all(&directory.path().join("run.json")).unwrap().remove(0);
+    let [one, _, many] = report.scenarios.as_slice() else { panic!("{:?}", report.scenarios) };
+    for scenario in &report.scenarios {
+        assert_eq!(scenario.failures, [""; 0]);
+        assert_eq!(scenario.sides(), ["hqueue-sdk", "other"]);
+        for (side, figures) in scenario.rounds.iter().flat_map(|round| &round.sides) {
+            assert_eq!(figures.get("messages"), Some(300.0), "{side} in {}", scenario.name);
+        }
+    }
+    let goal = many.ratios.iter().find(|ratio| ratio.goal == "at most 2").unwrap();
+    assert_eq!(goal.values.len(), 2);
+    for ((one, many), ratio) in one.rounds.iter().zip(&many.rounds).zip(&goal.values) {
+        let [one, many] = [one, many].map(|round| round.get("hqueue-sdk", "age p50 us").unwrap());
+        assert!((many / one - ratio).abs() < 1e-6, "{many} / {one} is not {ratio}");
+    }
 }

@@ -11,12 +11,14 @@
 //! ```
 
 mod bare;
+mod keys;
 mod ledger;
 mod stamp;
 mod template;
 mod walk;
 
 pub use bare::BareValues;
+pub(crate) use keys::Keys;
 pub use ledger::Ledger;
 pub use stamp::{STAMP_BYTES, Stamp};
 pub use template::{PutShape, PutTemplate};

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -24,7 +25,7 @@ use tokio::sync::oneshot;
 use super::{Adapter, Hearing, Site};
 use crate::driver::{Flights, Intake, Link, Load, Place};
 use crate::failure::{Doing, Failure, Outcome};
-use crate::messages::{BareValues, Stamp};
+use crate::messages::{BareValues, Keys, Stamp};
 use crate::setting::Durability;
 use crate::sides::{Plan, Process, Running, queue_name};
 
@@ -89,26 +90,7 @@ impl Adapter for Kafka {
     }
 
     fn set_up<'a>(&'a self, at: &'a Site, plan: &'a Plan) -> BoxFuture<'a, Outcome<()>> {
-        Box::pin(async move {
-            let admin: AdminClient<DefaultClientContext> = client(at.address).create().map_err(failed("connecting"))?;
-            let names: Vec<_> = (0..plan.load.queues).map(queue_name).collect();
-            let topic = |name| {
-                let topic = NewTopic::new(name, i32::from(plan.load.partitions), TopicReplication::Fixed(1));
-                match at.durability {
-                    Durability::Sync => topic.set("flush.messages", "1"),
-                    Durability::Async => topic,
-                }
-            };
-            let topics: Vec<_> = names.iter().map(|name| topic(name)).collect();
-            let options = AdminOptions::new().operation_timeout(Some(PATIENCE)).request_timeout(Some(PATIENCE));
-            let made = admin.create_topics(&topics, &options).await.map_err(failed("making topics"))?;
-            for (topic, error) in made.into_iter().filter_map(Result::err) {
-                if error != RDKafkaErrorCode::TopicAlreadyExists {
-                    return Err(failed("making a topic")(format!("{topic}: {error}")));
-                }
-            }
-            Ok(())
-        })
+        Box::pin(create_topics(at.address, 0..plan.load.queues, plan))
     }
 
     fn settings(&self, _load: &Load) -> &'static [&'static str] {
@@ -121,15 +103,30 @@ impl Adapter for Kafka {
         load: &'a Load,
         setting: Option<&'a str>,
     ) -> BoxFuture<'a, Outcome<Box<dyn Link>>> {
+        Box::pin(async move { link(address, load, None, setting) })
+    }
+
+    fn connect_keyed<'a>(
+        &'a self,
+        address: SocketAddr,
+        load: &'a Load,
+        keys: Keys,
+        setting: Option<&'a str>,
+    ) -> BoxFuture<'a, Outcome<Box<dyn Link>>> {
+        Box::pin(async move { link(address, load, Some(keys), setting) })
+    }
+
+    fn add_queue<'a>(
+        &'a self,
+        address: SocketAddr,
+        queue: u16,
+        plan: &'a Plan,
+        intake: &'a Arc<Intake>,
+    ) -> BoxFuture<'a, Outcome<Hearing>> {
         Box::pin(async move {
-            let mut config = client(address);
-            config.set("acks", "all").set("enable.idempotence", "true").set("linger.ms", linger(load));
-            if let Some((name, value)) = setting.and_then(|setting| setting.split_once('=')) {
-                config.set(name, value);
-            }
-            let producer = config.create_with_context(Reports).map_err(failed("connecting"))?;
-            let link = KafkaLink { producer, values: BareValues::new(load.shape), flights: Flights::default() };
-            Ok(Box::new(link) as Box<dyn Link>)
+            create_topics(address, queue..queue + 1, plan).await?;
+            let places: Vec<_> = (0..plan.load.partitions).map(|partition| (queue, partition)).collect();
+            consume(address, &places, queue.into(), intake)
         })
     }
 
@@ -162,7 +159,7 @@ impl Adapter for Kafka {
         vec![
             flush,
             knob("acks, enable.idempotence", "all, true", "defaults of its own Java client; keeps the order"),
-            knob("linger.ms", "best of 0, 1 and 5", "outside `headline`: 0 for single messages, otherwise 5"),
+            knob("linger.ms", "best of 0, 1 and 5", "outside `headline` and `spread`: 0 for single messages, otherwise 5"),
             knob("consumer", "one client for all partitions", "one per partition with slow handlers"),
             knob(
                 "enable.auto.offset.store",
@@ -173,6 +170,40 @@ impl Adapter for Kafka {
             knob("heap, collector", "-Xms1G -Xmx1G, G1 with 20 ms", "as in its start script"),
         ]
     }
+}
+
+async fn create_topics(address: SocketAddr, queues: Range<u16>, plan: &Plan) -> Outcome<()> {
+    if queues.is_empty() {
+        return Ok(());
+    }
+    let admin: AdminClient<DefaultClientContext> = client(address).create().map_err(failed("connecting"))?;
+    let names: Vec<_> = queues.map(queue_name).collect();
+    let topic = |name| {
+        let topic = NewTopic::new(name, i32::from(plan.load.partitions), TopicReplication::Fixed(1));
+        match plan.durability {
+            Durability::Sync => topic.set("flush.messages", "1"),
+            Durability::Async => topic,
+        }
+    };
+    let topics: Vec<_> = names.iter().map(|name| topic(name)).collect();
+    let options = AdminOptions::new().operation_timeout(Some(PATIENCE)).request_timeout(Some(PATIENCE));
+    let made = admin.create_topics(&topics, &options).await.map_err(failed("making topics"))?;
+    for (topic, error) in made.into_iter().filter_map(Result::err) {
+        if error != RDKafkaErrorCode::TopicAlreadyExists {
+            return Err(failed("making a topic")(format!("{topic}: {error}")));
+        }
+    }
+    Ok(())
+}
+
+fn link(address: SocketAddr, load: &Load, keys: Option<Keys>, setting: Option<&str>) -> Outcome<Box<dyn Link>> {
+    let mut config = client(address);
+    config.set("acks", "all").set("enable.idempotence", "true").set("linger.ms", linger(load));
+    if let Some((name, value)) = setting.and_then(|setting| setting.split_once('=')) {
+        config.set(name, value);
+    }
+    let producer = config.create_with_context(Reports).map_err(failed("connecting"))?;
+    Ok(Box::new(KafkaLink { producer, keys, values: BareValues::new(load.shape), flights: Flights::default() }))
 }
 
 fn linger(load: &Load) -> &'static str {
@@ -210,6 +241,7 @@ impl Put {
 
 struct KafkaLink {
     producer: ThreadedProducer<Reports>,
+    keys: Option<Keys>,
     values: BareValues,
     flights: Flights,
 }
@@ -223,13 +255,14 @@ impl fmt::Debug for KafkaLink {
 impl Link for KafkaLink {
     fn send(&mut self, place: Place, first: Stamp) -> BoxFuture<'_, Outcome<()>> {
         Box::pin(async move {
-            let topic = queue_name(place.queue);
+            let topic = queue_name(self.keys.as_ref().map_or(place.queue, |keys| keys.queue));
             let values = self.values.stamped(first);
             let (sender, done) = oneshot::channel();
             let put = Arc::new(Put { left: AtomicUsize::new(values.len()), done: Mutex::new(Some(sender)) });
             for value in values {
-                let record: BaseRecord<'_, (), [u8], _> = BaseRecord::with_opaque_to(&topic, Arc::clone(&put));
+                let record: BaseRecord<'_, [u8], [u8], _> = BaseRecord::with_opaque_to(&topic, Arc::clone(&put));
                 let mut record = record.partition(i32::from(place.partition)).payload(value);
+                record.key = self.keys.as_ref().and_then(|keys| keys.of(place.partition)).map(|key| &**key);
                 while let Err((error, back)) = self.producer.send(record) {
                     if error.rdkafka_error_code() != Some(RDKafkaErrorCode::QueueFull) {
                         return Err(failed("a put")(error));
@@ -303,8 +336,11 @@ fn assign(consumer: &BaseConsumer, all: &TopicPartitionList, stop: &AtomicBool) 
     consumer.assign(all).map_err(failed("assigning"))
 }
 
+/// The last offset by topic and partition.
+type Offsets = HashMap<String, HashMap<i32, i64>>;
+
 fn poll_all(consumer: &BaseConsumer, intake: &Intake, runtime: &Handle, stop: &AtomicBool) -> Outcome<()> {
-    let mut behind: HashMap<(String, i32), i64> = HashMap::new();
+    let mut behind = Offsets::new();
     while !stop.load(Ordering::Acquire) {
         let mut next = consumer.poll(Duration::from_millis(50));
         if next.is_none() {
@@ -330,8 +366,10 @@ fn poll_all(consumer: &BaseConsumer, intake: &Intake, runtime: &Handle, stop: &A
         if intake.has_handler() {
             tokio_wait(runtime, intake.handle(new), stop);
         }
-        for ((topic, partition), offset) in behind.drain() {
-            consumer.store_offset(&topic, partition, offset).map_err(failed("storing a position"))?;
+        for (topic, partitions) in behind.drain() {
+            for (partition, offset) in partitions {
+                consumer.store_offset(&topic, partition, offset).map_err(failed("storing a position"))?;
+            }
         }
         intake.acknowledged(new);
     }
@@ -350,10 +388,10 @@ fn tokio_wait(runtime: &Handle, ready: impl Future<Output = ()>, stop: &AtomicBo
     });
 }
 
-fn note(behind: &mut HashMap<(String, i32), i64>, topic: &str, partition: i32, offset: i64) {
-    match behind.iter_mut().find(|((own, number), _)| *number == partition && own == topic) {
-        Some((_, last)) => *last = offset,
-        None => drop(behind.insert((topic.to_owned(), partition), offset)),
+fn note(behind: &mut Offsets, topic: &str, partition: i32, offset: i64) {
+    match behind.get_mut(topic) {
+        Some(partitions) => drop(partitions.insert(partition, offset)),
+        None => drop(behind.insert(topic.to_owned(), HashMap::from([(partition, offset)]))),
     }
 }
 

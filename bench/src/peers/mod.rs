@@ -26,6 +26,7 @@ use serde::Serialize;
 
 use crate::driver::{Intake, Link, Load};
 use crate::failure::{Doing, Failure, Outcome};
+use crate::messages::Keys;
 use crate::report::PeerReport;
 use crate::setting::Durability;
 use crate::sides::{Places, Plan, Process, Running, free_port};
@@ -73,8 +74,34 @@ trait Adapter: Debug + Send + Sync {
         intakes: &'a [Arc<Intake>],
     ) -> BoxFuture<'a, Outcome<Vec<Hearing>>>;
 
+    /// Creates one more queue, and consumes all its partitions with one client.
+    fn add_queue<'a>(
+        &'a self,
+        _address: SocketAddr,
+        _queue: u16,
+        _plan: &'a Plan,
+        _intake: &'a Arc<Intake>,
+    ) -> BoxFuture<'a, Outcome<Hearing>> {
+        Box::pin(async { Err(without_keys()) })
+    }
+
+    /// Connects a producer of keyed messages.
+    fn connect_keyed<'a>(
+        &'a self,
+        _address: SocketAddr,
+        _load: &'a Load,
+        _keys: Keys,
+        _setting: Option<&'a str>,
+    ) -> BoxFuture<'a, Outcome<Box<dyn Link>>> {
+        Box::pin(async { Err(without_keys()) })
+    }
+
     /// What was set, and why: name, value, reason.
     fn knobs(&self, durability: Durability) -> Vec<[String; 3]>;
+}
+
+fn without_keys() -> Failure {
+    Failure::Usage("spread runs only beside kafka and redis: choose them with --peers".to_owned())
 }
 
 /// What listens to a peer, until it is dropped.
@@ -241,6 +268,26 @@ pub(crate) fn settings(peer: Peer, load: &Load) -> Outcome<&'static [&'static st
 
 pub(crate) async fn connect(peer: Peer, running: &Running, load: &Load, setting: Option<&str>) -> Outcome<Box<dyn Link>> {
     peer.adapter()?.connect(running.address, load, setting).await
+}
+
+pub(crate) async fn add_queue(
+    peer: Peer,
+    address: SocketAddr,
+    queue: u16,
+    plan: &Plan,
+    intake: &Arc<Intake>,
+) -> Outcome<Hearing> {
+    peer.adapter()?.add_queue(address, queue, plan, intake).await
+}
+
+pub(crate) async fn connect_keyed(
+    peer: Peer,
+    address: SocketAddr,
+    load: &Load,
+    keys: Keys,
+    setting: Option<&str>,
+) -> Outcome<Box<dyn Link>> {
+    peer.adapter()?.connect_keyed(address, load, keys, setting).await
 }
 
 /// Ends all processes of a peer as a crash would, or in order, calls `between`, starts them again on the same data and returns at once.

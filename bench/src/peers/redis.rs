@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use super::{Adapter, Hearing, Site};
 use crate::driver::{Flights, Intake, Link, Load, Place};
 use crate::failure::{Failure, Outcome};
-use crate::messages::{BareValues, Stamp};
+use crate::messages::{BareValues, Keys, Stamp};
 use crate::setting::Durability;
 use crate::sides::{Plan, Process, Running};
 
@@ -85,12 +85,7 @@ impl Adapter for Redis {
             let mut connection = first_connection(at.address).await?;
             for (queue, partition) in plan.load.places() {
                 for number in 0..plan.subscribers {
-                    let mut create = redis::cmd("XGROUP");
-                    create.arg("CREATE").arg(key(queue, partition)).arg(group(number)).arg("0").arg("MKSTREAM");
-                    match create.exec_async(&mut connection).await {
-                        Err(error) if error.code() != Some("BUSYGROUP") => return Err(failed("making a group")(error)),
-                        _ => {}
-                    }
+                    create_group(&mut connection, &key(queue, partition), number).await?;
                 }
             }
             Ok(())
@@ -107,15 +102,33 @@ impl Adapter for Redis {
         load: &'a Load,
         setting: Option<&'a str>,
     ) -> BoxFuture<'a, Outcome<Box<dyn Link>>> {
+        Box::pin(link(address, load, None, setting))
+    }
+
+    fn connect_keyed<'a>(
+        &'a self,
+        address: SocketAddr,
+        load: &'a Load,
+        keys: Keys,
+        setting: Option<&'a str>,
+    ) -> BoxFuture<'a, Outcome<Box<dyn Link>>> {
+        Box::pin(link(address, load, Some(keys), setting))
+    }
+
+    fn add_queue<'a>(
+        &'a self,
+        address: SocketAddr,
+        queue: u16,
+        plan: &'a Plan,
+        intake: &'a Arc<Intake>,
+    ) -> BoxFuture<'a, Outcome<Hearing>> {
         Box::pin(async move {
-            let connection = connection(address).await?;
-            let link: Box<dyn Link> = Box::new(RedisLink {
-                connection,
-                is_atomic: setting == Some(TRANSACTION),
-                values: BareValues::new(load.shape),
-                flights: Flights::default(),
-            });
-            Ok(link)
+            let mut connection = connection(address).await?;
+            let streams: Vec<_> = (0..plan.load.partitions).map(|partition| key(queue, partition)).collect();
+            for stream in &streams {
+                create_group(&mut connection, stream, 0).await?;
+            }
+            consume(address, plan, vec![streams], 0, intake).await
         })
     }
 
@@ -129,7 +142,8 @@ impl Adapter for Redis {
         Box::pin(async move {
             let mut hearing = Vec::new();
             for (number, intake) in intakes.iter().enumerate() {
-                hearing.push(consume(at.address, plan, number, intake).await?);
+                let readers = plan.load.places().map(|(queue, partition)| vec![key(queue, partition)]).collect();
+                hearing.push(consume(at.address, plan, readers, number, intake).await?);
             }
             Ok(hearing)
         })
@@ -148,7 +162,7 @@ impl Adapter for Redis {
             knob("XADD", "best of a pipeline and MULTI/EXEC per put", "outside `headline`: a pipeline"),
             knob(
                 "XREADGROUP",
-                "COUNT up to 1,000 or 1 MiB, BLOCK 0, one connection per partition",
+                "COUNT up to 1,000 or 1 MiB, BLOCK 0, one connection per partition; in `spread`, one for all",
                 "a blocking read holds its connection",
             ),
             knob("XACK", "one per read", "takes many ids"),
@@ -156,9 +170,29 @@ impl Adapter for Redis {
     }
 }
 
+async fn create_group(connection: &mut MultiplexedConnection, stream: &str, number: usize) -> Outcome<()> {
+    let mut create = redis::cmd("XGROUP");
+    create.arg("CREATE").arg(stream).arg(group(number)).arg("0").arg("MKSTREAM");
+    match create.exec_async(connection).await {
+        Err(error) if error.code() != Some("BUSYGROUP") => Err(failed("making a group")(error)),
+        _ => Ok(()),
+    }
+}
+
+async fn link(address: SocketAddr, load: &Load, keys: Option<Keys>, setting: Option<&str>) -> Outcome<Box<dyn Link>> {
+    Ok(Box::new(RedisLink {
+        connection: connection(address).await?,
+        keys,
+        is_atomic: setting == Some(TRANSACTION),
+        values: BareValues::new(load.shape),
+        flights: Flights::default(),
+    }))
+}
+
 #[derive(Debug)]
 struct RedisLink {
     connection: MultiplexedConnection,
+    keys: Option<Keys>,
     is_atomic: bool,
     values: BareValues,
     flights: Flights,
@@ -167,13 +201,14 @@ struct RedisLink {
 impl Link for RedisLink {
     fn send(&mut self, place: Place, first: Stamp) -> BoxFuture<'_, Outcome<()>> {
         Box::pin(async move {
-            let key = key(place.queue, place.partition);
+            let key = key(self.keys.as_ref().map_or(place.queue, |keys| keys.queue), place.partition);
+            let field = self.keys.as_ref().and_then(|keys| keys.of(place.partition)).map_or(b"v".as_slice(), |key| key);
             let mut puts = Pipeline::new();
             if self.is_atomic {
                 puts.atomic();
             }
             for value in self.values.stamped(first) {
-                puts.cmd("XADD").arg(&key).arg("*").arg("v").arg(value).ignore();
+                puts.cmd("XADD").arg(&key).arg("*").arg(field).arg(value).ignore();
             }
             let mut connection = self.connection.clone();
             let put = async move { puts.exec_async(&mut connection).await.map_err(failed("a put")) };
@@ -189,7 +224,7 @@ impl Link for RedisLink {
 
 struct Reader {
     connection: MultiplexedConnection,
-    key: String,
+    streams: Vec<String>,
     group: String,
     count: usize,
 }
@@ -198,15 +233,17 @@ impl Reader {
     async fn take_all(self, intake: &Intake) -> Outcome<()> {
         let mut read = redis::cmd("XREADGROUP");
         read.arg("GROUP").arg(&self.group).arg("consumer").arg("COUNT").arg(self.count);
-        read.arg("BLOCK").arg(0).arg("STREAMS").arg(&self.key).arg(">");
+        read.arg("BLOCK").arg(0).arg("STREAMS").arg(&self.streams).arg(vec![">"; self.streams.len()]);
         let mut came = Came::default();
         loop {
             // What was read is acknowledged while the next read is under way already, on the same connection.
             let (mut to_read, mut to_acknowledge) = (self.connection.clone(), self.connection.clone());
             let acknowledged = async {
                 if !came.ids.is_empty() {
-                    let mut acknowledge = redis::cmd("XACK");
-                    acknowledge.arg(&self.key).arg(&self.group).arg(&came.ids);
+                    let mut acknowledge = Pipeline::new();
+                    for (stream, ids) in &came.ids {
+                        acknowledge.cmd("XACK").arg(stream).arg(&self.group).arg(ids).ignore();
+                    }
                     acknowledge.exec_async(&mut to_acknowledge).await.map_err(failed("acknowledging"))?;
                     intake.acknowledged(came.new);
                 }
@@ -225,24 +262,29 @@ impl Reader {
 /// What one read has brought.
 #[derive(Default)]
 struct Came {
-    ids: Vec<Vec<u8>>,
+    /// By stream.
+    ids: Vec<(Vec<u8>, Vec<Vec<u8>>)>,
     new: u64,
 }
 
 impl Came {
-    /// `[[key, [[id, [field, value]], ...]]]`
+    /// `[[key, [[id, [field, value]], ...]], ...]`
     fn read(answer: Value, intake: &Intake, arrival: u64) -> Outcome<Self> {
         let bad = || Failure::Side("Redis, reading: an answer of another form".to_owned());
-        let [stream] = items(answer).and_then(|streams| streams.try_into().ok()).ok_or_else(bad)?;
-        let [_, entries]: [Value; 2] = items(stream).and_then(|parts| parts.try_into().ok()).ok_or_else(bad)?;
         let mut came = Self::default();
         let mut values = Vec::new();
-        for entry in items(entries).ok_or_else(bad)? {
-            let [id, fields]: [Value; 2] = items(entry).and_then(|parts| parts.try_into().ok()).ok_or_else(bad)?;
-            let [_, value]: [Value; 2] = items(fields).and_then(|parts| parts.try_into().ok()).ok_or_else(bad)?;
-            let (Value::BulkString(id), Value::BulkString(value)) = (id, value) else { return Err(bad()) };
-            came.ids.push(id);
-            values.push(value);
+        for stream in items(answer).ok_or_else(bad)? {
+            let [name, entries]: [Value; 2] = items(stream).and_then(|parts| parts.try_into().ok()).ok_or_else(bad)?;
+            let Value::BulkString(name) = name else { return Err(bad()) };
+            let mut ids = Vec::new();
+            for entry in items(entries).ok_or_else(bad)? {
+                let [id, fields]: [Value; 2] = items(entry).and_then(|parts| parts.try_into().ok()).ok_or_else(bad)?;
+                let [_, value]: [Value; 2] = items(fields).and_then(|parts| parts.try_into().ok()).ok_or_else(bad)?;
+                let (Value::BulkString(id), Value::BulkString(value)) = (id, value) else { return Err(bad()) };
+                ids.push(id);
+                values.push(value);
+            }
+            came.ids.push((name, ids));
         }
         came.new = intake.take(values.iter().map(Vec::as_slice), arrival);
         Ok(came)
@@ -256,14 +298,20 @@ fn items(value: Value) -> Option<Vec<Value>> {
     }
 }
 
-/// Subscribes to everything, as the subscriber with this number.
-async fn consume(address: SocketAddr, plan: &Plan, number: usize, intake: &Arc<Intake>) -> Outcome<Hearing> {
+/// Reads each list of streams on its own connection, as the subscriber with this number.
+async fn consume(
+    address: SocketAddr,
+    plan: &Plan,
+    readers: Vec<Vec<String>>,
+    number: usize,
+    intake: &Arc<Intake>,
+) -> Outcome<Hearing> {
     let count = (READ_BYTES / plan.load.shape.value_bytes.max(1)).clamp(1, MAX_READ);
     let mut tasks = JoinSet::new();
-    for (queue, partition) in plan.load.places() {
+    for streams in readers {
         // A read that waits holds its connection.
         let connection = connection(address).await?;
-        let reader = Reader { connection, key: key(queue, partition), group: group(number), count };
+        let reader = Reader { connection, streams, group: group(number), count };
         let intake = Arc::clone(intake);
         tasks.spawn(async move {
             if let Err(failure) = reader.take_all(&intake).await {

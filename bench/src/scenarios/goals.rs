@@ -23,3 +23,12 @@ pub(super) fn of_side_over_peers(bench: &Bench, side: &'static str, figures: &[(
     };
     bench.places.peers.iter().flat_map(over).collect()
 }
+
+/// At 20,000 messages per second, the median age of `e2e-fixed` should not exceed Redis's.
+pub(super) fn bound_median_by_redis(goals: &mut [Goal], rate: u32) {
+    for goal in goals {
+        if rate == 20_000 && goal.over == Some((Peer::Redis.name(), "age p50 us")) {
+            goal.bound = Bound::AtMost(1.0);
+        }
+    }
+}

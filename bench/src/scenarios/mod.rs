@@ -22,6 +22,7 @@ mod restart_peers;
 mod rounds;
 mod slow_subscriber;
 mod soak;
+mod spread;
 mod syncs;
 mod throughput;
 
@@ -35,6 +36,7 @@ pub use self::features::run_features;
 pub use self::handlers::run_handlers;
 pub use self::headline::run_headline;
 pub use self::soak::run_soak;
+pub use self::spread::run_spread;
 use crate::failure::Outcome;
 use crate::report::ScenarioReport;
 use crate::sides::Places;

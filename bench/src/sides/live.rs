@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Places, Running, Setup, Side, calm, sdk};
-use crate::driver::{Ages, Clock, FrameLink, Intake, Link, Load, Producers, Receiver};
-use crate::failure::Outcome;
-use crate::messages::Ledger;
+use super::{Places, Running, Setup, Side, calm, queue_name, sdk};
+use crate::driver::{Admin, Ages, Clock, FrameLink, Intake, Link, Load, Producers, Receiver};
+use crate::failure::{Doing, Outcome};
+use crate::messages::{Keys, Ledger, PutShape};
 use crate::peers::{self, Hearing};
 use crate::setting::Durability;
 
@@ -35,9 +35,10 @@ pub struct Live {
     side: Side,
     /// One a subscriber.
     pub intakes: Vec<Arc<Intake>>,
-    _ears: Vec<Ear>,
+    ears: Vec<Ear>,
     pub running: Running,
     clock: Clock,
+    is_keyed: bool,
 }
 
 impl Live {
@@ -72,7 +73,7 @@ impl Live {
             Side::Sdk => {
                 let running = side.start(places, &setup).await?;
                 for (number, intake) in intakes.iter().enumerate() {
-                    ears.push(Ear::Client { _client: sdk::consume(running.address, &plan.load, number, intake).await? });
+                    ears.push(Ear::Client { _client: sdk::consume(running.address, 0..plan.load.queues, number, intake).await? });
                 }
                 running
             }
@@ -85,7 +86,41 @@ impl Live {
                 side.start(places, &setup).await?
             }
         };
-        Ok(Self { side, intakes, _ears: ears, running, clock })
+        Ok(Self { side, intakes, ears, running, clock, is_keyed: false })
+    }
+
+    /// Starts a side without queues, whose producers put keyed messages. Both builds of HQueue are driven through the SDK.
+    pub(crate) async fn start_keyed(side: Side, places: &Places, durability: Durability) -> Outcome<Self> {
+        let (mut side, mut places) = (side, places.clone());
+        if let (Side::Other, Some(other)) = (side, places.other.take()) {
+            (side, places.hqueue, places.data) = (Side::Sdk, other, places.data.join("other"));
+            std::fs::create_dir_all(&places.data).doing(|| format!("making {}", places.data.display()))?;
+        }
+        let load = Load { queues: 0, partitions: 0, producers: 0, in_flight: 0, shape: PutShape { messages: 0, value_bytes: 0 } };
+        let plan = Plan { durability, load, subscribers: 0, endpoints: 0, ages: Ages::Every };
+        Ok(Self { is_keyed: true, ..Self::start(side, &places, &plan).await? })
+    }
+
+    /// Creates the keyed queue of a plan, with one subscriber.
+    pub(crate) async fn add_keyed_queue(&mut self, plan: &Plan) -> Outcome<Arc<Intake>> {
+        let (address, partitions) = (self.running.address, plan.load.partitions);
+        let queue = Keys::new(partitions).queue;
+        let intake = Arc::new(Intake::new(Ledger::new(plan.load.producers as usize, partitions.into()), self.clock, plan.ages));
+        let client = if let Side::Peer(peer) = self.side {
+            peers::add_queue(peer, address, queue, plan, &intake).await
+        } else {
+            Admin::connect(address).await?.create_queue(&queue_name(queue), partitions).await?;
+            sdk::consume(address, queue..queue + 1, 0, &intake).await
+        };
+        let client = self.explained(client)?;
+        self.ears.push(Ear::Client { _client: client });
+        Ok(intake)
+    }
+
+    /// Measures this subscriber from now on. Waits until the disk has finished earlier writes.
+    pub(crate) fn watch(&mut self, intake: &Arc<Intake>) -> Outcome<()> {
+        self.intakes = vec![Arc::clone(intake)];
+        calm::disk(&self.running.data)
     }
 
     /// What a process of the side has said at its end, instead of what went wrong because of that.
@@ -130,10 +165,11 @@ impl Live {
     pub(crate) async fn links(&self, load: &Load, setting: Option<&'static str>) -> Outcome<Vec<Box<dyn Link>>> {
         let mut links: Vec<Box<dyn Link>> = Vec::new();
         for _ in 0..load.producers {
-            links.push(match self.side {
-                Side::Peer(peer) => peers::connect(peer, &self.running, load, setting).await?,
-                Side::Sdk => sdk::connect(self.running.address, load).await?,
-                side => Box::new(FrameLink::connect(self.running.address, side.dialect(), load).await?),
+            links.push(match (self.side, self.is_keyed.then(|| Keys::new(load.partitions))) {
+                (Side::Peer(peer), Some(keys)) => peers::connect_keyed(peer, self.running.address, load, keys, setting).await?,
+                (Side::Peer(peer), None) => peers::connect(peer, &self.running, load, setting).await?,
+                (Side::Sdk, keys) => sdk::connect(self.running.address, load, keys).await?,
+                (side, _) => Box::new(FrameLink::connect(self.running.address, side.dialect(), load).await?),
             });
         }
         Ok(links)

@@ -1,6 +1,7 @@
 //! HQueue through its own client library, as an application uses it.
 
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,7 +16,7 @@ use tokio::task::JoinSet;
 use super::queue_name;
 use crate::driver::{Admin, Flights, Intake, Link, Load, Place};
 use crate::failure::{Failure, Outcome};
-use crate::messages::{BareValues, Stamp};
+use crate::messages::{BareValues, Keys, Stamp};
 use crate::peers::Hearing;
 
 /// A producer with a connection of its own: batches are put as they come, single messages through the library's gathering producer,
@@ -23,6 +24,7 @@ use crate::peers::Hearing;
 #[derive(Debug)]
 struct SdkLink {
     queues: Vec<(Queue, Producer)>,
+    keys: Option<Keys>,
     values: BareValues,
     puts: Flights,
 }
@@ -31,15 +33,17 @@ fn failed(doing: &'static str) -> impl Fn(hqueue::Error) -> Failure {
     move |error| Failure::Side(format!("{doing}: {error}"))
 }
 
-pub(super) async fn connect(broker: SocketAddr, load: &Load) -> Outcome<Box<dyn Link>> {
+pub(super) async fn connect(broker: SocketAddr, load: &Load, keys: Option<Keys>) -> Outcome<Box<dyn Link>> {
     let hqueue = HQueue::connect(&format!("hqueue://{broker}")).await.map_err(failed("connecting"))?;
-    let queues = (0..load.queues).map(|number| {
+    let first = keys.as_ref().map_or(0, |keys| keys.queue);
+    let queues = (first..first + load.queues).map(|number| {
         let queue = hqueue.queue(&queue_name(number)).map_err(failed("opening a queue"))?;
         let producer = queue.producer(ProducerOptions::default()).map_err(failed("making a producer"))?;
         Ok((queue, producer))
     });
     Ok(Box::new(SdkLink {
         queues: queues.collect::<Outcome<_>>()?,
+        keys,
         values: BareValues::new(load.shape),
         puts: Flights::default(),
     }))
@@ -50,7 +54,8 @@ impl Link for SdkLink {
         Box::pin(async move {
             let queue = self.queues.get(usize::from(place.queue));
             let (queue, producer) = queue.ok_or_else(|| Failure::Side(format!("no queue {}", place.queue)))?;
-            let target = Target::Partition(place.partition.cast_signed());
+            let key = self.keys.as_ref().and_then(|keys| keys.of(place.partition)).cloned();
+            let target = key.map_or(Target::Partition(place.partition.cast_signed()), Target::Key);
             let topic = Bytes::from_static(b"t");
             let message = |value| NewMessage::new(topic.clone(), value);
             let mut messages: Vec<_> = self.values.stamped_shared(first).map(message).collect();
@@ -98,11 +103,11 @@ pub(super) async fn wait_acknowledged(broker: SocketAddr) -> Outcome<()> {
     Ok(())
 }
 
-/// Subscribes to everything, as the subscriber with this number.
-pub(super) async fn consume(broker: SocketAddr, load: &Load, number: usize, intake: &Arc<Intake>) -> Outcome<Hearing> {
+/// Subscribes to these queues, as the subscriber with this number.
+pub(super) async fn consume(broker: SocketAddr, queues: Range<u16>, number: usize, intake: &Arc<Intake>) -> Outcome<Hearing> {
     let hqueue = HQueue::connect(&format!("hqueue://{broker}")).await.map_err(failed("connecting"))?;
     let mut tasks = JoinSet::new();
-    for queue in 0..load.queues {
+    for queue in queues {
         let queue = hqueue.queue(&queue_name(queue)).map_err(failed("opening a queue"))?;
         let listener = Listener(Arc::clone(intake));
         let wanted = Subscription::new(format!("receiver{number}")).from(Position::Earliest);

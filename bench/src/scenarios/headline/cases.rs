@@ -42,7 +42,11 @@ pub(super) fn groups(bench: &Bench) -> Vec<Vec<Case>> {
     let latency = [("put p50 us", Bound::AtMost(0.6)), ("put p99 us", Bound::None)];
     let puts = case("put-lat, 64 clients", load(64, 1, 1, 1024), Pace::Closed, &latency);
     let ages = [("age p50 us", Bound::None), ("age p99 us", Bound::AtMost(1.0))];
-    let fixed = [1_000, 20_000].map(|rate| case(&format!("e2e-fixed, {rate}/s"), load(4, 1, 1, 1024), Pace::Open(rate), &ages));
+    let fixed = [1_000, 20_000].map(|rate| {
+        let mut case = case(&format!("e2e-fixed, {rate}/s"), load(4, 1, 1, 1024), Pace::Open(rate), &ages);
+        goals::bound_median_by_redis(&mut case.goals, rate);
+        case
+    });
     let backlog = Load { partitions: 32, ..load(4, 4, 500, 100) };
     let handlers = Case {
         handler: Some(Duration::from_millis(5)),

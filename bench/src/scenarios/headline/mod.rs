@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use self::cases::Case;
-use self::warm_up::WarmUp;
+pub(super) use self::warm_up::WarmUp;
 use super::rounds::Rounds;
 use super::{Bench, flow};
 use crate::driver::{Producers, Until};

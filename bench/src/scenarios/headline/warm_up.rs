@@ -18,17 +18,19 @@ const IMPROVEMENT: f64 = 1.1;
 
 /// A side under a load that is not measured yet.
 #[derive(Debug)]
-pub(super) struct WarmUp<'a> {
-    pub(super) live: &'a mut Live,
-    pub(super) producers: &'a mut Producers,
-    pub(super) bench: &'a Bench,
-    pub(super) flow: &'a Flow,
+pub(in crate::scenarios) struct WarmUp<'a> {
+    pub(in crate::scenarios) live: &'a mut Live,
+    pub(in crate::scenarios) producers: &'a mut Producers,
+    pub(in crate::scenarios) bench: &'a Bench,
+    pub(in crate::scenarios) flow: &'a Flow,
 }
 
 impl WarmUp<'_> {
-    pub(super) async fn until_stable(&mut self, side: Side) -> Outcome<()> {
+    pub(in crate::scenarios) async fn until_stable(&mut self, side: Side) -> Outcome<()> {
         let has_jit = matches!(side, Side::Peer(Peer::Kafka | Peer::RocketMq | Peer::RabbitMq)) && self.bench.puts.is_none();
-        let (began, is_cold, mut best) = (Instant::now(), self.live.taken() == 0, 0.0);
+        // A first message in each partition warms nothing up.
+        let is_cold = self.live.taken() <= self.flow.load.all_partitions().into();
+        let (began, mut best) = (Instant::now(), 0.0);
         loop {
             let score = self.score().await?;
             let is_young = has_jit && is_cold && began.elapsed() < MIN_JIT_TIME;
@@ -40,7 +42,7 @@ impl WarmUp<'_> {
     }
 
     /// Tries each producer setting, keeps the best and returns its name. `None` if the side has no choice.
-    pub(super) async fn tune(&mut self) -> Outcome<Option<&'static str>> {
+    pub(in crate::scenarios) async fn tune(&mut self) -> Outcome<Option<&'static str>> {
         let mut scores = Vec::new();
         for setting in self.live.settings(&self.flow.load)? {
             self.switch_to(setting).await?;
