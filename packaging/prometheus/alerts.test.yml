@@ -9,6 +9,8 @@ tests:
         values: 1x30 0x30
       - series: hqueue_session_held{instance="b"}
         values: 1x30 0x30
+      - series: hqueue_store_reachable{instance="b"}
+        values: 1x30 0x30
       - series: hqueue_partitions_offline{instance="b"}
         values: 0x27 4x33
       - series: hqueue_log_failed{instance="b",queue="q"}
@@ -46,6 +48,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="HQueueBrokerDown"}', value: 1}
           - {labels: '{alertname="HQueueSessionLost"}', value: 1}
+          - {labels: '{alertname="HQueueStoreUnreachable"}', value: 1}
           - {labels: '{alertname="HQueuePartitionsOffline"}', value: 1}
           - {labels: '{alertname="HQueueLogFailed"}', value: 1}
           - {labels: '{alertname="HQueueDataCorrupted"}', value: 1}

@@ -15,6 +15,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Broker {{ $labels.instance }} has no ZooKeeper session
+      - alert: HQueueStoreUnreachable
+        expr: hqueue_store_reachable == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Broker {{ $labels.instance }} cannot reach its message store
       - alert: HQueuePartitionsOffline
         expr: hqueue_partitions_offline > 0
         for: 5m
@@ -50,13 +56,20 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} is over 15 minutes behind
+      # increase() misses what a counter already holds when its series appears or its broker has restarted.
       - alert: HQueueMessagesExpiredUnread
-        expr: increase(hqueue_expired_unread_messages_total[10m]) > 0
+        expr: >-
+          increase(hqueue_expired_unread_messages_total[10m]) > 0
+          or (hqueue_expired_unread_messages_total > 0 unless hqueue_expired_unread_messages_total offset 10m)
+          or (hqueue_expired_unread_messages_total > 0 and on (instance) time() - hqueue_start_timestamp_seconds < 600)
         labels: {severity: critical}
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} lost messages to expiry
       - alert: HQueueMessagesDeadLettered
-        expr: increase(hqueue_dead_lettered_messages_total[10m]) > 0
+        expr: >-
+          increase(hqueue_dead_lettered_messages_total[10m]) > 0
+          or (hqueue_dead_lettered_messages_total > 0 unless hqueue_dead_lettered_messages_total offset 10m)
+          or (hqueue_dead_lettered_messages_total > 0 and on (instance) time() - hqueue_start_timestamp_seconds < 600)
         labels: {severity: warning}
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} has new dead letters

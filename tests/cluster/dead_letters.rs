@@ -102,7 +102,7 @@ fn any_broker_lists_redrives_and_drops() {
 
 /// As long as a letter cannot be kept its partition waits; those at the broker that has the letters go on.
 #[test]
-fn a_partition_waits_for_the_broker_that_keeps_its_letters() {
+fn only_the_checkpoint_waits_for_the_broker_that_keeps_the_letters() {
     let mut cluster = Cluster::start(2);
     let consumer = Consumer::answering(failing_at(is_bad, Answer::Value(-1)));
     let at = with_letters(&cluster, &consumer);
@@ -116,14 +116,10 @@ fn a_partition_waits_for_the_broker_that_keeps_its_letters() {
     });
     there.put("q", partition, &["bad late", "behind"]);
     wait("it waits", PATIENCE, || there.subscription("q", "s").last_error().contains("cannot store a dead letter"));
-    let other = (0..4).zip(cluster.assigned("q")).find(|(p, broker)| *p != partition && *broker != at).unwrap().0;
-    there.put("q", other, &["unaffected"]);
-    wait("a partition without a dead letter continues", PATIENCE, || consumer.has("unaffected"));
-    assert!(!consumer.has("behind"), "nothing overtakes a letter that is not kept yet");
+    wait("the partition continues", PATIENCE, || consumer.has("behind") && there.subscription("q", "s").lag() == 1);
     there.run(&["dlq", "redrive", "q", "s", "--yes"]).refused(1, &[]);
     cluster.brokers[at].restart();
     cluster.wait_until_complete();
-    wait("it goes on", PATIENCE * 2, || consumer.has("behind"));
     cluster.brokers[0].wait_for_no_lag("q", "s");
     let found = values(&letters(&cluster.brokers[0], "q", "s"));
     let mut wanted = four();

@@ -51,3 +51,32 @@ fn a_cursor_keeps_its_place_in_an_offline_partition() {
     let page = wait_for("the partition is online", PATIENCE, || Some(next()).filter(|page| page["warnings"].is_null()));
     assert_eq!(values(&page), ["remote"]);
 }
+
+#[test]
+fn polls_and_figures_cover_the_partitions_of_other_brokers() {
+    let mut cluster = Cluster::start(2);
+    cluster.brokers[0].create("q", 2);
+    let (http, remote) = (Http::new(&cluster.brokers[0]), cluster.partition_of("q", 1));
+    http.post("queues/q/subscribers", json!({"name": "s"}));
+    let poll = |wait: &str| http.get(&format!("queues/q/subscribers/s/messages?wait={wait}"));
+    assert!(values(&poll("100ms")).is_empty());
+    std::thread::scope(|scope| {
+        let waiting = scope.spawn(|| poll("30s"));
+        http.post(&format!("queues/q/raw?topic=t&partition={remote}"), "remote");
+        let page = waiting.join().unwrap();
+        assert_eq!((values(&page), &page["partition"]), (vec!["remote"], &json!(remote)));
+    });
+    assert_eq!(values(&http.get("queues/q/messages?contains=emo")), ["remote"]);
+    let delayed = http.post(&format!("queues/q/raw?topic=t&partition={remote}&delay=1h"), "later");
+    assert_eq!(values(&http.get(&format!("queues/q/delayed/{}", text(&delayed["handle"])))), ["later"]);
+    assert_eq!(http.get("queues/q/lag")["partitions"][usize::try_from(remote).unwrap()]["lag_messages"], 1);
+    assert_eq!(http.get("usage")["brokers"].as_array().unwrap().len(), 2);
+    wait_for("a sample", PATIENCE, || (http.get("history")["samples"].as_array()?.last()?["lag_messages"] == 1).then_some(()));
+
+    cluster.brokers[1].stop();
+    http.post(&format!("queues/q/raw?topic=t&partition={}", 1 - remote), "local");
+    let page = poll("0s");
+    assert_eq!(values(&page), ["local"]);
+    http.post("queues/q/subscribers/s/commit", json!({"partition": page["partition"], "next_id": page["next_id"]}));
+    assert!(poll("0s")["warnings"].is_array());
+}

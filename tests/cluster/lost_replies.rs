@@ -6,10 +6,13 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use hqueue_tests::cluster::{SESSION, fresh_root, shared_zookeeper};
-use hqueue_tests::{Broker, Consumer, Meeting, PATIENCE, Setup, wait};
+use hqueue_tests::zookeeper::ZooKeeper;
+use hqueue_tests::{Broker, Consumer, Meeting, PATIENCE, Setup, free_port, wait};
+
+const QUOTA_EXCEEDED: [u8; 4] = (-125_i32).to_be_bytes();
 
 /// A broker behind a proxy. Where `intercept` returns bytes for a request, the client gets those and is disconnected, while the server
-/// still receives the request.
+/// still receives the request. A quota error only takes the place of the server's reply.
 fn broker_behind(intercept: impl Fn(&[u8]) -> Option<Vec<u8>> + Clone + Send + 'static) -> Broker {
     let (listener, target) = (TcpListener::bind("127.0.0.1:0").unwrap(), shared_zookeeper().address());
     let zookeeper = format!("{}{}", listener.local_addr().unwrap(), fresh_root());
@@ -24,6 +27,9 @@ fn broker_behind(intercept: impl Fn(&[u8]) -> Option<Vec<u8>> + Clone + Send + '
             client.read_exact(&mut request)?;
             if let Some(reply) = intercept(&request) {
                 client.write_all(&reply)?;
+                if reply.ends_with(&QUOTA_EXCEEDED) {
+                    continue;
+                }
                 client.shutdown(Shutdown::Both)?;
             }
             server.write_all(&[&length[..], &request].concat())?;
@@ -71,6 +77,28 @@ fn add_subscriber_completes_when_repeated() {
     assert_eq!(add(), Some(1));
     wait("the repeated command succeeds", PATIENCE, || add() == Some(0));
     wait("all partitions are delivered", PATIENCE, || consumer.count() == 4);
+}
+
+/// The client library reports this error as `Unimplemented`.
+#[test]
+fn required_authentication_is_named_as_the_cause() {
+    let mut server = ZooKeeper::configured(free_port(), "enforce.auth.enabled=true\nenforce.auth.schemes=digest");
+    server.launch();
+    server.wait_until_it_serves();
+    let meeting = Meeting { zookeeper: format!("{}/root", server.host()), session_timeout: SESSION.to_owned() };
+    let mut broker = Broker::prepared(Setup { meeting: Some(meeting), ..Setup::default() });
+    broker.launch();
+    wait("the cause is logged", PATIENCE, || broker.log().contains("requires authentication"));
+}
+
+/// So is this one, which both `create` (1) and `create2` get.
+#[test]
+fn an_exceeded_quota_is_named_as_the_cause() {
+    let exceeded = |request: &[u8]| [&16_i32.to_be_bytes(), &request[..4], &[0; 8], &QUOTA_EXCEEDED].concat();
+    let is_create = |request: &[u8]| is_create2(request) || request[4..8] == 1_i32.to_be_bytes();
+    let mut broker = broker_behind(move |request| is_create(request).then(|| exceeded(request)));
+    broker.launch();
+    wait("the cause is logged", PATIENCE, || broker.log().contains("quota is exceeded"));
 }
 
 /// ZooKeeper 3.4 answers `create2` with `Unimplemented` (-6) and disconnects.

@@ -2,19 +2,24 @@
 
 mod alter;
 mod any_broker_takes_any_call;
+mod attached;
 mod brokers_that_do_not_help;
+mod checkpoint_cost;
 mod checkpoints;
 mod checkpoints_by_hand;
 mod cut_off;
 mod dead_letters;
+mod default_span;
 mod delayed;
 mod explain;
+mod half_alive;
 mod http;
 mod idle;
 mod layout;
 mod lost_replies;
 mod member_topics;
 mod missing_data;
+mod mixed_versions;
 mod nodes_by_hand;
 mod processes_of_one_name;
 mod producers;

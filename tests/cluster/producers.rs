@@ -1,7 +1,10 @@
 //! Idempotent puts and retrying producers across brokers.
 
 use hqueue::{HQueue, NewMessage, ProducerOptions, Target};
+use hqueue_protocol::client::{ClientOptions, RpcClient};
 use hqueue_protocol::generated::{THQueueServiceSyncClient, TPublishRequest};
+use hqueue_protocol::rpc::{Method, Publish, PublishArgs, PublishMany, PublishManyArgs};
+use hqueue_protocol::wire::Protocol;
 use hqueue_tests::cluster::SESSION;
 use hqueue_tests::message::to_put;
 use hqueue_tests::streaming::{self, StreamingPut};
@@ -121,4 +124,75 @@ fn a_frozen_owner_does_not_stall_the_other_partitions() {
         assert_eq!(producer.retrying(), None, "no call has timed out yet");
     });
     cluster.brokers[1].thaw();
+}
+
+#[test]
+fn pipelined_calls_keep_their_order_on_both_brokers() {
+    let cluster = cluster();
+    // The idempotency keys split each partition's requests into several steps.
+    let request = |n: u32| TPublishRequest {
+        messages: Some(vec![to_put("t", n.to_string())]),
+        partition_i_d: None,
+        key: Some((n % 2).to_string().into()),
+        idempotency_key: n.is_multiple_of(3).then(|| n.to_string().into()),
+        ..Default::default()
+    };
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let (client, mut calls) = (RpcClient::new(ClientOptions::new(vec![cluster.brokers[0].address()])), Vec::new());
+        for first in (0..220).step_by(11) {
+            let many = PublishManyArgs { queue_name: "q".into(), requests: (first..first + 10).map(request).collect() };
+            calls.push(client.start(PublishMany::NAME, PublishMany::encode_args(Protocol::Binary, &many).into()).await);
+            let one = PublishArgs { queue_name: "q".into(), request: request(first + 10) };
+            calls.push(client.start(Publish::NAME, Publish::encode_args(Protocol::Binary, &one).into()).await);
+        }
+        for call in calls {
+            call.unwrap().reply().await.unwrap();
+        }
+    });
+    for partition in 0..2 {
+        let stored = cluster.brokers[0].scan("q", partition).into_iter();
+        let numbers: Vec<u32> = stored.map(|message| String::from_utf8(message.value).unwrap().parse().unwrap()).collect();
+        assert_eq!(numbers, (numbers[0] % 2..220).step_by(2).collect::<Vec<_>>());
+    }
+}
+
+#[test]
+fn a_dead_owner_fails_only_its_own_requests() {
+    let mut cluster = cluster();
+    let request = |broker| TPublishRequest {
+        messages: Some(vec![to_put("t", "v")]),
+        partition_i_d: Some(cluster.partition_of("q", broker)),
+        ..Default::default()
+    };
+    let requests = vec![request(1), request(0), request(1)];
+    let forwarded = |cluster: &Cluster| -> Vec<_> {
+        let outcomes = cluster.brokers[0].gateway().publish_many("q".into(), requests.clone()).unwrap();
+        outcomes.into_iter().map(|outcome| outcome.result.map(|result| result.forwarded == Some(true))).collect()
+    };
+    assert_eq!(forwarded(&cluster), [Some(true), Some(false), Some(true)]);
+    cluster.brokers[1].kill();
+    assert_eq!(forwarded(&cluster), [None, Some(false), None]);
+}
+
+#[test]
+fn shared_calls_survive_the_restart_of_an_owner_without_duplicates() {
+    let mut cluster = Cluster::start(2);
+    cluster.brokers[0].create("q", 16);
+    cluster.wait_until_even("q", 16, &[0, 1]);
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let queue = runtime.block_on(HQueue::connect(&cluster.brokers[0].url())).unwrap().queue("q").unwrap();
+    let producer =
+        runtime.block_on(async { queue.producer(ProducerOptions { batch_messages: 5, ..Default::default() }).unwrap() });
+    let enqueue = |n: i16| runtime.block_on(producer.enqueue(Target::Partition(n % 16), NewMessage::new("t", n.to_string())));
+    let mut pending: Vec<_> = (0..1600).map(enqueue).collect();
+    wait("the first put is stored", PATIENCE, || pending[0].as_ref().unwrap().is_settled());
+    cluster.brokers[1].kill();
+    pending.extend((1600..3200).map(enqueue));
+    cluster.brokers[1].restart();
+    let placed: Vec<_> = pending.into_iter().map(|put| runtime.block_on(put.unwrap().placed()).unwrap()).collect();
+    for partition in 0..16 {
+        let stored = cluster.brokers[0].scan("q", partition).into_iter().map(|m| (m.text().parse().unwrap(), m.id.to_string()));
+        let expected = (usize::try_from(partition).unwrap()..3200).step_by(16).map(|n| (n, placed[n].id.to_string()));
+        assert!(stored.eq(expected), "partition {partition}");
+    }
 }

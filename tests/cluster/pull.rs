@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use hqueue_protocol::generated::{
     TErrorCode, TFetch, TFetched, THQueueAdminServiceSyncClient, THQueueServiceSyncClient, TMessageID, TSubscriberSpec,
 };
+use hqueue_tests::delayed::{now_ms, put_at};
 use hqueue_tests::gateway::put_for_ids;
 use hqueue_tests::message::to_put;
 use hqueue_tests::{Broker, Cluster, Dialect, Id, Message, PATIENCE, refusal, wait};
@@ -12,7 +13,7 @@ use hqueue_tests::{Broker, Cluster, Dialect, Id, Message, PATIENCE, refusal, wai
 const PARTITIONS: i16 = 4;
 
 fn wanted(position: Option<&str>, subscriber: Option<&str>, wait_ms: i64) -> TFetch {
-    TFetch::new(position.map(str::to_owned), subscriber.map(|s| s.as_bytes().to_vec()), 100, wait_ms, None)
+    TFetch::new(position.map(str::to_owned), subscriber.map(|s| s.as_bytes().to_vec()), 100, wait_ms, None, None)
 }
 
 fn texts(fetched: TFetched) -> Vec<String> {
@@ -141,4 +142,36 @@ fn partitions_of_a_broker_that_is_away_are_offline() {
     assert!(offline.iter().any(|o| o["partition"] == gone && o["broker"] == cluster.name(1)), "{locations}");
     let status = cluster.brokers[0].run(&["status", "q"]);
     assert!(status.text().contains(&format!("offline, with broker {}", cluster.name(1))), "{status}");
+}
+
+#[test]
+fn a_seek_fails_for_a_partition_that_its_broker_has_not_claimed() {
+    let mut cluster = Cluster::start(2);
+    cluster.brokers[0].create("q", 2);
+    add(&cluster.brokers[0], "s");
+    let (partition, other_owner) = (cluster.partition_of("q", 1), cluster.session());
+    cluster.brokers[1].stop();
+    other_owner.ephemeral(&format!("/queues/q/{partition}/owner"), "");
+    cluster.brokers[1].restart();
+    cluster.wait_until_complete();
+    cluster.brokers[0].run(&["seek", "q", "s", "latest"]).refused(1, &["1 of 2", &format!("--partition {partition}")]);
+}
+
+#[test]
+fn a_subscriber_added_while_a_broker_is_down_gets_its_overdue_delayed_messages() {
+    let mut cluster = Cluster::start(2);
+    cluster.brokers[0].create("q", 2);
+    (0..20).for_each(|n| add(&cluster.brokers[0], &format!("other{n}")));
+    let (partition, due) = (cluster.partition_of("q", 1), now_ms() + 3000);
+    cluster.brokers[1].put("q", partition, &["old"]);
+    put_at(&mut cluster.brokers[1].gateway(), partition, due, "delayed").unwrap();
+    cluster.brokers[1].stop();
+    let was_pending = now_ms() < due;
+    cluster.brokers[0].run(&["add_subscriber", "q", "s"]).text();
+    wait("it is due", PATIENCE, || now_ms() > due);
+    cluster.brokers[1].restart();
+    wait("it is fetched", PATIENCE, || {
+        let fetched = cluster.brokers[1].gateway().fetch("q".into(), partition, wanted(None, Some("s"), 0));
+        fetched.is_ok_and(|fetched| !was_pending || texts(fetched) == ["delayed"])
+    });
 }

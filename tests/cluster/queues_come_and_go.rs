@@ -68,7 +68,7 @@ fn made_and_dropped_in_a_circle() {
 
 fn queue_folders(broker: &Broker) -> usize {
     let folder = broker.data().join("queues");
-    std::fs::read_dir(Path::new(&folder)).map_or(0, Iterator::count)
+    std::fs::read_dir(Path::new(&folder)).map_or(0, |entries| entries.flatten().filter(|entry| entry.path().is_dir()).count())
 }
 
 /// A queue is dropped, and another one of its name made, while a broker is away: when it is back it serves the new one and has

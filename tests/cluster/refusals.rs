@@ -33,6 +33,8 @@ fn puts_that_are_not_stored() {
     let status = one.run(&["status", "q", "--format", "json"]).json();
     let states: Vec<_> = status["partitions"].as_array().unwrap().iter().map(|p| p["state"].as_str().unwrap()).collect();
     assert_eq!(states.iter().filter(|s| **s == "offline").count(), 1, "{status}");
+    let reasons = one.status("q").partitions.unwrap().into_iter().filter_map(|partition| partition.reason);
+    assert!(reasons.eq([format!("its broker {} is down", cluster.name(1))]), "equal reasons are listed in one line");
     assert_eq!(one.run(&["put", "q", "--topic", "t", "anywhere"]).code, Some(0));
 }
 

@@ -122,7 +122,8 @@ fn set_subscriber_of_one_that_was_registered_by_hand_or_is_broken() {
     wait("it is broken", PATIENCE, || broker.subscription("q", "s").state() == "broken");
     broker.run(&["set_subscriber", "q", "s", "--calls", "2"]).refused(1, &["batch-messages", "nothing is changed"]);
     broker.run(&["set_subscriber", "q", "s", "--batch-messages", "3"]).text();
-    wait("it is well again", PATIENCE, || broker.subscription("q", "s").state() == "active");
+    // The edited record reads both partitions, and only one has an endpoint.
+    wait("it is well again", PATIENCE, || broker.subscription("q", "s").state() == "waiting");
     cluster.hand.set(node, "{");
     wait("it cannot be read", PATIENCE, || broker.subscription("q", "s").state() == "broken");
     broker.run(&["set_subscriber", "q", "s", "--batch-messages", "3"]).refused(1, &[node, "cannot be read"]);

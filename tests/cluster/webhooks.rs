@@ -14,6 +14,7 @@ fn an_open_zookeeper_gets_no_secrets() {
         .refused(1, &["--zookeeper-auth"]);
     broker.subscribe("q", "s", &receiver.url(), &[]);
     broker.run_with(&["set_subscriber", "q", "s", "--secret-file", "-"], secret(1).as_bytes()).refused(1, &["--zookeeper-auth"]);
+    broker.run_with(&["set_subscriber", "q", "s", "--header-file", "-"], b"X-Key: k").refused(1, &["--zookeeper-auth"]);
     assert!(cluster.session().get("/queues/q/secrets").is_none());
 }
 

@@ -28,7 +28,7 @@ fn output(broker: &Broker, args: &[&str]) -> Vec<Value> {
 }
 
 /// Equality, except that objects may have gained fields.
-fn assert_contains(actual: &Value, released: &Value, path: &str) {
+pub(crate) fn assert_contains(actual: &Value, released: &Value, path: &str) {
     match released {
         Value::Object(fields) => {
             fields.iter().for_each(|(name, value)| assert_contains(&actual[name], value, &format!("{path}.{name}")));

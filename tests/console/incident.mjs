@@ -21,6 +21,7 @@ consoleTest("an incident is noticed, diagnosed and resolved", async ({ t, broker
   await ui.sees(/\b500\b/);
 
   await ui.follow("Dead letters 3");
+  await ui.row(/order-01.*\b500\b/).waitFor();
   await ui.button("Details").first().click();
   await ui.seesValue("order-00");
   await ui.follow("Explain delivery");
@@ -74,4 +75,32 @@ consoleTest("only the chosen dead letters are redriven or dropped", async ({ t, 
   await ui.submit("Drop", { "Type s to confirm": "s" });
   await ui.sees("Dropped 2 dead letters.");
   assert.deepEqual(webhook.accepted, ["m01", "m02", "m04"]);
+});
+
+consoleTest("a blocking message is skipped", async ({ t, broker, ui }) => {
+  const webhook = await startWebhook(t, (value) => value === "bad");
+  await broker.createQueue("q");
+  await broker.subscribe("q", "s", { addresses: [webhook.url], options: { ...FAST_RETRIES, "on-poison": "block" } });
+  const { ids, partition } = await broker.publish("q", ["before", "bad", "after"]);
+  await ui.open("/queues/q/subscribers/s");
+  await ui.seesState("blocked");
+  await ui.click("Skip");
+  await ui.attempt("Preview", { Partition: String(partition) }, ids[1]);
+  await ui.submit("Skip");
+  await ui.seesStat("Lag", "0");
+  await ui.seesStat("Dead letters", "1");
+  assert.deepEqual(webhook.accepted, ["before", "after"]);
+});
+
+consoleTest("damaged dead letters are reported", async ({ broker, page, ui }) => {
+  await broker.createQueue("q");
+  await broker.subscribe("q", "s");
+  // Damage needs a restart, so the broker's warning is added to its response.
+  await page.route(/\/api\/.*dead-letters/, async (route) => {
+    const json = await (await route.fetch()).json();
+    await route.fulfill({ json: { ...json, warnings: ["partition 0 has damaged messages, which this page omits"] } });
+  });
+  await ui.open("/queues/q/subscribers/s/dead-letters");
+  await ui.sees("has damaged messages");
+  await ui.sees("No dead letters on this page");
 });

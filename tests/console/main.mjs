@@ -5,6 +5,7 @@ import { closeBrowser, launchBrowser } from "./support/browser.mjs";
 describe("console", async () => {
   before(launchBrowser);
   after(closeBrowser);
+  await import("./figures.mjs");
   await import("./incident.mjs");
   await import("./login.mjs");
   await import("./markup.mjs");

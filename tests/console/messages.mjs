@@ -27,8 +27,13 @@ consoleTest("messages are paged and filtered, and a search is a link", async ({ 
   await ui.seesMessages(["r2", "r1"]);
   assert.equal(await page.getByLabel("Topic").inputValue(), "refund");
 
+  await search({ Topic: "", Contains: "m1" }, values.slice(10, 20).reverse());
+  await search({ Contains: "b&c " }, []);
+  await ui.sees("Contains starts or ends with a space");
+  await search({ Contains: "b&c" }, ["r2", "r1"]);
+
   const shownTime = await ui.row("r1").locator("time").textContent();
-  await search({ Topic: "", To: shownTime }, values.slice(10).reverse());
+  await search({ Contains: "", To: shownTime }, values.slice(10).reverse());
   await search({ From: shownTime, To: "" }, ["r2", "r1"]);
   await search({ From: "teatime" }, []);
   await ui.sees("teatime", page.getByRole("alert"));
@@ -76,13 +81,15 @@ consoleTest("delayed messages are scheduled and cancelled", async ({ broker, ui 
   await ui.open("/queues/q/delayed");
   await ui.sees("No delayed messages");
   for (const fields of [
-    { Topic: "reminder", Delay: "30m" },
+    { Topic: "reminder", Key: "c42", Value: "call back", Delay: "30m" },
     { Topic: "renewal", Delay: `${day} 12:00` },
   ]) {
     await ui.click("Publish message");
     await ui.submit("Publish", fields);
   }
   await ui.sees(`Scheduled for ${day} 12:00:00`);
+  await ui.click("Details", ui.row(/reminder.*c42.*call back/));
+  await ui.seesValue("call back");
   await ui.click("Cancel", ui.row("reminder"));
   await ui.submit("Delete");
   const { delayed } = await broker.get("/queues/q/delayed");
@@ -90,4 +97,16 @@ consoleTest("delayed messages are scheduled and cancelled", async ({ broker, ui 
     delayed.map(({ deliver_at }) => Date.parse(deliver_at)),
     [Date.parse(`${day}T06:30:00Z`)],
   );
+});
+
+consoleTest("stray spaces and pasted typography need a second look", async ({ broker, ui }) => {
+  await broker.createQueue("q");
+  await ui.open("/queues/q/messages");
+  await ui.click("Publish message");
+  await ui.attempt("Publish", { Topic: "paid " }, "Topic starts or ends with a space");
+  await ui.attempt("Publish", { Topic: "paid", Value: "{\u201ca\u201d: 1}" }, "Value looks like JSON");
+  await ui.attempt("Publish", { Value: "v", Key: "c\u201342" }, "Key contains a typographic dash");
+  assert.deepEqual((await broker.get("/queues/q/messages")).messages, []);
+  await ui.submit("Publish anyway");
+  assert.equal((await broker.get("/queues/q/messages")).messages[0].headers["hq-key"], "c\u201342");
 });

@@ -16,8 +16,10 @@ consoleTest("a subscriber is added, edited and deleted", async ({ t, broker, ui 
     Topics: "t",
     "Start from": "earliest",
     "Webhook secret": `whsec_${btoa("s".repeat(32))}`,
+    "Webhook headers": "X-Api-Key: one",
   });
   await ui.seesStat("Delivered", "1");
+  assert.equal(first.lastHeaders["x-api-key"], "one");
 
   const before = await broker.get("/queues/q/subscribers/mailer");
   await ui.click("Edit");
@@ -26,7 +28,8 @@ consoleTest("a subscriber is added, edited and deleted", async ({ t, broker, ui 
     { Endpoints: second.url, Topics: "t\nu", "on-poison": "block", "call-timeout": "never" },
     "call-timeout",
   );
-  await ui.submit("Save", { "call-timeout": "45s" });
+  await ui.attempt("Save", { "call-timeout": "45s" }, "give them again");
+  await ui.submit("Save", { "Webhook headers": "none" });
   const after = await broker.get("/queues/q/subscribers/mailer");
   assert.deepEqual(after.options, { ...before.options, "on-poison": "block", "call-timeout": "45s" });
   await broker.publish("q", ["two"], { topic: "u" });

@@ -1,4 +1,4 @@
-//! `docs/errors.md` has the codes of the IDL.
+//! `docs/errors.md` has the codes and reasons of the IDL.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,10 +8,10 @@ use crate::document::{Document, root};
 #[test]
 fn every_error_code_is_in_the_document() {
     let idl = fs::read_to_string(root().join("idl/hqueue.thrift")).unwrap();
-    let (_, body) = idl.split_once("enum TErrorCode {").expect("the codes in the IDL");
-    let (body, _) = body.split_once('}').expect("their end");
-    let codes: BTreeSet<(String, String)> = body
-        .lines()
+    let body = |name| idl.split_once(&format!("enum {name} {{")).and_then(|(_, rest)| rest.split_once('}')).expect(name).0;
+    let codes: BTreeSet<(String, String)> = ["TErrorCode", "TErrorReason"]
+        .into_iter()
+        .flat_map(|name| body(name).lines())
         .filter_map(|line| line.trim().trim_end_matches(',').split_once(" = "))
         .map(|(name, code)| (name.to_owned(), code.to_owned()))
         .collect();

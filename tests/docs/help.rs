@@ -30,6 +30,12 @@ fn every_example_of_the_help_works() {
             session.go_on(&in_a_folder_of_its_own(&on_command_line));
             session.all_end();
             session.start_broker();
+        } else if name == "skip" {
+            // The prepared subscriber is healthy.
+            for (code, printed) in [session.run(&on_command_line), session.shell(in_shell.as_deref().unwrap())] {
+                assert!(code == Some(1) && printed.contains("no message blocks partition 3"), "{printed}");
+            }
+            continue;
         } else if FOR_SEVERAL.contains(&name.as_str()) {
             let (code, printed) = session.run(&on_command_line);
             assert!(code == Some(1) && printed.contains("this broker is the only one"), "{on_command_line}: {printed}");

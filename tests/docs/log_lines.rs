@@ -5,10 +5,12 @@ use std::path::Path;
 
 use crate::document::{Document, root};
 
+const CRATES: [&str; 8] = ["broker", "cli", "coordination", "hbase", "metadata", "protocol", "security", "storage"];
+
 #[test]
 fn every_log_line_to_alert_on_is_in_the_source() {
     let mut source = String::new();
-    for folder in ["broker", "storage", "coordination", "hbase"] {
+    for folder in CRATES {
         read(&root().join(folder).join("src"), &mut source);
     }
     let operating = Document::read("docs/operating.md");
@@ -16,7 +18,7 @@ fn every_log_line_to_alert_on_is_in_the_source() {
         operating.rows().into_iter().filter(|row| row.get(1).is_some_and(|level| level == "ERROR" || level == "WARN")).collect();
     assert!(lines.len() > 15, "{} lines", lines.len());
     for row in lines {
-        for part in row[0].split('…').map(str::trim_end).filter(|part| !part.is_empty()) {
+        for part in row[0].split('…').map(str::trim).filter(|part| !part.is_empty()) {
             assert!(source.contains(part), "{part:?} is in no source");
             let level = format!("tracing::{}!(", row[1].to_lowercase());
             let is_of_level = source.match_indices(part).any(|(at, _)| {
@@ -26,6 +28,21 @@ fn every_log_line_to_alert_on_is_in_the_source() {
             assert!(is_of_level, "{part:?} is not logged as {}", row[1]);
         }
     }
+}
+
+#[test]
+fn every_error_line_is_documented() {
+    let mut source = String::new();
+    CRATES.iter().for_each(|folder| read(&root().join(folder).join("src"), &mut source));
+    let mut rows = Document::read("docs/operating.md").rows();
+    rows.retain(|row| row.get(1).is_some_and(|level| level == "ERROR"));
+    let calls = source.split("tracing::error!(").skip(1).map(|rest| {
+        let end = [");\n", "),\n", ")\n"].iter().filter_map(|end| rest.find(end)).min().unwrap();
+        &rest[..end]
+    });
+    let missing: Vec<_> =
+        calls.filter(|call| !rows.iter().any(|row| row[0].split('…').all(|part| call.contains(part.trim())))).collect();
+    assert!(missing.is_empty(), "not in docs/operating.md: {missing:#?}");
 }
 
 fn read(folder: &Path, into: &mut String) {

@@ -12,8 +12,8 @@ const BEGIN: &str = "<!-- made by tests/docs/options.rs: begin -->\n";
 const END: &str = "<!-- made by tests/docs/options.rs: end -->\n";
 
 /// Flags of `add_subscriber` that say what is subscribed to, not how it is served.
-const NO_OPTIONS: [&str; 9] =
-    ["address", "secret-file", "topic", "partition", "from", "connect", "zookeeper-auth", "format", "help"];
+const NO_OPTIONS: [&str; 10] =
+    ["address", "secret-file", "header-file", "topic", "partition", "from", "connect", "zookeeper-auth", "format", "help"];
 
 #[test]
 fn the_table_of_options_is_fresh() {

@@ -23,7 +23,7 @@ const PRINCIPALS: &[(&str, &str)] = &[
 const RULES: &[(&str, &str)] = &[
     (
         "outsider monitor operator producer consumer mailer billing owner root",
-        "listQueues clusterStatus renew unsubscribe messageScannerGet messageScannerGetList messageScannerReport messageScannerClose",
+        "ping listQueues clusterStatus renew unsubscribe messageScannerGet messageScannerGetList messageScannerReport messageScannerClose",
     ),
     (
         "monitor operator producer consumer mailer billing owner root",
@@ -33,14 +33,18 @@ const RULES: &[(&str, &str)] = &[
     ("operator root", "isBalancerOn"),
     (
         "producer owner root",
-        "putMessage putMessages putMessageWithPid putMessagesWithPid putMessagesForIds publish cancelDelayed",
+        "putMessage putMessages putMessageWithPid putMessagesWithPid putMessagesForIds publish publishMany cancelDelayed",
     ),
     ("consumer mailer billing owner root", "messageScannerOpen"),
-    ("consumer mailer owner root", "fetch commit subscribe addSubscriber seekSubscriber"),
+    ("consumer mailer owner root", "fetch commit commitFetched subscribe attach addSubscriber seekSubscriber"),
     ("owner root", "createQueue alterQueue enableQueue disableQueue truncateQueue dropQueue redriveDeadLetters dropDeadLetters"),
-    ("owner root", "setSubscriber updateSubscriber pauseSubscriber resumeSubscriber deleteSubscriber"),
+    (
+        "owner root",
+        "setSubscriber updateSubscriber pauseSubscriber resumeSubscriber deleteSubscriber skipMessage continueRedrive",
+    ),
+    ("owner root", "locateDeadLetters"),
     ("root", "movePartition switchBalancer decommissionBroker"),
-    ("", "addDeadLetter redeliver findDeadLetters"),
+    ("", "addDeadLetter redeliver findDeadLetters seekOwned"),
 ];
 
 #[derive(Debug, PartialEq)]
@@ -53,7 +57,10 @@ enum Outcome {
 
 /// Each method that a broker serves, other than `authenticate`, with binary-encoded arguments.
 fn methods() -> Vec<(&'static str, Vec<u8>)> {
-    let services = IDL.split("\nservice ").skip(1).filter(|service| !service.starts_with("HQueueSubscriberService"));
+    let services = IDL
+        .split("\nservice ")
+        .skip(1)
+        .filter(|service| !service.starts_with("HQueueSubscriberService") && !service.starts_with("HQueueStreamService"));
     let lines = services.flat_map(|service| service.split("\n}").next().unwrap().lines()).map(str::trim);
     let parse = |line: &'static str| {
         let (head, rest) = line.split_once('(')?;
@@ -80,7 +87,7 @@ fn encode_parameter(parameter: &str) -> Vec<u8> {
         "i64" => vec![10, 0, id, 0, 0, 0, 0, 0, 0, 0, 1],
         "map<string,string>" => vec![13, 0, id, 11, 11, 0, 0, 0, 0],
         "list<i16>" => vec![15, 0, id, 6, 0, 0, 0, 0],
-        "list<TDeadLetterID>" => vec![15, 0, id, 12, 0, 0, 0, 0],
+        "list<TDeadLetterID>" | "list<TMessageID>" | "list<TPublishRequest>" => vec![15, 0, id, 12, 0, 0, 0, 0],
         "list<TMessage>" => messages(id),
         "TMessage" => structure(message()),
         "TPublishRequest" => structure(messages(1)),

@@ -1,6 +1,7 @@
 //! `--on-poison block`: a partition waits, visibly, behind the message that cannot be consumed.
 
-use hqueue_tests::letters::{QUICK, failing_at};
+use hqueue_tests::http::Http;
+use hqueue_tests::letters::{QUICK, failing_at, letters, values};
 use hqueue_tests::{Answer, Broker, Consumer, Message, PATIENCE, wait};
 
 fn is_bad(message: &Message) -> bool {
@@ -108,4 +109,24 @@ fn poison_among_dead_letters_blocks() {
         broker.wait_for_no_lag("q.dlq", name);
         assert_eq!(watcher.values(), ["bad-1", "bad-2"]);
     }
+}
+
+#[test]
+fn skip_dead_letters_only_the_blocking_message() {
+    let broker = Broker::start();
+    broker.create("q", 2);
+    let ids = broker.put("q", 1, &["a", "bad1", "bad2", "b"]);
+    let consumer = Consumer::answering(failing_at(is_bad, Answer::Value(-1)));
+    broker.subscribe("q", "s", &consumer.address(), &blocking());
+    wait_for_block(&broker, "q", "s");
+    let (first, second) = (ids[1].to_string(), ids[2].to_string());
+    broker.run(&["skip", "q", "s", "--partition", "0", "--yes"]).refused(1, &["no message blocks"]);
+    broker.run(&["skip", "q", "s", "--partition", "1"]).refused(2, &[&first, "--yes"]);
+    broker.run(&["skip", "q", "s", "--partition", "1", "--yes"]).text();
+    wait_for_block(&broker, "q", "s");
+    broker.run(&["skip", "q", "s", "--partition", "1", "--id", &first, "--yes"]).refused(1, &[&second]);
+    assert_eq!(Http::new(&broker).post("queues/q/subscribers/s/skip", r#"{"partition": 1}"#)["id"], second);
+    broker.wait_for_no_lag("q", "s");
+    assert_eq!(consumer.values(), ["a", "b"]);
+    assert_eq!(values(&letters(&broker, "q", "s")), ["bad1", "bad2"]);
 }

@@ -171,7 +171,8 @@ fn the_shapes_of_the_json_objects() {
 
     let cluster = broker.run(&["status", "--format", "json"]).json();
     has_fields(&cluster, &["brokers", "queues"]);
-    has_fields(&cluster["brokers"][0], &["name", "address", "state"]);
+    has_fields(&cluster["brokers"][0], &["name", "address", "state", "version"]);
+    assert_eq!(cluster["brokers"][0]["version"], env!("CARGO_PKG_VERSION"));
     assert_eq!(cluster["brokers"][0]["address"], json!(address));
     let queue = json!({"name": "q", "partitions": 2, "offline": 0, "subscriptions": 1, "lag_messages": 2});
     assert_eq!(cluster["queues"], json!([queue]));

@@ -40,7 +40,7 @@ fn wrong_usage_is_2() {
         (&["add_subscriber", "q", "s", "--call-timeout", "1s", "--call-timeout", "2s"], "--call-timeout"),
         (&["put", "q", "v"], "--topic"),
         (&["put", "q", "--topic", "t"], "put"),
-        (&["create", "r", "--partitions", "1"], "--ttl"),
+        (&["create", "r", "--partitions", "1", "--adopt"], "--ttl"),
         (&["create", "r", "--partitions", "one", "--ttl", "5"], "one"),
         (&["create", "r", "--partitions", "1", "--ttl", "5mo"], "5mo"),
         (&["create", "r", "--partitions", "1", "--ttl", "0"], "ttl"),

@@ -263,3 +263,21 @@ fn damage_is_said_once_however_often_it_is_read() {
         remains.broker.kill();
     }
 }
+
+#[test]
+fn every_reader_reports_the_damage_in_what_it_returns() {
+    let mut remains = Remains::make();
+    remains.start_after(damage_one_block);
+    let broker = &remains.broker;
+    let scan = broker.run(&["scan", "q"]);
+    assert!(scan.code == Some(1) && scan.err.contains("1 message is damaged"), "{scan}");
+    broker.run(&["scan", "q", "--limit", "2"]).text();
+    for (max, reports) in [("2", false), ("100", true), ("100", false)] {
+        let poll = broker.run(&["poll", "q", "--name", "p", "--from", "earliest", "--max", max]);
+        assert_eq!(poll.err.contains("1 message is damaged"), reports, "{poll}");
+    }
+    for (limit, reports) in [(2, false), (100, true)] {
+        let page = hqueue_tests::http::Http::new(broker).get(&format!("queues/q/messages?limit={limit}"));
+        assert_eq!(page["warnings"].to_string().contains("damaged"), reports, "{page}");
+    }
+}

@@ -53,3 +53,19 @@ fn a_broker_does_not_start_on_a_locked_or_newer_directory() {
     start().refused(1, &["format version 2"]);
     verify(&broker, &[]).refused(1, &["format version 2"]);
 }
+
+#[test]
+fn newly_mounted_volumes_do_not_prevent_a_first_start() {
+    let mut broker = Broker::prepared(hqueue_tests::Setup::default());
+    for dir in ["", "queues", "manifest", "index", "coordination"] {
+        fs::create_dir_all(broker.data().join(dir).join("lost+found")).unwrap();
+    }
+    fs::create_dir(broker.data().join("queues/.snapshot")).unwrap();
+    broker.restart();
+    broker.create("q", 1);
+    broker.put("q", 0, &["v"]);
+    broker.stop();
+    broker.restart();
+    assert_eq!(broker.scan("q", 0).len(), 1);
+    assert!(!broker.log().contains("lost+found"), "{}", broker.log());
+}

@@ -1,9 +1,10 @@
 //! A full disk: puts are refused with that reason, reading and pushing go on, nothing is deleted, and puts resume by themselves.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::{fs, io};
 
-use hqueue_protocol::generated::{TErrorCode, THQueueAdminServiceSyncClient};
+use hqueue_protocol::generated::{TErrorCode, THQueueAdminServiceSyncClient, THQueueServiceSyncClient};
 use hqueue_tests::gateway::put_for_ids;
 use hqueue_tests::message::to_put;
 use hqueue_tests::order::check_order;
@@ -27,6 +28,11 @@ fn fill(broker: &Broker) -> Vec<Id> {
         }
     }
     panic!("the disk is never full");
+}
+
+fn take_the_rest(path: &Path) {
+    let taken = io::copy(&mut io::repeat(1), &mut fs::File::create(path).unwrap());
+    assert_eq!(taken.unwrap_err().kind(), io::ErrorKind::StorageFull);
 }
 
 fn is_stored(broker: &Broker, ids: &[Id]) -> bool {
@@ -53,8 +59,7 @@ fn a_full_disk() {
 
     // Somebody else takes the last byte, too.
     let rest = disk.path().join("rest");
-    let taken = io::copy(&mut io::repeat(1), &mut fs::File::create(&rest).unwrap());
-    assert_eq!(taken.unwrap_err().kind(), io::ErrorKind::StorageFull);
+    take_the_rest(&rest);
     broker.run(&["put", "q", "--topic", "t", &"x".repeat(100_000)]).refused(1, &["space"]);
     let spec = hqueue_tests::queue_spec("another", 1, 60);
     let refused = refusal(broker.admin().create_queue(spec.clone()));
@@ -83,5 +88,56 @@ fn a_full_disk() {
     broker.restart();
     assert!(is_stored(&broker, &acknowledged));
     // Before the disk that it lies on.
+    drop(broker);
+}
+
+#[test]
+#[ignore = "needs the right to mount a tmpfs"]
+fn commits_and_status_name_the_full_disk() {
+    let disk = SmallDisk::mount(16).unwrap();
+    let broker = Broker::with(Setup { data: Some(disk.path().join("data")), ..Setup::default() });
+    broker.create("q", 1);
+    broker.run(&["add_subscriber", "q", "s"]).text();
+    let ids = broker.put("q", 0, &["a"; 5000]);
+    fill(&broker);
+    take_the_rest(&disk.path().join("rest"));
+    let mut gateway = broker.gateway();
+    let failed = ids.into_iter().map(|id| gateway.commit("q".into(), "s".into(), 0, id.into())).find(Result::is_err);
+    assert_eq!(refusal(failed.unwrap()).code, TErrorCode::NO_SPACE);
+    let partition = broker.status("q").partitions.unwrap().remove(0);
+    assert_eq!(partition.state.as_deref(), Some("online"), "{partition:?}");
+    drop(broker);
+}
+
+#[test]
+#[ignore = "needs the right to mount a tmpfs"]
+fn every_remedy_frees_a_full_disk_also_after_a_restart() {
+    let disk = SmallDisk::mount(16).unwrap();
+    let rest = disk.path().join("rest");
+    let mut broker = Broker::with(Setup { data: Some(disk.path().join("data")), ..Setup::default() });
+    broker.create("other", 1);
+    let truncate: &[&[&str]] = &[&["truncate_queue", "q", "--yes"]];
+    let remove: &[&[&str]] = &[&["disable", "q"], &["drop", "q", "--yes"]];
+    let shorten: &[&[&str]] = &[&["alter", "q", "--ttl", "1", "--yes"]];
+    for (commands, restarts) in [(truncate, false), (truncate, true), (remove, false), (remove, true), (shorten, true)] {
+        if broker.admin().describe_queue("q".into()).is_err() {
+            broker.create("q", 1);
+        }
+        fill(&broker);
+        take_the_rest(&rest);
+        // New subscribers use up the last page of the metadata journal.
+        let is_refused = |n: u32| broker.run(&["add_subscriber", "other", &format!("s{}{n}", broker.pid())]).code != Some(0);
+        assert!((0..1000).any(is_refused));
+        if restarts {
+            broker.kill();
+            broker.restart();
+            take_the_rest(&rest);
+        }
+        for words in commands {
+            broker.run(words).text();
+        }
+        let large = || vec![to_put("t", vec![b'x'; 500_000])];
+        wait("other queues have space", PATIENCE, || put_for_ids(&mut broker.gateway(), "other", 0, large()).is_ok());
+    }
     drop(broker);
 }

@@ -75,3 +75,35 @@ fn a_slow_handler_gets_more_connections_while_there_is_work() {
     assert_eq!(received, sent, "each key in order, each message once");
     wait("idle connections are closed", PATIENCE, || consumer.connections() == 1);
 }
+
+#[test]
+fn a_busy_key_that_fails_stops_no_other_and_a_restart_repeats_nothing() {
+    let mut broker = Broker::start();
+    broker.create("q", 1);
+    let mut sent: Vec<String> = (0..12_000).map(|n| format!("{}-{n}", n % 3)).collect();
+    sent.chunks(1000).for_each(|chunk| _ = put(&broker, &chunk.iter().map(String::as_str).collect::<Vec<_>>()));
+    let consumer = Consumer::answering(failing_whole(|m: &Message| m.text() == "0-0", Answer::Value(-1)));
+    broker.subscribe("q", "s", &consumer.address(), &[QUICK.as_slice(), &[("ordering", "key"), ("on-poison", "block")]].concat());
+    wait("the other keys are finished", PATIENCE, || broker.subscription("q", "s").lag() == 4000);
+    broker.stop();
+    consumer.answer_all();
+    broker.restart();
+    broker.wait_for_no_lag("q", "s");
+    let mut received = consumer.values();
+    [&mut sent, &mut received].into_iter().for_each(|values| values.sort_by_key(|value| value[..1].to_owned()));
+    assert!(received == sent, "each key in order, each message once");
+}
+
+#[test]
+fn a_blocking_message_that_expires_releases_its_key() {
+    let broker = Broker::start();
+    broker.create_with_ttl("q", 1, 4);
+    let consumer = Consumer::answering(failing_whole(|m: &Message| m.text() == "a-bad", Answer::Value(-1)));
+    broker.subscribe("q", "s", &consumer.address(), &[QUICK.as_slice(), &[("ordering", "key"), ("on-poison", "block")]].concat());
+    put(&broker, &["a-bad"]);
+    wait("it blocks its key", PATIENCE, || broker.subscription("q", "s").state() == "blocked");
+    wait("it expires", Duration::from_secs(20), || broker.subscription("q", "s").state() == "active");
+    put(&broker, &["a-live"]);
+    wait("the key is delivered", PATIENCE, || consumer.has("a-live"));
+    assert_eq!(broker.subscription("q", "s").0.expired_messages, Some(1));
+}

@@ -1,15 +1,22 @@
 //! `--memory-limit` bounds the resident memory, and clients wait for memory instead of failing.
 
 use std::thread;
+use std::time::Duration;
 
 use hqueue_protocol::client::{ClientOptions, RpcClient};
-use hqueue_protocol::generated::{TFetch, THQueueServiceSyncClient};
+use hqueue_protocol::generated::{TFetch, THQueueServiceSyncClient, TPublishRequest};
 use hqueue_protocol::rpc::{Fetch, FetchArgs, Method};
 use hqueue_protocol::wire::Protocol;
+use hqueue_tests::consumer::Answer;
+use hqueue_tests::delayed::{now_ms, put_at};
 use hqueue_tests::gateway::{everything, put_for_ids};
+use hqueue_tests::http::Http;
 use hqueue_tests::message::to_put;
 use hqueue_tests::silent::NeverReads;
+use hqueue_tests::webhook::{Receiver, status};
 use hqueue_tests::{Broker, Consumer, Message, PATIENCE, run, wait};
+
+use crate::isolation::{long_poll, paused_upload, unread_fetches};
 
 const LIMIT_MIB: u64 = 256;
 const LARGE: usize = 4_000_000;
@@ -57,6 +64,49 @@ fn stalled_subscribers_neither_exceed_the_limit_nor_stop_a_healthy_one() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn all_kinds_of_load_at_once_stay_within_the_limit() {
+    let broker = &limited_broker(8);
+    let (http, value) = (&Http::new(broker), &"x".repeat(1_000_000));
+    (0..32).for_each(|n| put_large(broker, n % 8));
+    let slow_webhook = Receiver::start(|_, _| {
+        thread::sleep(Duration::from_millis(1500));
+        status("200")
+    });
+    let (slow_consumer, stalled) = (Consumer::answering(|_| Answer::Slow(Duration::from_secs(1), 0)), NeverReads::listen());
+    for n in 0..4 {
+        broker.subscribe("q", &format!("webhook{n}"), &slow_webhook.url(), &[]);
+        broker.subscribe("q", &format!("slow{n}"), &slow_consumer.address(), &[]);
+        broker.subscribe("q", &format!("stalled{n}"), &stalled.address(), &[("transport", "buffered"), ("protocol", "binary")]);
+    }
+    broker.create("small", 1);
+    http.post("queues/small/subscribers", r#"{"name":"pull"}"#);
+    let healthy = Consumer::start();
+    broker.subscribe("small", "healthy", &healthy.address(), &[]);
+    let mut held: Vec<_> = (0..300).map(|_| long_poll(broker, "small")).collect();
+    held.extend((0..20).flat_map(|_| [unread_fetches(broker, "q"), paused_upload(broker, "q", 100_000)]));
+    let due_ms = now_ms() + 5000;
+    thread::scope(|scope| {
+        for partition in 0..8 {
+            scope.spawn(move || (0..4).for_each(|_| put_large(broker, partition)));
+            scope.spawn(move || (0..8).for_each(|_| drop(put_at(&mut broker.gateway(), partition, due_ms, value).unwrap())));
+            scope.spawn(move || http.post("queues/q/messages", format!(r#"{{"messages":[{{"topic":"t","value":"{value}"}}]}}"#)));
+        }
+        for first in (0..20_000).step_by(1000) {
+            let request = |key: i32| TPublishRequest {
+                messages: Some(vec![to_put("t", "v")]),
+                idempotency_key: Some(key.to_string().into_bytes()),
+                ..TPublishRequest::default()
+            };
+            broker.gateway().publish_many(b"small".to_vec(), (first..first + 1000).map(request).collect()).unwrap();
+        }
+    });
+    wait("the healthy subscriber has everything", 4 * PATIENCE, || healthy.count() >= 20_000);
+    wait("the delayed puts are released", 4 * PATIENCE, || broker.status("q").delayed_messages.unwrap_or(0) == 0);
+    assert_within_limit(broker, "all loads");
+}
+
+#[test]
 fn concurrent_large_puts_and_fetches_all_succeed() {
     let broker = &limited_broker(80);
     thread::scope(|scope| (0..80).for_each(|partition| drop(scope.spawn(move || put_large(broker, partition)))));
@@ -70,6 +120,32 @@ fn concurrent_large_puts_and_fetches_all_succeed() {
     assert_within_limit(broker, "80 fetches");
     wait("all memory is returned", PATIENCE, || used(broker, "requests") + used(broker, "replies") == 0.0);
     assert_eq!(broker.metrics().sum("hqueue_memory_limit_bytes", &[]), (LIMIT_MIB << 20) as f64);
+}
+
+#[test]
+fn large_dead_letters_are_stored_and_redriven_within_the_limit() {
+    let broker = &limited_broker(2);
+    (0..2).for_each(|partition| put_large(broker, partition));
+    let consumers: Vec<_> = (0..20).map(|n| (format!("s{n}"), Consumer::answering(|_| Answer::Value(-3)))).collect();
+    for (name, consumer) in &consumers {
+        broker.subscribe("q", name, &consumer.address(), &[("transport", "buffered"), ("protocol", "binary")]);
+    }
+    for (name, consumer) in &consumers {
+        broker.wait_for_no_lag("q", name);
+        consumer.forget();
+        consumer.answer_all();
+    }
+    assert_within_limit(broker, "40 dead letters");
+    thread::scope(|scope| {
+        for (name, consumer) in &consumers {
+            scope.spawn(move || {
+                let done = broker.run(&["dlq", "redrive", "q", name, "--yes"]);
+                assert!(done.err.contains("2 accepted"), "{done}");
+                consumer.forget();
+            });
+        }
+    });
+    assert_within_limit(broker, "20 redrives");
 }
 
 #[tokio::test]
@@ -94,6 +170,22 @@ async fn a_waiting_fetch_gives_way_to_later_replies_that_hold_the_memory() {
             Fetch::decode_result(Protocol::Binary, &call.reply().await.unwrap()).unwrap().unwrap().messages.unwrap().len();
     }
     assert_eq!(received, 11);
+}
+
+#[test]
+#[ignore = "slow"]
+fn small_batches_of_slow_webhooks_do_not_pin_their_blocks() {
+    let broker = limited_broker(8);
+    for n in 0..32 {
+        put_for_ids(&mut broker.gateway(), "q", n % 8, vec![to_put("t", vec![b'x'; 1000]); 3000]).unwrap();
+    }
+    let hook = Receiver::start(|_, _| {
+        thread::sleep(Duration::from_millis(1500));
+        status("200")
+    });
+    (0..25).for_each(|n| broker.subscribe("q", &format!("s{n}"), &hook.url(), &[]));
+    wait("the webhooks are busy", 4 * PATIENCE, || hook.requests().len() >= 500);
+    assert_within_limit(&broker, "25 slow webhooks");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
-use hqueue_protocol::generated::{TErrorCode, THQueueServiceSyncClient, TPublishRequest};
+use hqueue_protocol::generated::{TErrorCode, THQueueServiceSyncClient, TMessage, TPublishRequest};
 use hqueue_tests::message::to_put;
 use hqueue_tests::streaming::{self, StreamingPut};
 use hqueue_tests::{Broker, Dialect, PATIENCE, long_form, refusal, seed, wait};
@@ -125,4 +125,37 @@ fn an_older_broker_gets_plain_puts_and_no_idempotent_ones() {
     let put = StreamingPut::start(&without_publish(&broker), "t", &[]);
     put.wait_for_progress();
     StreamingPut::verify_all(vec![put], &broker, 2);
+}
+
+#[test]
+fn a_put_that_was_stored_by_its_idempotency_key_is_found_despite_its_key_header() {
+    let broker = Broker::start();
+    broker.create("q", 32);
+    let message = TMessage { headers: Some([("hq-key".into(), "customer-42".into())].into()), ..to_put("t", "v") };
+    let put = TPublishRequest { messages: Some(vec![message]), idempotency_key: Some("i".into()), ..request("") };
+    let earlier = Some(hqueue_protocol::key::partition_of_key(b"i", 32));
+    assert_ne!(earlier, Some(30));
+    broker.gateway().publish("q".into(), TPublishRequest { partition_i_d: earlier, ..put.clone() }).unwrap();
+    let repeat = broker.gateway().publish("q".into(), put).unwrap();
+    assert_eq!((repeat.partition_i_d, repeat.duplicate), (earlier, Some(true)));
+}
+
+#[test]
+fn the_key_header_selects_the_partition_if_the_messages_agree() {
+    let broker = Broker::start();
+    broker.create("q", 32);
+    let keyed = |key: &str| TMessage { headers: Some([("hq-key".into(), key.into())].into()), ..to_put("t", "v") };
+    let agreeing = || vec![to_put("t", "no key"), keyed("customer-42"), keyed("customer-42")];
+    for compact in [false, true] {
+        let mut gateway = broker.try_gateway(Dialect { framed: true, compact }).unwrap();
+        gateway.put_messages("q".into(), agreeing()).unwrap();
+        let plain = TPublishRequest { messages: Some(agreeing()), ..request("") };
+        gateway.publish_many("q".into(), vec![plain.clone()]).unwrap();
+        let once = TPublishRequest { idempotency_key: Some(vec![compact.into()]), ..plain.clone() };
+        gateway.publish("q".into(), once).unwrap();
+        gateway.publish("q".into(), TPublishRequest { partition_i_d: Some(1), ..plain }).unwrap();
+    }
+    assert_eq!([30, 1].map(|partition| broker.scan("q", partition).len()), [18, 6]);
+    broker.gateway().put_messages("q".into(), vec![keyed("a"), keyed("b")]).unwrap();
+    wait("the warning", PATIENCE, || broker.log().contains("different hq-key headers"));
 }

@@ -10,7 +10,7 @@ use hqueue_protocol::rpc::{Fetch, FetchArgs, Method};
 use hqueue_protocol::wire::Protocol;
 use hqueue_tests::gateway::{Gateway, put_for_ids};
 use hqueue_tests::message::to_put;
-use hqueue_tests::{Answer, Broker, Consumer, Dialect, Id, Message, PATIENCE, raw, refusal, seed, wait};
+use hqueue_tests::{Broker, Consumer, Dialect, Id, Message, PATIENCE, raw, refusal, seed, wait};
 
 /// From this position on.
 fn from(position: &str) -> TFetch {
@@ -452,19 +452,33 @@ fn messages_that_expire_unread_are_counted_once() {
     assert_eq!(broker.subscription("q", "s").expired(), 7);
 }
 
-/// A subscriber that is called may be helped over a message by hand: what is committed is in nobody's way.
 #[test]
-fn a_commit_past_a_message_that_blocks_goes_on_behind_it() {
+fn a_push_subscriber_cannot_be_pulled_from() {
+    let (broker, consumer) = (Broker::start(), Consumer::start());
+    broker.create("q", 1);
+    broker.subscribe("q", "s", &consumer.address(), &[]);
+    broker.run(&["pause", "q", "s"]).text();
+    let ids = broker.put("q", 0, &["a", "b"]);
+    broker.run(&["poll", "q", "--name", "s"]).refused(1, &["pushes to an endpoint"]);
+    assert_eq!(refusal(broker.gateway().commit("q".into(), "s".into(), 0, ids[1].into())).code, TErrorCode::WRONG_STATE);
+    assert_eq!(broker.subscription("q", "s").lag(), 2);
+}
+
+#[test]
+fn a_seek_back_wakes_a_waiting_fetch_and_voids_an_earlier_one() {
     let broker = Broker::start();
     broker.create("q", 1);
-    let consumer = Consumer::answering(|messages| Answer::Value(if messages.iter().any(|m| m.text() == "bad") { -1 } else { 0 }));
-    let options = [("on-poison", "block"), ("max-attempts", "1"), ("retry-min", "10ms"), ("retry-max", "20ms")];
-    broker.subscribe("q", "s", &consumer.address(), &options);
-    let ids = broker.put("q", 0, &["bad", "good"]);
-    wait("it is blocked", PATIENCE, || broker.subscription("q", "s").state() == "blocked");
-    assert_eq!(texts(&fetch(&mut broker.gateway(), 0, behind("s"))), ["bad", "good"]);
-    commit(&mut broker.gateway(), "s", 0, ids[1]);
-    wait("the rest comes", PATIENCE, || consumer.accepted().iter().any(|m| m.text() == "good"));
-    wait("it is not blocked any more", PATIENCE, || broker.subscription("q", "s").state() == "active");
-    broker.wait_for_no_lag("q", "s");
+    broker.put("q", 0, &["a"]);
+    add(&broker, "s", "latest", &[]);
+    let (mut gateway, mut waiter) = (broker.gateway(), broker.gateway());
+    let (stale, begun) = (fetch(&mut gateway, 0, behind("s")), requests(&broker));
+    let fetcher = std::thread::spawn(move || fetch(&mut waiter, 0, waiting(behind("s"), Duration::from_secs(30))));
+    wait("it waits", PATIENCE, || requests(&broker) > begun);
+    broker.run(&["seek", "q", "s", "earliest"]).text();
+    let fresh = fetcher.join().unwrap();
+    assert_eq!(texts(&fresh), ["a"]);
+    for (fetched, is_applied, lag) in [(stale, false, 1), (fresh, true, 0)] {
+        let result = gateway.commit_fetched("q".into(), "s".into(), 0, fetched.next_i_d.unwrap(), fetched.committed_i_d.unwrap());
+        assert_eq!((result.unwrap(), broker.subscription("q", "s").lag()), (is_applied, lag));
+    }
 }

@@ -3,8 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use hqueue_protocol::rpc::Method;
+use hqueue_protocol::wire::Protocol;
 use hqueue_tests::letters::{QUICK, failing_at, letters, place, values};
 use hqueue_tests::order::{by_partition, check_order};
+use hqueue_tests::security::Client;
 use hqueue_tests::{Answer, Broker, Consumer, Message, PATIENCE, long_form, seed, wait};
 
 /// A broker with queue `q`, and a consumer that has refused all of these for good, as subscriber `s`.
@@ -239,4 +242,32 @@ fn kills_lose_no_letter() {
     let distinct: BTreeSet<&String> = accepted.iter().collect();
     assert_eq!(distinct.len(), 40);
     println!("{} pushed again over {kills} kills", accepted.len() - 40);
+}
+
+/// The failures take longer than one call of a redrive may.
+#[test]
+fn any_number_of_failing_letters_is_passed() {
+    let (broker, consumer) = with_letters(1, &numbers(15), &QUICK);
+    consumer.answer_with(|messages| match messages[0].text().parse::<u8>().unwrap() {
+        ..12 => Answer::Slow(Duration::from_millis(450), -3),
+        _ => Answer::Value(0),
+    });
+    broker.run(&["dlq", "redrive", "q", "s", "--yes"]).refused(1, &["3 accepted, 12 failed"]);
+    assert_eq!(values(&letters(&broker, "q", "s")), numbers(12));
+}
+
+#[test]
+fn an_id_that_partitions_share_needs_a_partition() {
+    let (broker, _consumer) = with_letters(2, &numbers(1), &QUICK);
+    let id = place(&letters(&broker, "q", "s")[0]).1.to_string();
+    let mut twin = hqueue_tests::message::to_put("s", "twin");
+    twin.headers = Some([("hq-partition", "1"), ("hq-id", &id)].map(|(name, value)| (name.to_owned(), value.into())).into());
+    let args = hqueue_protocol::rpc::AddDeadLetterArgs { queue_name: "q.dlq".into(), letter: twin };
+    let args = <hqueue_protocol::rpc::AddDeadLetter as Method>::encode_args(Protocol::Binary, &args);
+    Client::new(&broker, Default::default()).call_encoded("owner:addDeadLetter", args).unwrap();
+    for action in ["drop", "redrive"] {
+        broker.run(&["dlq", action, "q", "s", &id, "--yes"]).refused(1, &["--partition", "nothing was done"]);
+    }
+    broker.run(&["dlq", "drop", "q", "s", &id, "--partition", "0", "--yes"]).text();
+    assert_eq!(values(&letters(&broker, "q", "s")), ["twin"]);
 }

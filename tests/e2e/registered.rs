@@ -22,6 +22,7 @@ fn registration(name: &str, address: &str) -> TRegistration {
         transport: None,
         protocol: None,
         connections: None,
+        accepts_stream: None,
     }
 }
 

@@ -66,8 +66,8 @@ fn failures_repeat_the_batch() {
 fn a_late_answer_counts_for_nothing() {
     let calls = push(vec![Answer::Late(Duration::from_millis(1500), 0)]);
     assert_eq!(numbers(&calls[1])[0], 0, "nothing is known of what was consumed");
-    assert_eq!(calls[1].messages.len(), 5, "after a timeout the next call carries half");
-    assert_eq!(calls[2].messages.len(), 6, "and grows back slowly");
+    let sizes: Vec<usize> = calls[1..5].iter().map(|call| call.messages.len()).collect();
+    assert_eq!(sizes, [1, 2, 4, 3], "the first message is retried alone, and the rest of its batch in growing calls");
 }
 
 #[test]

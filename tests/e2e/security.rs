@@ -86,8 +86,11 @@ fn a_reload_reaches_open_connections() {
         fs::write(&file, "damaged").unwrap();
         reload(&broker);
         assert!(broker.log().lines().any(|line| line.contains("reload failed") && line.contains(&file)), "{file}");
+        // The client reads ca.pem too, and restoring a certificate starts a reload.
+        if !file.ends_with("ca.pem") {
+            assert!(security.run(&broker, "admin", &["status"]).text().contains("security reload failed"));
+        }
         fs::write(&file, good).unwrap();
-        assert!(security.run(&broker, "admin", &["status"]).text().contains("security reload failed"));
         assert_eq!(puts(), [None, None]);
         security.client(&broker, "shop").put("orders", 0, "v").unwrap();
     }

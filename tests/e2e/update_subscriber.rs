@@ -2,6 +2,7 @@
 
 use hqueue_protocol::generated::THQueueServiceSyncClient;
 use hqueue_tests::gateway::registration;
+use hqueue_tests::webhook::{Receiver, secret, status};
 use hqueue_tests::{Broker, Consumer};
 
 #[test]
@@ -51,4 +52,21 @@ fn registered_processes_are_not_overridden() {
     for flag in ["--address", "--topic"] {
         broker.run(&["set_subscriber", "q", "s", flag, &consumer.address()]).refused(1, &["registered processes"]);
     }
+}
+
+#[test]
+fn signing_secrets_are_kept_until_they_are_removed() {
+    let (broker, receiver) = (Broker::start(), Receiver::start(|_, _| status("200")));
+    broker.create("q", 1);
+    broker
+        .run_with(&["add_subscriber", "q", "s", "--address", &receiver.url(), "--secret-file", "-"], secret(1).as_bytes())
+        .text();
+    for change in [&["--no-address"][..], &["--address", "127.0.0.1:1"], &["--no-address", "--no-secret"]] {
+        broker.run(&[&["set_subscriber", "q", "s"], change].concat()).text();
+        broker.run(&["set_subscriber", "q", "s", "--address", &receiver.url()]).text();
+        broker.put("q", 0, &["m"]);
+        broker.wait_for_no_lag("q", "s");
+    }
+    let signed: Vec<_> = receiver.requests().iter().map(|request| request.headers.contains_key("webhook-signature")).collect();
+    assert_eq!(signed, [true, true, false]);
 }

@@ -26,14 +26,12 @@ fn numbers(count: usize) -> Vec<String> {
 
 #[test]
 fn only_the_failing_message_is_retried_dead_lettered_and_redriven() {
-    let receiver =
-        Receiver::start(|n, request| status(if request.body == "bad" && n < 5 { "307\r\nlocation: /other" } else { "200" }));
+    let receiver = Receiver::start(|n, request| status(if request.body == "bad" && n < 5 { "500" } else { "200" }));
     let broker = pushing_to(&receiver, &QUICK);
     let ids = broker.put("q", 0, &["a", "b", "bad", "c"]);
     broker.wait_for_no_lag("q", "s");
     assert_eq!(values(&letters(&broker, "q", "s")), ["bad"]);
-    let explain =
-        |n: usize| broker.run(&["explain", "q", "0", &ids[n].to_string()]).text().contains("redirects are not followed");
+    let explain = |n: usize| broker.run(&["explain", "q", "0", &ids[n].to_string()]).text().contains("answered 500");
     assert_eq!((explain(1), explain(2)), (false, true));
     broker.run(&["dlq", "redrive", "q", "s", "--yes"]).text();
     assert!(letters(&broker, "q", "s").is_empty());
@@ -99,8 +97,8 @@ fn the_timeout_applies_to_each_request() {
     let broker = pushing_to(&receiver, &[STRICT[1], ("call-timeout", "1s")]);
     let sent = [numbers(9), vec!["hangs".to_owned()]].concat();
     broker.put("q", 0, &sent);
-    broker.wait_for_no_lag("q", "s");
-    assert_eq!((receiver.bodies(), values(&letters(&broker, "q", "s"))), (sent, vec!["hangs".to_owned()]));
+    wait("only the last request times out", PATIENCE, || broker.subscription("q", "s").last_error().contains("timeout"));
+    assert_eq!((&receiver.bodies()[..10], broker.subscription("q", "s").lag()), (&sent[..], 1));
 }
 
 #[test]

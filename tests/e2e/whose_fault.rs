@@ -33,7 +33,7 @@ fn a_connection_that_cannot_be_made_is_no_attempt() {
 }
 
 #[test]
-fn a_hang_is_one_attempt_however_long_it_lasts() {
+fn a_hang_is_no_attempt_however_long_it_lasts() {
     let broker = broker_with_queue();
     let consumer = Consumer::start();
     broker.subscribe("q", "s", &consumer.address(), &QUICK);
@@ -41,10 +41,10 @@ fn a_hang_is_one_attempt_however_long_it_lasts() {
     wait("the first is pushed", PATIENCE, || consumer.has("a"));
     consumer.freeze();
     broker.put("q", 0, &["b"]);
-    wait("the hang is an attempt", PATIENCE, || broker.subscription("q", "s").attempts() == 1);
+    wait("the call times out", PATIENCE, || broker.subscription("q", "s").0.failed == Some(1));
     let connections = consumer.connections_ever();
     wait("it is asked again and again", PATIENCE, || {
-        assert_eq!(broker.subscription("q", "s").attempts(), 1);
+        assert_eq!(broker.subscription("q", "s").attempts(), 0);
         consumer.connections_ever() >= connections + 5
     });
     assert_eq!(consumer.call_count(), 1, "messages are not sent before an empty call was answered");

@@ -64,13 +64,15 @@ fn a_batch_that_fails_is_in_nobodys_way() {
     std::thread::sleep(Duration::from_millis(300));
     assert_eq!(consumer.count(), 46, "no further than the span");
     let status = broker.subscription("q", "s");
-    assert_eq!((status.checkpoint(0), status.lag()), (Some(ids[6]), 93), "the end of the unbroken prefix");
+    assert_eq!((status.checkpoint(0), status.lag()), (Some(ids[6]), 54), "the end of the unbroken prefix");
     assert!(status.attempts() > 0 && status.state() == "retrying");
-    broker.kill();
+    assert!(broker.run(&["status", "q"]).text().contains("its span of 40 messages is full"));
+    broker.stop();
     broker.restart();
+    assert_eq!(broker.subscription("q", "s").lag(), 54);
     consumer.answer_all();
     broker.wait_for_no_lag("q", "s");
-    assert_eq!(set(consumer.values()), set(texts));
+    assert_eq!((consumer.count(), set(consumer.values())), (100, set(texts)));
 }
 
 #[test]
@@ -115,7 +117,7 @@ fn poison_may_block_and_a_refusal_never_does() {
         broker.subscription("q", "s").state() == "blocked" && consumer.count() == 2
     });
     wait("the refused one is a letter", PATIENCE, || broker.subscription("q", "s").0.dead_lettered == Some(1));
-    assert_eq!(broker.subscription("q", "s").lag(), 3, "all behind the checkpoint");
+    assert_eq!(broker.subscription("q", "s").lag(), 1, "only the blocked message is unfinished");
     consumer.answer_all();
     broker.run(&["resume", "q", "s"]).text();
     broker.wait_for_no_lag("q", "s");

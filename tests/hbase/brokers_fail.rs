@@ -75,7 +75,7 @@ fn a_broker_stands_still() {
         }
     }
     println!("{} checkpoints, none below the one before", checkpoints.finish());
-    story.end("a broker stands still");
+    story.end_after_pauses("a broker stands still", stalls);
 }
 
 /// The gateway of HBase is killed and comes back; there is a second one.

@@ -1,8 +1,9 @@
 //! Partitions that move in order: brokers that come and are stopped, moves by hand, the balancer's switch. Nothing is pushed twice.
 
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use hqueue_protocol::generated::THQueueServiceSyncClient;
+use hqueue_protocol::generated::{THQueueAdminServiceSyncClient, THQueueServiceSyncClient};
 use hqueue_tests::cluster::SESSION;
 use hqueue_tests::hbase::HBase;
 use hqueue_tests::message::to_put;
@@ -149,7 +150,7 @@ fn many_queues_are_spread_at_once() {
     }
 }
 
-/// A slow call keeps the partition without an owner for seconds. Puts through the old owner, the new one and a third broker wait.
+/// No put fails at any stage of a handover, through the old owner, the new one or a third broker.
 #[test]
 fn puts_wait_for_a_graceful_handover() {
     let cluster = Cluster::in_hbase(3, SESSION, HBase::shared().gateway());
@@ -178,4 +179,49 @@ fn puts_wait_for_a_graceful_handover() {
         producers.into_iter().map(|producer| producer.join().unwrap()).sum()
     });
     assert_eq!(cluster.brokers[1].scan("q", partition).len(), 1 + acknowledged);
+}
+
+/// The call outlasts the 8 s that a stopping broker would give it. A move that is taken back lets delivery go on.
+#[test]
+fn a_move_waits_for_a_slow_call_and_puts_do_not() {
+    let cluster = Cluster::in_hbase(3, SESSION, HBase::shared().gateway());
+    cluster.brokers[0].create("q", 3);
+    cluster.wait_until_even("q", 3, &[0, 1, 2]);
+    let partition = cluster.partition_of("q", 0);
+    let ((started, has_started), (finish, may_finish)) = (mpsc::channel(), mpsc::channel());
+    let consumer = Consumer::answering(move |messages| {
+        if messages.iter().any(|message| message.text() == "slow") {
+            started.send(()).unwrap();
+            may_finish.recv_timeout(PATIENCE * 3).unwrap_or_default();
+        }
+        Answer::Value(0)
+    });
+    cluster.brokers[0].subscribe("q", "s", &consumer.address(), &[("call-timeout", "5m")]);
+    let assign = |broker| {
+        let (mut admin, name) = (cluster.brokers[2].admin(), cluster.name(broker));
+        // It returns only when the move is complete.
+        std::thread::spawn(move || admin.move_partition("q".into(), partition, name));
+        wait("it is assigned", PATIENCE, || cluster.assigned("q")[usize::try_from(partition).unwrap()] == broker);
+    };
+    let mut values = Vec::new();
+    let mut put = |broker: usize, value: &str| {
+        cluster.brokers[broker].put("q", partition, &[value]);
+        values.push(value.to_owned());
+    };
+    for (owner, duration) in [(0, Duration::from_secs(1)), (1, Duration::from_secs(9))] {
+        put(0, "slow");
+        has_started.recv_timeout(PATIENCE).unwrap();
+        assign(1);
+        let began = Instant::now();
+        wait("the call has been slow", PATIENCE * 2, || {
+            (0..3).for_each(|broker| put(broker, "meanwhile"));
+            began.elapsed() > duration
+        });
+        assert_eq!(cluster.owner("q", partition), Some(0));
+        assign(owner);
+        finish.send(()).unwrap();
+        wait("the partition is where it belongs", PATIENCE, || cluster.owner("q", partition) == Some(owner));
+    }
+    wait("all are delivered", PATIENCE, || consumer.count() >= values.len());
+    assert_eq!(consumer.values(), values);
 }

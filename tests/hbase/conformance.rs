@@ -4,8 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use hqueue_hbase::store::HBaseOptions;
+use hqueue_hbase::store::{HBaseOptions, HBaseStore};
 use hqueue_storage::conformance::{Harness, ManualClock};
+use hqueue_storage::marks::Marks;
 use hqueue_storage::store::{MessageStore, StoreError};
 
 use crate::support::{open, options_out_of_time};
@@ -27,6 +28,15 @@ impl Harness for InHBase {
         Box::pin(async move { Ok(Arc::new(open(self.options.clone(), clock).await?) as _) })
     }
 
+    fn open_shared(
+        &self,
+        clock: Arc<ManualClock>,
+        marks: Arc<dyn Marks>,
+    ) -> BoxFuture<'_, Result<Arc<dyn MessageStore>, StoreError>> {
+        let options = HBaseOptions { owns_everything: false, ..self.options.clone() };
+        Box::pin(async move { Ok(Arc::new(HBaseStore::open(options, clock, marks).await?) as _) })
+    }
+
     /// A table of HBase takes seconds to come and go while all tests run.
     fn deadline(&self) -> Duration {
         Duration::from_secs(180)
@@ -41,6 +51,7 @@ fn nothing_in_memory(options: &mut HBaseOptions) {
 }
 
 hqueue_storage::conformance_tests_without_limits!(hbase: InHBase::new(|_| {}));
+hqueue_storage::shared_conformance_tests!(shared: InHBase::new(|_| {}));
 
 /// The cases that read.
 mod nothing_in_memory {

@@ -95,6 +95,8 @@ fn the_largest_put_is_released_and_a_retracted_append_stays_hidden() {
         let options = options();
         let (_store, queue) = queue(options.clone(), 1).await;
         let table = queue.store.delay_table().unwrap();
+        // An owner that has written nothing yet has nothing to retract.
+        queue.put(0, &["first"]).await;
         let append = queue.store.append(0, batch("t", &["retracted"])).unwrap();
         table.retract(0, &append.ids).await.unwrap();
         append.done.await.unwrap().unwrap();
@@ -104,6 +106,6 @@ fn the_largest_put_is_released_and_a_retracted_append_stays_hidden() {
         schedule.put(vec![NewPut::new(0, batch("t", &[&value]), None)], now_ms(), |_| true).await.unwrap()[0].unwrap();
         assert_eq!(schedule.release(now_ms() + 1, 0).await.unwrap(), 1);
         let next = open(options, Arc::new(SystemClock::default())).await.unwrap();
-        assert!(Queue::open(&next, queue.spec.clone()).await.unwrap().all(0).await.texts() == [value]);
+        assert!(Queue::open(&next, queue.spec.clone()).await.unwrap().all(0).await.texts() == ["first", value.as_str()]);
     });
 }

@@ -1,11 +1,13 @@
 //! Messages in a real HBase, through its real Thrift2 gateway. All tests share one, which the first of them starts.
 
 mod alter;
+mod attached;
 mod brokers;
 mod brokers_clock;
 mod brokers_cut;
 mod brokers_deliver;
 mod brokers_fail;
+mod brokers_load;
 mod brokers_moves;
 mod brokers_recovery;
 mod conformance;
@@ -14,11 +16,15 @@ mod distributed;
 mod foreign_tools;
 mod gate;
 mod gateways;
+mod half_alive;
+mod handover;
 mod http;
 mod late_deletes;
+mod managed;
 mod monitoring;
 mod operators;
 mod producers;
 mod restarts;
 mod story;
 mod support;
+mod valve;

@@ -28,6 +28,12 @@ fn lag_reads_no_message_bodies() {
                 let backlog = queue.store.backlog(0, MessageId::MIN, topic.into_iter().map(Vec::from).collect()).await.unwrap();
                 assert_eq!(backlog, Some(Backlog::new(Count { messages, exact: true }, oldest)), "{topic:?}");
             }
+            queue.put_as(0, "common", &["later"]).await;
+            let absent = queue.put_as(0, "absent", &["later"]).await;
+            for (topic, messages, oldest) in [("common", 21, common[0]), ("rare", 1, rare[0]), ("absent", 1, absent[0])] {
+                let backlog = queue.store.backlog(0, MessageId::MIN, [topic.into()].into()).await.unwrap();
+                assert_eq!(backlog, Some(Backlog::new(Count { messages, exact: true }, Some(oldest))), "{topic} again");
+            }
             assert!(store.counters().disk_read_bytes < 10_000, "{:?}", store.counters());
         }
     });

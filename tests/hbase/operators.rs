@@ -7,20 +7,22 @@ use hqueue_hbase::gateway::Gateways;
 use hqueue_hbase::store::{HBaseOptions, HBaseStore};
 use hqueue_hbase::table::{self, TableName};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::stored::PutBatch;
+use hqueue_protocol::stored::{PublishOptions, PutBatch};
 use hqueue_storage::admin::StoreAdmin;
 use hqueue_storage::clock::SystemClock;
-use hqueue_storage::conformance::{Queue, scan};
+use hqueue_storage::conformance::{ManualClock, Queue, batch, scan};
+use hqueue_storage::dedup::{Skipped, Tag};
+use hqueue_storage::delayed::{Change, Schedule};
 use hqueue_storage::store::{Cursor, MessageStore, QueueSpec};
 use hqueue_tests::hbase::HBase;
 use hqueue_tests::{Broker, wait};
 use tokio::time::Instant;
 
-use crate::support::{block_on, open, options, queue, spec};
+use crate::support::{block_on, open, options, options_out_of_time, queue, spec};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-fn operator(hbase: &HBase, command: &str, options: &HBaseOptions, arguments: &[&str]) {
+pub(crate) fn operator(hbase: &HBase, command: &str, options: &HBaseOptions, arguments: &[&str]) {
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/hbase/java/Operator.java");
     hbase.script("java", &[&[source, command, &format!("{}:orders", options.namespace)], arguments].concat(), &[]);
 }
@@ -85,8 +87,8 @@ fn added_families_get_the_ttl_and_a_mismatch_is_reported_until_it_is_fixed() {
         operator(HBase::shared(), "create", &options, &["FSYNC_WAL", "40"]);
         Queue::open(&store, spec(1)).await.unwrap().put(0, &["synced"]).await;
         let warnings = store.warnings("orders");
-        assert_eq!(warnings.len(), 2, "{warnings:?}");
-        for (warning, family) in warnings.iter().zip(["headers", "message"]) {
+        assert_eq!(warnings.len(), 3, "{warnings:?}");
+        for (warning, family) in warnings.iter().zip(["headers", "index", "message"]) {
             assert!(warning.contains("has a TTL of 40 s and the queue has 3600 s, so HBase deletes data"), "{warning}");
             assert!(warning.ends_with(&format!("NAME => '{family}', TTL => 3660")), "{warning}");
         }
@@ -170,5 +172,48 @@ fn rows_of_the_first_release_open_whole() {
         assert_eq!(with_header.messages[0].topic, b"audit");
         assert!(with_header.messages[0].fields.ends_with(b"\x05trace\0\0\0\x03abc\0"));
         assert!(queue.put(0, &["new"]).await[0] > plain.ids()[2]);
+    });
+}
+
+/// The fixture is `Operator dump` of a queue that commit 39afb96 wrote: a put with an idempotency key, a delayed put, a put of a
+/// retrying producer, and a clean stop. Receipts and delays expire, so the store runs at the fixture's time.
+#[test]
+fn receipts_and_delayed_puts_of_the_second_release_open_whole() {
+    const WRITTEN_MS: i64 = 1_798_246_990_000;
+    const DUE_MS: i64 = 1_798_419_779_548;
+    const PRODUCER: u128 = 0x04fd_59c2_8509_2137_a3ee_403a_bc81_5bf8;
+    block_on(async {
+        // The first delayed write of any queue creates the shared table.
+        let (_other_store, other) = queue(options(), 1).await;
+        let table = other.store.delay_table().unwrap();
+        table.acquire(0).await.unwrap();
+        table.write(0, vec![Change::put("a".into(), "1")]).await.unwrap();
+
+        let (options, clock) = (options_out_of_time(), Arc::new(ManualClock::at(WRITTEN_MS)));
+        let store = open(options.clone(), clock.clone()).await.unwrap();
+        let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/hbase/fixtures/39afb96.tsv");
+        operator(HBase::shared(), "load", &options, &[fixture]);
+        let uid = std::fs::read_to_string(fixture).unwrap().lines().next().unwrap().parse().unwrap();
+        let queue = Queue::open(&store, QueueSpec { uid, ttl_ms: i64::MAX, ..spec(2) }).await.unwrap();
+        let stored = queue.all(0).await;
+        assert_eq!(stored.texts(), ["once", "retried"]);
+
+        let mut keyed = PublishOptions::default();
+        keyed.idempotency_key = Some(b"first".to_vec());
+        let key = Tag::key(keyed.identity().unwrap(), keyed.content_hash(&batch("once", &["once"])).unwrap(), 1000);
+        for ((text, tag), id) in [("once", key), ("retried", Tag::producer(PRODUCER, 1, false))].into_iter().zip(stored.ids()) {
+            let repeated = queue.store.append_tagged(0, batch(text, &[text]), tag).unwrap().await.unwrap();
+            assert!(matches!(repeated, Err(Skipped::Duplicate(receipt)) if receipt.first == id), "{text}: {repeated:?}");
+        }
+
+        let mut schedule = Schedule::new(queue.store.delay_table().unwrap(), Arc::clone(&queue.store), 1);
+        schedule.load().await.unwrap();
+        let pending = schedule.list(None, 9).await.unwrap();
+        assert_eq!(pending.iter().map(|put| put.handle.to_string()).collect::<Vec<_>>(), ["01a2ba2c0fdc000101a2afdf57f60000"]);
+        assert_eq!(schedule.next_due_ms(), Some(DUE_MS));
+        assert!(queue.all(1).await.texts().is_empty());
+        clock.set_wall(DUE_MS + 1);
+        assert_eq!(schedule.release(DUE_MS + 1, 1 << 20).await.unwrap(), 1);
+        assert_eq!(queue.all(1).await.texts(), ["later"]);
     });
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use hqueue_tests::acknowledged::Acknowledged;
 use hqueue_tests::load::{Load, Outcomes, Puts};
-use hqueue_tests::order::{check_order, check_rising};
+use hqueue_tests::order::{check_order_despite_pauses, check_rising};
 use hqueue_tests::{Cluster, Consumer, PATIENCE, wait};
 
 /// A queue `q`, a client for each of its partitions, and a subscriber of all of them.
@@ -92,6 +92,11 @@ impl Story {
 
     /// Everything that was acknowledged is found and was pushed.
     pub(crate) fn end(self, what: &str) -> End {
+        self.end_after_pauses(what, 0)
+    }
+
+    /// Like [`end`](Self::end), after a broker was paused this many times.
+    pub(crate) fn end_after_pauses(self, what: &str, pauses: usize) -> End {
         let without_push = self.longest_without_push();
         let partitions = self.partitions();
         let outcomes: Vec<Outcomes> = self.loads.into_iter().map(Load::finish).collect();
@@ -101,7 +106,7 @@ impl Story {
         check_rising(&stored);
         self.acknowledged.check_all_in(&stored, "stored");
         let accepted = self.consumer.accepted();
-        let pushed_twice = check_order(&accepted);
+        let pushed_twice = check_order_despite_pauses(&accepted, pauses);
         self.acknowledged.check_all_in(&accepted, "pushed");
         let without_answer = outcomes.iter().map(|o| o.longest_gap).max().unwrap_or_default();
         let (acknowledged, refused) = (self.acknowledged.count(), outcomes.iter().map(|o| o.refused.len()).sum::<usize>());

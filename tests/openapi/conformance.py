@@ -32,9 +32,11 @@ VALID_BODIES = {
     "create_queue": {"name": "", "partitions": 1, "ttl_seconds": 60},
     "alter_queue": {},
     "publish": {"messages": [MESSAGE]},
+    "publish_many": {"requests": [{"key": "k", "messages": [MESSAGE]}, {"partition": 9, "messages": [MESSAGE]}]},
     "add_subscriber": {"name": ""},
     "update_subscriber": {"topics": ["t"]},
     "seek": {"position": "earliest"},
+    "skip": {"partition": 0},
     "commit": {"partition": 0, "next_id": "1:0"},
     "redrive": {"all": True},
     "drop_dead_letters": {"all": True},
@@ -94,6 +96,8 @@ def exercise(operation: schemathesis.APIOperation, fixtures: dict[str, object], 
         if valid is not None and isinstance(case.body, dict) and choices.random() < 0.7:
             named = valid | {"name": f"n{statuses.total()}"} if "name" in valid else valid
             case.body = named | dict(choices.sample(list(case.body.items()), min(1, len(case.body))))
+        if case.path.endswith("/raw") and choices.random() < 0.5:
+            case.query = {"topic": "t"}
         if case.path_parameters and choices.random() < 0.8:
             case.path_parameters.update({name: fixtures[name] for name in case.path_parameters if name in fixtures})
         confine(case, endpoint)

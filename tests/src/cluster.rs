@@ -193,8 +193,8 @@ impl Cluster {
     /// If it was never started.
     #[must_use]
     pub fn name(&self, broker: usize) -> String {
-        let name = std::fs::read_to_string(self.brokers[broker].data().join("broker-name"));
-        name.expect("a broker that was started has a name").trim().to_owned()
+        let name = std::fs::read(self.brokers[broker].data().join("broker-name")).expect("a broker that was started has a name");
+        String::from_utf8_lossy(&name).lines().next().unwrap_or_default().trim().to_owned()
     }
 
     /// Which of the brokers each partition is given to.

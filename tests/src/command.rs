@@ -142,8 +142,17 @@ impl Follower {
     /// If it cannot be run.
     #[must_use]
     pub fn start<W: AsRef<std::ffi::OsStr>>(words: impl IntoIterator<Item = W>) -> Self {
+        Self::with_errors(words, Stdio::inherit())
+    }
+
+    /// Like [`start`](Self::start), with standard error sent elsewhere.
+    ///
+    /// # Panics
+    /// If it cannot be run.
+    #[must_use]
+    pub fn with_errors<W: AsRef<std::ffi::OsStr>>(words: impl IntoIterator<Item = W>, errors: Stdio) -> Self {
         let mut command = Command::new(hqueue());
-        command.args(words).env_remove("HQUEUE_CONNECT").stdin(Stdio::null()).stdout(Stdio::piped());
+        command.args(words).env_remove("HQUEUE_CONNECT").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(errors);
         let mut child = command.spawn().expect("hqueue can be run");
         let stdout = child.stdout.take().expect("a pipe");
         let (line, lines) = mpsc::channel();

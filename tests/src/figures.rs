@@ -12,6 +12,8 @@ pub struct Figures {
     pub peak_rss_bytes: u64,
     pub threads: u64,
     pub descriptors: u64,
+    /// Bytes read from files so far, including those in the page cache.
+    pub read_bytes: u64,
     /// User and system time.
     pub cpu_millis: u64,
     /// Of all threads: how often one gave up the processor to wait.
@@ -36,6 +38,7 @@ impl Figures {
             peak_rss_bytes: field(&status, "VmHWM:") * 1024,
             threads: field(&status, "Threads:"),
             descriptors: fs::read_dir(process.join("fd")).expect("the process is ours").count() as u64,
+            read_bytes: field(&fs::read_to_string(process.join("io")).unwrap_or_else(|_| "rchar: 0".to_owned()), "rchar:"),
             cpu_millis: ticks * 10,
             voluntary_switches: switches(&process),
         }

@@ -159,6 +159,7 @@ pub fn registration(name: &str, address: &str) -> TRegistration {
         transport: None,
         protocol: None,
         connections: None,
+        accepts_stream: None,
     }
 }
 

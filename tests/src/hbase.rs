@@ -62,8 +62,18 @@ impl HBase {
     /// If it cannot be started.
     #[must_use]
     pub fn start() -> Self {
+        Self::start_with(&[])
+    }
+
+    /// The same with environment variables for `scripts/hbase`.
+    ///
+    /// # Panics
+    /// If it cannot be started.
+    #[must_use]
+    pub fn start_with(environment: &[(&str, &str)]) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         let mut command = Command::new(script());
+        command.envs(environment.iter().copied());
         // Most of its time is starting.
         command.env("HBASE_TIER", "1").arg("run").arg(folder.path()).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut script = command.spawn().expect("scripts/hbase can be run");

@@ -34,8 +34,12 @@ impl Http {
     }
 
     /// A path without a leading slash is relative to `/api/v1/`.
+    pub fn url(&self, path: &str) -> String {
+        format!("{}{}{path}", self.origin, if path.starts_with('/') { "" } else { "/api/v1/" })
+    }
+
     pub fn send(&self, method: &str, path: &str, body: impl ToString) -> Reply {
-        let url = format!("{}{}{path}", self.origin, if path.starts_with('/') { "" } else { "/api/v1/" });
+        let url = self.url(path);
         let mut curl = Command::new("curl");
         curl.args([
             "-q",

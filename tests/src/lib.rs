@@ -8,6 +8,7 @@
 //! Functions of this crate panic when something is not as the test wants it.
 
 pub mod acknowledged;
+pub mod alerts;
 pub mod alter;
 mod binary;
 mod broker;

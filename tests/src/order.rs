@@ -43,6 +43,25 @@ pub fn check_order(messages: &[Message]) -> usize {
     duplicates
 }
 
+/// Like [`check_order`], for a broker that was paused. If it stopped between checking its lease and writing a call, it sends that call
+/// when it resumes, in the middle of its successor's. So one call per pause and partition may repeat messages out of turn.
+///
+/// # Panics
+/// As [`check_order`] does, for any other message.
+#[track_caller]
+pub fn check_order_despite_pauses(messages: &[Message], pauses: usize) -> usize {
+    let mut seen = BTreeSet::new();
+    let first: Vec<Message> = messages.iter().filter(|m| seen.insert((m.partition, m.id))).cloned().collect();
+    check_order(&first);
+    for (partition, came) in by_partition(messages) {
+        let place: BTreeMap<Id, usize> = first.iter().filter(|m| m.partition == partition).map(|m| m.id).zip(0..).collect();
+        let jumps = came.windows(2).filter(|pair| place[&pair[1].id] > place[&pair[0].id] + 1).count();
+        assert!(jumps <= pauses, "partition {partition}: delivery jumped ahead {jumps} times, with {pauses} pauses");
+        check_contents(&came);
+    }
+    messages.len() - first.len()
+}
+
 fn check_contents(came: &[&Message]) {
     let mut contents: BTreeMap<Id, (&[u8], &[u8])> = BTreeMap::new();
     for message in came {

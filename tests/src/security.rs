@@ -97,7 +97,7 @@ impl Security {
 
 /// Sends SIGHUP and waits until the reload has succeeded or failed.
 pub fn reload(broker: &Broker) {
-    let reloads = || broker.log().matches("security reload").count();
+    let reloads = || broker.log().lines().filter(|line| line.contains("security reload") && line.contains("Signal")).count();
     let before = reloads();
     signal(broker.pid(), Signal::HUP);
     wait("the broker reloads", PATIENCE, || reloads() > before);

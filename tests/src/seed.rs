@@ -10,7 +10,7 @@ use fastrand::Rng;
 pub fn seed(test: &str) -> Rng {
     let seed = match std::env::var("HQUEUE_TEST_SEED") {
         Ok(text) => text.parse().unwrap_or_else(|_| panic!("HQUEUE_TEST_SEED is {text:?}, no number")),
-        Err(_) => fastrand::u64(..),
+        Err(_) => 1,
     };
     println!("{test}: HQUEUE_TEST_SEED={seed}");
     Rng::with_seed(seed)

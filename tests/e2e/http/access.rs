@@ -91,6 +91,15 @@ fn a_token_has_its_grants_until_it_is_revoked() {
         assert_eq!(http.get("session")["grants"], json!([grant]));
         assert_eq!(requests.map(|(method, path, body)| http.send(method, path, body).status), expected, "{grant}");
     }
+    let handle = login("admin").post("queues/q/raw?topic=t&delay=1h", "v")["handle"].take();
+    let delayed = format!("queues/q/delayed/{}", handle.as_str().unwrap());
+    let reads = ["history", "usage", "queues/q/history", "queues/q/lag", &delayed, "queues/q/subscribers/s/messages"];
+    for (name, expected) in
+        [("viewer", [200, 200, 200, 200, 403, 403]), ("reader", [403, 403, 200, 200, 200, 200]), ("writer", [403; 6])]
+    {
+        assert_eq!(reads.map(|path| login(name).send("GET", path, "").status), expected, "{name}");
+    }
+    login("reader").send("POST", "queues/q/raw?topic=t", "v").problem(403, "produce");
     let other = login("other");
     assert_eq!(other.get("overview")["queues"], json!([]));
     security.auth("remove", &["other"]).text();

@@ -57,6 +57,17 @@ fn a_queue_is_truncated_dropped_and_created() {
 }
 
 #[test]
+fn a_new_queue_has_the_defaults_of_the_command_line() {
+    let (broker, http) = start(1);
+    broker.run(&["create", "a"]).text();
+    http.post("queues", json!({"name": "b"}));
+    let (a, b) = (http.get("queues/a"), http.get("queues/b"));
+    for field in ["partitions", "ttl_seconds"] {
+        assert!(a[field].is_number() && a[field] == b[field], "{a} {b}");
+    }
+}
+
+#[test]
 fn a_pull_consumer_commits_and_seeks_as_previewed() {
     let (broker, http) = start(1);
     http.post("queues/q/subscribers", json!({"name": "s", "topics": ["t"]}));
@@ -124,4 +135,11 @@ fn queues_and_subscribers_are_changed_in_place() {
     assert_eq!(consumer.values(), ["new"]);
     let details = http.get(SUBSCRIBER);
     assert_eq!((&details["options"], &details["addresses"]), (&options, &json!([consumer.address()])));
+}
+
+#[test]
+fn the_status_shows_each_brokers_version() {
+    let (broker, http) = start(1);
+    assert_eq!(http.get("status")["brokers"][0]["version"], env!("CARGO_PKG_VERSION"));
+    assert!(broker.run(&["status"]).text().contains(env!("CARGO_PKG_VERSION")));
 }

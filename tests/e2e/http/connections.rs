@@ -18,13 +18,14 @@ fn connect(broker: &Broker, request: &str) -> TcpStream {
 #[test]
 #[ignore = "slow"]
 fn idle_connections_make_room_and_unfinished_headers_time_out() {
-    let (broker, http) = start(1);
+    let broker = Broker::with_flags(&["--memory-limit", "128MiB"]);
+    let http = hqueue_tests::http::Http::new(&broker);
     let served = |mut stream: TcpStream| {
         stream.write_all(b"GET /healthz HTTP/1.1\r\n\r\n").unwrap();
         assert!(stream.peek(&mut [0]).unwrap() > 0);
         stream
     };
-    let idle: Vec<_> = (0..512).map(|_| served(connect(&broker, ""))).collect();
+    let idle: Vec<_> = (0..768).map(|_| served(connect(&broker, ""))).collect();
     let newcomer = connect(&broker, "");
     assert_eq!(http.send("GET", "/healthz", "").status, 200);
     served(newcomer);

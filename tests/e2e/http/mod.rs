@@ -4,7 +4,10 @@ mod access;
 mod admin;
 mod browse;
 mod connections;
+mod figures;
+mod input;
 mod publish;
+mod pull;
 
 use hqueue_tests::Broker;
 use hqueue_tests::http::Http;

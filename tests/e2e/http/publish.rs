@@ -33,7 +33,7 @@ fn a_bad_request_stores_nothing() {
         (json!({"messages": [good], "partition": 1}), 400, "no partition 1"),
         (json!({"messages": [good], "partition": -1}), 400, "no partition -1"),
         (json!({"messages": [good, {"topic": "t"}]}), 400, "message 2: `value`"),
-        (json!({"messages": [good, {"topic": "t", "value": {}}]}), 400, "expected a string"),
+        (json!({"messages": [good, {"topic": "t", "value": null}]}), 400, "message 2: `value`"),
         (json!({"messages": [good, {"topic": "t", "value": "", "partition": 0}]}), 400, "one partition"),
         (json!({"messages": [good, {"topic": "t", "value": "x".repeat((4 << 20) + 1)}]}), 413, "message 2"),
     ] {
@@ -73,4 +73,28 @@ fn delayed_puts_are_listed_and_cancelled() {
     assert_eq!(timed["deliver_at"], later["deliver_at"]);
     assert_eq!(http.get("queues/q/status")["delayed_messages"], 2);
     assert!(broker.scan("q", 0).is_empty());
+}
+
+#[test]
+fn a_batch_has_an_outcome_for_each_request() {
+    const BATCH: &str = "queues/q/batch";
+    let (broker, http) = start(4);
+    let keyed = |value| json!({"key": "customer-42", "idempotency_key": "i", "messages": [{"topic": "t", "value": value}]});
+    let plain = |partition| json!({"partition": partition, "messages": [{"topic": "t", "value": "v"}]});
+    for (body, detail) in [
+        (json!({}), "missing field `requests`"),
+        (json!({"requests": [plain(0)], "key": "k"}), "unknown field `key`"),
+        (json!({"requests": [plain(0), {"messages": [{"topic": "t"}]}]}), "request 2: message 1: `value`"),
+        (json!({"requests": [plain(0), {"messages": [], "key": ""}]}), "request 2: the key is empty"),
+    ] {
+        http.send("POST", BATCH, body).problem(400, detail);
+    }
+    http.header("Idempotency-Key: k").send("POST", BATCH, json!({"requests": []})).problem(400, "in each request");
+    let reply = http.post(BATCH, json!({"requests": [keyed("a"), keyed("b"), plain(2), plain(0)]}));
+    let outcomes = &reply["outcomes"];
+    assert_eq!((&reply["failed"], &outcomes[0]["result"]["partition"]), (&json!(2), &json!(2)));
+    assert_eq!((&outcomes[1]["error"]["code"], &outcomes[1]["partition"]), (&json!("invalid"), &json!(2)));
+    assert_eq!(outcomes[2]["error"]["reason"], "earlier_failed");
+    assert_eq!(outcomes[3]["result"]["ids"], json!([broker.scan("q", 0)[0].id.to_string()]));
+    assert_eq!([0, 2].map(|partition| broker.scan("q", partition).len()), [1, 1]);
 }

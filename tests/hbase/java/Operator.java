@@ -5,12 +5,15 @@ import java.util.List;
 import java.util.UUID;
 import org.apache.hadoop.hbase.*;
 import org.apache.hadoop.hbase.client.*;
+import org.apache.hadoop.hbase.quotas.*;
+import org.apache.hadoop.hbase.security.access.*;
 import org.apache.hadoop.hbase.util.Bytes;
 
 /** What an operator does to a queue's table with HBase's own tools: Operator COMMAND TABLE [ARGUMENT]... */
 public class Operator {
   static final byte[] MESSAGE = Bytes.toBytes("message");
   static final TableName RECORDS = TableName.valueOf("hqueue:partitions");
+  static final TableName DELAYED = TableName.valueOf("hqueue:delayed");
 
   public static void main(String[] a) throws Exception {
     try (Connection c = ConnectionFactory.createConnection(HBaseConfiguration.create()); Admin admin = c.getAdmin()) {
@@ -21,6 +24,15 @@ public class Operator {
         case "expire" -> expire(c.getTable(name), Integer.parseInt(a[2]));
         case "dump" -> dump(c, admin.getDescriptor(name));
         case "load" -> load(c, name, Files.readAllLines(Path.of(a[2])));
+        case "grant" -> {
+          admin.createNamespace(NamespaceDescriptor.create(name.getNamespaceAsString()).build());
+          var rights = Permission.newBuilder(name.getNamespaceAsString()).withActionCodes(Bytes.toBytes(a[3])).build();
+          admin.grant(new UserPermission(a[2], rights), false);
+        }
+        case "limit" -> {
+          admin.flush(name);
+          admin.setQuota(QuotaSettingsFactory.limitTableSpace(name, Long.parseLong(a[2]), SpaceViolationPolicy.NO_INSERTS));
+        }
         default -> throw new IllegalArgumentException(a[0]);
       }
     }
@@ -36,12 +48,15 @@ public class Operator {
     table.batch(changes, new Object[changes.size()]);
   }
 
-  /** Prints the queue's uid, then a line for each cell. Keys of records are printed without the table's incarnation. */
+  /** Prints the queue's uid, then a line for each cell. Keys in the shared tables are printed without the table's incarnation. */
   static void dump(Connection c, TableDescriptor table) throws Exception {
     System.out.println(table.getValue("hqueue.uid"));
     byte[] prefix = bytes(table.getValue("hqueue.incarnation"));
     print("queue", c.getTable(table.getTableName()).getScanner(new Scan()), 0);
     print("records", c.getTable(RECORDS).getScanner(new Scan().setStartStopRowForPrefixScan(prefix)), prefix.length);
+    if (c.getAdmin().tableExists(DELAYED)) {
+      print("delayed", c.getTable(DELAYED).getScanner(new Scan().setStartStopRowForPrefixScan(prefix)), prefix.length);
+    }
   }
 
   static void print(String table, ResultScanner rows, int skip) {
@@ -61,10 +76,10 @@ public class Operator {
     c.getAdmin().createTable(table.build());
     for (String line : lines.subList(1, lines.size())) {
       String[] f = line.split("\t");
-      boolean isRecord = f[0].equals("records");
-      Put put = new Put(Bytes.add(isRecord ? bytes(incarnation) : new byte[0], Bytes.fromHex(f[1])));
+      TableName target = f[0].equals("records") ? RECORDS : f[0].equals("delayed") ? DELAYED : name;
+      Put put = new Put(Bytes.add(target.equals(name) ? new byte[0] : bytes(incarnation), Bytes.fromHex(f[1])));
       put.addColumn(Bytes.toBytes(f[2]), Bytes.toBytesBinary(f[3]), Long.parseLong(f[5]), Bytes.toBytesBinary(f[4]));
-      c.getTable(isRecord ? RECORDS : name).put(put);
+      c.getTable(target).put(put);
     }
   }
 

@@ -60,7 +60,9 @@ impl ZooKeeper {
         Self::configured(free_port(), "")
     }
 
-    pub(super) fn configured(port: u16, more: &str) -> Self {
+    /// Prepares a server with `more` lines of configuration.
+    #[must_use]
+    pub fn configured(port: u16, more: &str) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         fs::create_dir(folder.path().join("data")).expect("a folder for the data");
         let configuration = format!(

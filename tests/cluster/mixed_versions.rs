@@ -1,0 +1,146 @@
+//! A cluster rejects a feature until every broker supports it.
+
+use std::io::{Read, Write};
+use std::net::TcpListener;
+
+use hqueue_protocol::generated::{THQueueServiceSyncClient, TRegistration};
+use hqueue_tests::gateway::registration;
+use hqueue_tests::{Broker, Cluster, Done, PATIENCE, refusal, wait};
+use serde_json::json;
+
+/// What the second release of 0.1.0 added.
+const SECOND_RELEASE: &[&str] = &[
+    "put q --topic t --delay 1h v",
+    "put q --topic t --idempotency-key k v",
+    "add_subscriber q a --ordering key",
+    "add_subscriber q b --connections 3",
+    "add_subscriber q c --address http://127.0.0.1:1/hook",
+    "add_subscriber q d --address tls://127.0.0.1:1",
+    "set_subscriber q s --ordering key",
+    "set_subscriber q s --webhook-format json",
+];
+/// The same, for commands that also call the other brokers.
+const SECOND_RELEASE_BROADCASTS: &[&str] = &[
+    "set_subscriber q s --topic t",
+    "alter q --ttl 1d",
+    "create other --partitions 1 --ttl 1d --dedup-window 1h",
+    "create other --partitions 1 --ttl 1d --adopt",
+];
+const LONG_BACKOFF: &str = "set_subscriber q s --retry-max 24h";
+
+fn run(broker: &Broker, line: &str) -> Done {
+    broker.run(&line.split(' ').collect::<Vec<_>>())
+}
+
+/// A server that knows no method, which is how the first release answers the probe. Returns its address.
+fn first_release() -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let mut length = [0; 4];
+            stream.read_exact(&mut length).unwrap();
+            let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+            stream.read_exact(&mut frame).unwrap();
+            // The call's header with the type EXCEPTION, and the kind UNKNOWN_METHOD.
+            frame[3] = 3;
+            frame.truncate(12 + usize::from(frame[7]));
+            frame.extend([8, 0, 2, 0, 0, 0, 1, 0]);
+            stream.write_all(&[&u32::try_from(frame.len()).unwrap().to_be_bytes()[..], &frame].concat()).unwrap();
+        }
+    });
+    address
+}
+
+/// One real broker, with queue `q` and its subscriber `s`.
+fn cluster() -> Cluster {
+    let cluster = Cluster::start(1);
+    cluster.brokers[0].create("q", 1);
+    run(&cluster.brokers[0], "add_subscriber q s").text();
+    cluster
+}
+
+/// Registers a broker named `old`, and waits until it has been identified.
+fn join(cluster: &Cluster, address: &str) {
+    cluster.hand.ephemeral("/brokers/old", json!({"address": address, "version": "0.1.0"}).to_string());
+    wait("its version is stored", PATIENCE, || cluster.hand.get("/store/old").is_some());
+}
+
+fn leave(cluster: &Cluster) {
+    cluster.hand.delete("/brokers/old");
+    wait("it has left", PATIENCE, || cluster.brokers[0].log().contains("are offline until it is back"));
+}
+
+/// Gives the only partition of a new queue to the broker `old`.
+fn assign_to_old(cluster: &Cluster) {
+    cluster.hand.create("/queues/theirs", "");
+    cluster.hand.create("/queues/theirs/assignment", json!({"brokers": {"old": "0"}}).to_string());
+    let mut record = cluster.hand.json("/queues/q");
+    record["uid"] = uuid::Uuid::new_v4().to_string().into();
+    cluster.hand.set("/queues/theirs", record.to_string());
+}
+
+#[test]
+fn the_first_release_blocks_newer_features_until_it_has_left() {
+    let cluster = cluster();
+    let broker = &cluster.brokers[0];
+    run(broker, "add_subscriber q keyed --ordering key").text();
+    join(&cluster, &first_release());
+    let before = cluster.hand.tree("/queues/q/subscribers");
+    for line in SECOND_RELEASE.iter().chain(SECOND_RELEASE_BROADCASTS).chain([&LONG_BACKOFF]) {
+        run(broker, line).refused(1, &["not every broker supports", "upgrade broker old", "first release"]);
+    }
+    let request = TRegistration { connections: Some("auto".to_owned()), ..registration("r", "127.0.0.1:1") };
+    assert!(refusal(broker.gateway().subscribe("q".into(), request)).message.contains("upgrade broker old"));
+    assert_eq!(cluster.hand.tree("/queues/q/subscribers"), before);
+
+    for line in ["put q --topic t --key k v", "add_subscriber q plain --ordering none", "set_subscriber q keyed --retry-max 1h"] {
+        run(broker, line).text();
+    }
+    leave(&cluster);
+    for line in SECOND_RELEASE.iter().chain([&LONG_BACKOFF]) {
+        run(broker, line).text();
+    }
+}
+
+#[test]
+fn the_second_release_blocks_only_what_is_newer() {
+    let (cluster, answers_like_it) = (cluster(), Broker::start());
+    join(&cluster, &answers_like_it.address());
+    for line in SECOND_RELEASE {
+        run(&cluster.brokers[0], line).text();
+    }
+    run(&cluster.brokers[0], "subscribe q --name s --attach").refused(1, &["attached consumers", "upgrade broker old"]);
+    for line in [LONG_BACKOFF, "add_subscriber q late --retry-min 2h --retry-max 2h"] {
+        run(&cluster.brokers[0], line).refused(1, &["a backoff of more than 1h", "upgrade broker old", "runs 0.1.0"]);
+    }
+}
+
+#[test]
+fn a_broker_that_is_down_counts_while_it_has_partitions() {
+    let mut cluster = cluster();
+    assign_to_old(&cluster);
+    run(&cluster.brokers[0], LONG_BACKOFF).refused(1, &["broker old is down", "unknown version"]);
+    run(&cluster.brokers[0], "add_subscriber q keyed --ordering key").text();
+
+    join(&cluster, &first_release());
+    leave(&cluster);
+    cluster.brokers[0].stop();
+    cluster.brokers[0].restart();
+    let broker = &cluster.brokers[0];
+    run(broker, "set_subscriber q s --ordering key").refused(1, &["broker old is down", "first release"]);
+    run(broker, "decommission old --yes").text();
+    run(broker, "set_subscriber q s --ordering key --retry-max 24h").text();
+}
+
+#[test]
+fn a_current_broker_that_is_down_blocks_nothing() {
+    let mut cluster = Cluster::start(2);
+    cluster.brokers[0].create("q", 2);
+    run(&cluster.brokers[0], "add_subscriber q s").text();
+    wait("the versions are stored", PATIENCE, || cluster.hand.children("/store").len() == 2);
+    cluster.brokers.iter_mut().for_each(|broker| _ = broker.stop());
+    cluster.brokers[0].restart();
+    run(&cluster.brokers[0], LONG_BACKOFF).text();
+    assert_eq!(cluster.hand.json("/queues/q/subscribers/s")["options"]["retry-max"], 86_400_000);
+}

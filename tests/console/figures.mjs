@@ -1,0 +1,45 @@
+import assert from "node:assert/strict";
+import { consoleTest } from "./support/browser.mjs";
+import { eventually } from "./support/wait.mjs";
+
+consoleTest("lag is shown by partition, and brokers with their resources", async ({ broker, page, ui }) => {
+  await broker.createQueue("q", 2);
+  await broker.subscribe("q", "a");
+  await broker.subscribe("q", "b", { topics: ["rare"] });
+  await broker.publish("q", ["1", "2"], { partition: 1 });
+  await broker.publish("q", ["3"], { partition: 1, topic: "rare" });
+  const seesLag = (expected) =>
+    eventually(async () => {
+      const column = (await page.locator("th").allTextContents()).indexOf("Lag") + 1;
+      assert.deepEqual(await page.locator(`td:nth-child(${column})`).allTextContents(), expected);
+    });
+  await ui.open("/queues/q/partitions");
+  await seesLag(["0", "4"]);
+  await ui.open("/queues/q/subscribers/b/checkpoints");
+  await seesLag(["0", "1"]);
+  await ui.open("/brokers");
+  await ui.row(/\d+\.\d+\.\d+.*iB of .*iB of /).waitFor();
+});
+
+consoleTest("a chart starts with the broker's history", async ({ broker, page, ui }) => {
+  await broker.createQueue("q");
+  await broker.subscribe("q", "s");
+  await broker.publish("q", ["1", "2", "3"]);
+  // Only the broker can know about this lag, because the tab is opened after it is gone.
+  await eventually(async () => assert.equal((await broker.get("/history")).samples.at(-1)?.lag_messages, 3));
+  await broker.post("/queues/q/subscribers/s/seek", { position: "latest" });
+  for (const path of ["/", "/queues/q", "/queues/q/subscribers/s"]) {
+    await ui.open(path);
+    const chart = page.getByRole("region", { name: "Lag" });
+    await eventually(async () => {
+      const plot = chart.locator(".u-over");
+      await plot.scrollIntoViewIfNeeded();
+      const { x, y, width } = await plot.boundingBox();
+      for (let offset = width - 1; offset > 0; offset -= width / 20) {
+        await page.mouse.move(x + offset, y + 20);
+        if ((await chart.locator(".legend b").textContent()) === "3") return;
+      }
+      assert.fail(`no sample with the old lag on ${path}`);
+    });
+  }
+});
