@@ -1,5 +1,6 @@
 //! Pause, resume and seek where the partitions are at several brokers, and when one of them is away.
 
+use hqueue_protocol::generated::THQueueAdminServiceSyncClient;
 use hqueue_tests::letters::QUICK;
 use hqueue_tests::order::by_partition;
 use hqueue_tests::{Broker, Cluster, Consumer, PATIENCE, wait};
@@ -47,6 +48,31 @@ fn a_command_at_one_broker_counts_at_all() {
         cluster.brokers[0].wait_for_no_lag("q", "s");
         assert_eq!(by_partition(&consumer.accepted()).keys().copied().collect::<Vec<_>>(), [1, 2]);
     }
+}
+
+#[test]
+fn a_command_has_taken_effect_on_every_broker_when_it_returns() {
+    let cluster = Cluster::start(2);
+    let (first, second) = (&cluster.brokers[0], &cluster.brokers[1]);
+    first.create("q", 4);
+    put_everywhere(first, "a");
+    for round in 0..8 {
+        let name = format!("s{round}");
+        first.run(&["add_subscriber", "q", &name, "--from", "earliest"]).text();
+        let added = second.subscription("q", &name);
+        assert_eq!((added.lag(), added.0.lag_exact), (4, Some(true)));
+        first.admin().pause_subscriber("q".into(), name.clone().into()).unwrap();
+        assert_eq!(second.subscription("q", &name).state(), "paused");
+    }
+}
+
+#[test]
+fn a_lag_that_leaves_out_a_partition_is_not_exact() {
+    let (cluster, _consumer) = started();
+    let there = cluster.partition_of("q", 1);
+    cluster.hand.set(&format!("/queues/q/{there}/s"), "unreadable");
+    wait("the partition has no worker", PATIENCE, || cluster.brokers[0].subscription("q", "s").checkpoint(there).is_none());
+    assert_eq!(cluster.brokers[0].subscription("q", "s").0.lag_exact, Some(false));
 }
 
 #[test]

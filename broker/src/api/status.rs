@@ -14,7 +14,7 @@ use hqueue_storage::store::PartitionStatistics;
 use super::access::AccessControl;
 use super::diagnostics::{StoreProbe, queue_warnings, unserved_data};
 use super::merge::{is_online, merge_statuses, merge_summaries, union};
-use super::subscription_status::{lag, or_default_if_unowned, with_lag};
+use super::subscription_status::{lag, omits_partitions, or_default_if_unowned, with_lag};
 use super::{RequestContext, summary};
 use crate::catalog::{Queue, QueueRegistry, Unavailable};
 use crate::cluster::hex;
@@ -83,8 +83,11 @@ impl Status {
             partition.reason.get_or_insert_with(|| format!("its broker {owner} does not report it"));
             owners.insert(owner);
         }
-        if !owners.is_empty() {
-            status.subscriptions.iter_mut().flatten().for_each(|subscription| subscription.lag_exact = Some(false));
+        let queue = self.registry.get(&args.queue_name);
+        for subscription in status.subscriptions.iter_mut().flatten() {
+            if !owners.is_empty() || queue.as_ref().is_some_and(|queue| omits_partitions(queue, subscription)) {
+                subscription.lag_exact = Some(false);
+            }
         }
         warnings.extend(owners.iter().filter_map(|owner| self.down_warning(owner)));
         warnings.extend((!self.router.has_session()).then(|| CUT_OFF.to_owned()));

@@ -1,5 +1,6 @@
 //! The status and lag of a subscription, over this broker's partitions.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -72,7 +73,7 @@ pub(super) fn with_lag(subscription: &Subscription, lag: &Lag) -> TSubscriptionS
 
 /// Also brings the count of expired messages up to date.
 pub(super) async fn lag(queue: &Queue, subscription: &Subscription) -> Result<Lag, Refusal> {
-    let mut total = Lag { messages: 0, exact: true, oldest: None };
+    let mut total = Lag { messages: 0, exact: queue.has_all_workers(subscription), oldest: None };
     for worker in subscription.workers() {
         let checkpoint = worker.checkpoint();
         if or_default_if_unowned(queue.store.committed(worker.partition()))?.last <= Some(checkpoint.id) {
@@ -90,6 +91,14 @@ pub(super) async fn lag(queue: &Queue, subscription: &Subscription) -> Result<La
         total.oldest = total.oldest.into_iter().chain(backlog.oldest.map(|id| Moment(id.timestamp))).min();
     }
     Ok(total)
+}
+
+/// Whether a merged status lacks a partition that the subscriber reads, because its owner has not started a worker yet.
+pub(super) fn omits_partitions(queue: &Queue, status: &TSubscriptionStatus) -> bool {
+    let reported: BTreeSet<i16> = status.checkpoints.iter().flatten().filter_map(|checkpoint| checkpoint.partition).collect();
+    let omitted: Vec<i16> = (0..queue.partitions()).filter(|partition| !reported.contains(partition)).collect();
+    let name = String::from_utf8_lossy(status.name.as_deref().unwrap_or_default());
+    queue.subscription(&name).is_ok_and(|subscription| subscription.reads_any(&omitted))
 }
 
 /// A partition that is being handed over is reported by its next owner.

@@ -19,10 +19,12 @@ use crate::limit;
 use crate::reconcile::drain;
 use crate::refusal::Refusal;
 use crate::routing::Router;
-use crate::subscription::CheckpointUpdater;
+use crate::subscription::{CheckpointUpdater, Subscription};
 use crate::webhook::{FixedHeaders, HEADERS_OPTION};
 
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a command that has succeeded waits for it to take effect on the other brokers.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
 const RESUME_TIMEOUT: Duration = Duration::from_secs(10);
 /// Includes the time that another broker needs to drain the subscriber's calls.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -79,7 +81,9 @@ impl SubscriptionAdmin {
         if record.secrets.is_some() {
             self.endpoints.prune(queue.name.as_str(), &name).await;
         }
-        added
+        added?;
+        self.settle(&queue, &name).await;
+        Ok(())
     }
 
     /// Deletes a subscriber and its checkpoints. Returns once no broker has a call to it in flight.
@@ -160,7 +164,9 @@ impl SubscriptionAdmin {
         let mut applied = Ok(());
         if let Ok(SubscriptionRecord { addresses, .. }) = &updated {
             let local = self.update_local(context, args.clone()).await;
-            if !only_options {
+            if only_options {
+                self.settle(&queue, name).await;
+            } else {
                 // A broker with the old topics would skip a message that is put after we report success.
                 applied = local.and(self.router.broadcast_all::<rpc::UpdateSubscriber>(&args, RESUME_TIMEOUT).await);
             }
@@ -176,6 +182,7 @@ impl SubscriptionAdmin {
     /// Waits until this broker has applied the stored record.
     pub async fn update_local(&self, _: RequestContext, args: rpc::UpdateSubscriberArgs) -> Result<(), Refusal> {
         let (queue, name) = (self.registry.find(&args.queue_name).await?, check_name(&args.subscriber)?);
+        self.wait_until_running(&queue, &name).await;
         let stored = self.records.require(&queue, &name).await?;
         let is_applied = || queue.subscription(&name).map_or(true, |s| s.is_retiring() || s.record().has_settings_of(&stored));
         self.registry.wait_until(APPLY_TIMEOUT, is_applied).await.then_some(()).ok_or_else(|| Refusal::busy("timed out"))
@@ -209,8 +216,33 @@ impl SubscriptionAdmin {
         };
         self.records.update(&queue, name, change).await?;
         self.registry.wait_until(APPLY_TIMEOUT, || queue.subscription(name).map_or(true, |s| s.record().paused == paused)).await;
+        self.settle(&queue, name).await;
         tracing::info!(queue = %queue.name, subscriber = name, "{}", if paused { "paused" } else { "resumed" });
         Ok(())
+    }
+
+    /// Waits until every broker runs the subscriber as stored. One that does not answer in time follows when it reads the record.
+    async fn settle(&self, queue: &Queue, name: &str) {
+        let args = rpc::UpdateSubscriberArgs {
+            queue_name: queue.wire_name(),
+            subscriber: name.into(),
+            changes: TSubscriberChanges::default(),
+        };
+        let peers = self.router.broadcast::<rpc::UpdateSubscriber>(&args, SETTLE_TIMEOUT);
+        let _ = tokio::join!(self.wait_until_running(queue, name), tokio::time::timeout(SETTLE_TIMEOUT, peers));
+    }
+
+    /// Gives the reconciler time to start this broker's workers, and to pause or resume them.
+    async fn wait_until_running(&self, queue: &Queue, name: &str) {
+        let Ok(Some(record)) = self.records.stored(queue, name).await else { return };
+        let is_running = |subscription: Arc<Subscription>| {
+            subscription.is_retiring()
+                || subscription.has_faults()
+                || (subscription.is_record_stored()
+                    && subscription.gate().is_paused() == record.paused
+                    && queue.has_all_workers(&subscription))
+        };
+        self.registry.wait_until(SETTLE_TIMEOUT, || queue.subscription(name).is_ok_and(is_running)).await;
     }
 
     /// Stops a suspended subscription on this broker and drains its calls. Returns whether it was running.

@@ -192,6 +192,12 @@ impl Queue {
         self.subscriptions.read().get(name).cloned().ok_or_else(|| Refusal::no_subscriber(self.name.as_str(), name))
     }
 
+    /// Whether the subscription has a worker for each partition that it reads on this broker.
+    pub fn has_all_workers(&self, subscription: &Subscription) -> bool {
+        let idle: Vec<i16> = (0..self.partitions()).filter(|p| self.owns(*p) && subscription.worker(*p).is_none()).collect();
+        !subscription.reads_any(&idle)
+    }
+
     pub fn worker(&self, subscriber: &str, partition: i16) -> Option<Arc<SubscriptionWorker>> {
         self.subscriptions.read().get(subscriber)?.worker(partition)
     }

@@ -63,6 +63,8 @@ pub struct Subscription {
     endpoints: EndpointSet,
     workers: RwLock<BTreeMap<i16, Arc<SubscriptionWorker>>>,
     record: Mutex<SubscriptionRecord>,
+    /// False for a subscriber that was registered by hand, whose `record` is only the defaults.
+    is_record_stored: AtomicBool,
     /// Invalid znodes, by path.
     faults: Mutex<BTreeMap<String, String>>,
     warnings: Mutex<Vec<String>>,
@@ -87,6 +89,7 @@ impl Subscription {
             context,
             workers: RwLock::default(),
             record: Mutex::new(record),
+            is_record_stored: false.into(),
             faults: Mutex::default(),
             warnings: Mutex::default(),
             is_near_expiry: false.into(),
@@ -123,6 +126,20 @@ impl Subscription {
     /// The record must have the same options.
     pub fn set_record(&self, record: SubscriptionRecord) {
         *self.record.lock() = record;
+    }
+
+    pub fn is_record_stored(&self) -> bool {
+        self.is_record_stored.load(Ordering::Acquire)
+    }
+
+    pub fn set_record_stored(&self, is_stored: bool) {
+        self.is_record_stored.store(is_stored, Ordering::Release);
+    }
+
+    /// Whether the stored record asks for one of these partitions.
+    pub fn reads_any(&self, partitions: &[i16]) -> bool {
+        let record = self.record.lock();
+        self.is_record_stored() && partitions.iter().any(|partition| record.reads(*partition))
     }
 
     // Workers.
@@ -394,6 +411,10 @@ impl Subscription {
         failed.filter_map(|obstacle| obstacle.key.map(Vec::from)).take(MAX_BLOCKED_KEYS).collect()
     }
 
+    pub fn has_faults(&self) -> bool {
+        !self.faults.lock().is_empty()
+    }
+
     #[must_use]
     pub fn state(&self) -> SubscriptionState {
         let (partitions, endpoints) = (self.summaries(), self.group().endpoints());
@@ -401,7 +422,7 @@ impl Subscription {
         let has_unserved = || !self.is_retiring() && self.unserved(&partitions).next().is_some();
         if self.gate().is_disabled() || self.gate().is_paused() {
             SubscriptionState::Paused
-        } else if !self.faults.lock().is_empty() {
+        } else if self.has_faults() {
             SubscriptionState::Broken
         } else if workers().flat_map(|worker| &worker.obstacles).any(|obstacle| obstacle.state == MessageState::Blocked) {
             SubscriptionState::Blocked
