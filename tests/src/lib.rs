@@ -31,6 +31,7 @@ mod metrics;
 pub mod openmetrics;
 pub mod order;
 mod port;
+pub mod postgres;
 pub mod raw;
 pub mod rising;
 pub mod security;

@@ -62,6 +62,13 @@ impl TlsConnector {
         Self::new(Roots::system(), None)
     }
 
+    /// The current configuration, for protocols that negotiate TLS themselves. Not part of the stable API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rustls_config(&self) -> ClientConfig {
+        ClientConfig::clone(&self.0.read().config)
+    }
+
     /// Uses the configuration of `new` for all later handshakes. Open connections are not affected.
     pub fn reload(&self, new: &Self) {
         let settings = new.0.read().clone();

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
 use rustls::RootCertStore;
+use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
@@ -67,6 +68,13 @@ impl Roots {
         let verifier = ServerVerifier::new(self.clone());
         verifier.check_trust(own, intermediates, UnixTime::now()).map_err(|error| TlsError::of_certificate(&error))?;
         if identity.certificate.names_a_host() { Ok(()) } else { Err(TlsError::new(format!("the certificate {NO_HOSTS}"))) }
+    }
+
+    /// Verifies servers against these roots. Not part of the stable API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rustls_verifier(&self) -> Arc<dyn ServerCertVerifier> {
+        Arc::new(ServerVerifier::new(self.clone()))
     }
 
     pub(super) fn contains(&self, certificate: &CertificateDer<'_>) -> bool {

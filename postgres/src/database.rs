@@ -1,0 +1,52 @@
+//! A cluster's schema on a server that has been checked.
+
+use std::sync::Arc;
+
+use crate::config::PostgresUrl;
+use crate::connection::{Connection, Listener};
+use crate::error::Error;
+use crate::server::Server;
+use crate::slot::Slot;
+use crate::{pooler, schema};
+
+/// The source of all connections of a broker. It holds none itself, and is cheap to clone.
+#[derive(Clone, Debug)]
+pub struct Database(Arc<Server>);
+
+impl Database {
+    /// Connects to the primary, and creates the schema and its tables if this is the first broker.
+    ///
+    /// # Errors
+    /// One attempt is made. [`Error::is_retryable`] says whether another is worthwhile.
+    pub async fn open(url: PostgresUrl) -> Result<Self, Error> {
+        let server = Server::new(url);
+        pooler::check(&server.dial(None).await?, &server.dial(None).await?).await?;
+        let ensured = schema::ensure(&server.connect(None).await?, &server.url.schema).await;
+        ensured.map_err(|error| error.context(format_args!("cannot use PostgreSQL at {}", server.url)))?;
+        Ok(Self(Arc::new(server)))
+    }
+
+    #[must_use]
+    pub fn url(&self) -> &PostgresUrl {
+        &self.0.url
+    }
+
+    pub(crate) fn schema(&self) -> &str {
+        &self.0.url.schema
+    }
+
+    /// A connection that is opened on first use and replaced when it breaks.
+    pub(crate) fn slot(&self) -> Slot {
+        Slot::new(Arc::clone(&self.0), None)
+    }
+
+    /// Like [`slot`](Self::slot), and passes notifications to `listener`.
+    pub(crate) fn listening_slot(&self, listener: Listener) -> Slot {
+        Slot::new(Arc::clone(&self.0), Some(listener))
+    }
+
+    /// A connection for one job, such as a transaction of several round trips.
+    pub(crate) async fn connect(&self) -> Result<Connection, Error> {
+        self.0.connect(None).await
+    }
+}

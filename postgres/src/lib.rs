@@ -1,0 +1,20 @@
+//! Messages and metadata in PostgreSQL, for clusters that need nothing else.
+//!
+//! A [`PostgresUrl`] says where the database is. [`Database::open`] checks the server and creates the schema.
+
+// Until the store and the coordinator use all of it.
+#![allow(dead_code)]
+
+mod config;
+mod connection;
+mod database;
+mod error;
+mod pooler;
+mod schema;
+mod server;
+mod slot;
+mod tls;
+
+pub use config::{PostgresUrl, UrlError};
+pub use database::Database;
+pub use error::{Error, ErrorKind};

@@ -1,0 +1,46 @@
+//! Creates a cluster's schema, and checks its format version.
+
+use crate::connection::Connection;
+use crate::error::{Error, ErrorKind};
+
+/// Raised by a change that an older broker would mishandle.
+const FORMAT: i32 = 1;
+
+/// Run once, in one transaction with the `format` table. A table that goes missing later is never created again empty.
+const TABLES: &[&str] = &[];
+
+/// Quotes an identifier.
+pub(crate) fn quoted(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+/// Safe when brokers start together. After an error the connection must be dropped.
+pub(crate) async fn ensure(connection: &Connection, schema: &str) -> Result<(), Error> {
+    const LOCK: &str = "SELECT pg_advisory_xact_lock(hashtext('hqueue'), hashtext($1))";
+    const EXISTING: &str = "
+        SELECT EXISTS (SELECT FROM pg_namespace WHERE nspname = $1),
+               EXISTS (SELECT FROM pg_tables WHERE schemaname = $1 AND tablename = 'hqueue_format')";
+    connection.batch("BEGIN").await?;
+    connection.execute(LOCK, &[&schema]).await?;
+    let existing = connection.query_one(EXISTING, &[&schema]).await?;
+    // IF NOT EXISTS would need the right to create schemas, even if there is nothing to do.
+    if !existing.get::<_, bool>(0) {
+        connection.batch(&format!("CREATE SCHEMA {}", quoted(schema))).await?;
+    }
+    let format = format!("{}.hqueue_format", quoted(schema));
+    if !existing.get::<_, bool>(1) {
+        connection.batch(&format!("CREATE TABLE {format} (version integer PRIMARY KEY)")).await?;
+        connection.execute(&format!("INSERT INTO {format} VALUES ($1)"), &[&FORMAT]).await?;
+        for tables in TABLES {
+            connection.batch(tables).await?;
+        }
+    }
+    let found: Option<i32> = connection.query_one(&format!("SELECT max(version) FROM {format}"), &[]).await?.get(0);
+    connection.batch("COMMIT").await?;
+    let reason = match found {
+        Some(FORMAT) => return Ok(()),
+        Some(other) => format!("it has format {other}, and this version of HQueue supports only format {FORMAT}"),
+        None => "the table hqueue_format is empty; a restore may be incomplete".to_owned(),
+    };
+    Err(Error::new(ErrorKind::Configuration, reason))
+}

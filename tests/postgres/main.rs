@@ -1,0 +1,3 @@
+//! Messages and metadata in a real PostgreSQL.
+
+mod connecting;
