@@ -7,6 +7,7 @@
 
 mod config;
 mod connection;
+mod coordinator;
 mod database;
 mod error;
 mod pooler;
@@ -16,5 +17,6 @@ mod slot;
 mod tls;
 
 pub use config::{PostgresUrl, UrlError};
+pub use coordinator::PostgresCoordinator;
 pub use database::Database;
 pub use error::{Error, ErrorKind};

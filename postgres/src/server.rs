@@ -72,6 +72,10 @@ impl Server {
         Err(Error::new(kind, format!("cannot connect to PostgreSQL at {}", failures.join("; at "))))
     }
 
+    pub(crate) fn try_next_host_first(&self) {
+        self.primary.fetch_add(1, Ordering::Relaxed);
+    }
+
     async fn dial_host(&self, host: &Host, listener: Option<Listener>) -> Result<Connection, Error> {
         let (config, limit) = (self.config(host)?, self.url.connect_timeout);
         match tokio::time::timeout(limit, config.connect(tls::connector(&self.url.tls)?)).await {

@@ -63,6 +63,8 @@ impl Slot {
         let connection = self.server.connect(self.listener.clone()).await?;
         let row = connection.query_one(SQL, &[&former]).await?;
         if row.get(1) {
+            // That standby may have been promoted while this server kept running.
+            self.server.try_next_host_first();
             return Err(Error::new(ErrorKind::Unavailable, "PostgreSQL is waiting for its synchronous standby"));
         }
         Ok((connection, row.get(0)))

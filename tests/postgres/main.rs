@@ -1,3 +1,4 @@
 //! Messages and metadata in a real PostgreSQL.
 
 mod connecting;
+mod coordinator;
