@@ -218,6 +218,7 @@ fn forwarding_posts_what_a_broker_would_and_passes_on_the_answer() {
     let header = |name| requests[0].headers[name].as_str();
     assert_eq!(["hq-queue", "hq-subscriber", "hq-topic", "hq-key", "hq-headers"].map(header), ["q", "s", "t", "k", "colour=red"]);
     assert!(header("webhook-signature").starts_with("v1,") && header("webhook-id") == requests[3].headers["webhook-id"]);
+    broker.wait_for_no_lag("q", "s");
     assert!(letters(&broker, "q", "s")[0].to_string().contains("answered 502"));
     broker.run(&words("subscribe q --name s --forward-to localhost:80")).refused(2, &["http"]);
 }

@@ -13,7 +13,10 @@ fn blocking() -> Vec<(&'static str, &'static str)> {
 }
 
 fn wait_for_block(broker: &Broker, queue: &str, name: &str) {
-    wait("it is blocked", PATIENCE, || broker.subscription(queue, name).state() == "blocked");
+    wait("it is blocked", PATIENCE, || {
+        let status = broker.subscription(queue, name);
+        status.state() == "blocked" && status.last_error().contains("is blocked by message")
+    });
 }
 
 #[test]

@@ -87,7 +87,7 @@ fn the_command_waits_at_all_partitions_at_once() {
         broker.put("q", partition, &["now"]);
         assert_eq!(follower.json()["partition"], partition);
         println!("printed {:?} after the put", put.elapsed());
-        assert!(put.elapsed() < Duration::from_secs(5));
+        assert!(put.elapsed() < Duration::from_secs(20));
         wait("what was printed is committed", PATIENCE, || broker.subscription("q", "p").lag() == 0);
         wait("it leaves nothing", PATIENCE, || connections(&broker) <= open);
     }

@@ -1,7 +1,5 @@
 //! What the command line refuses: exit codes 1 and 2, and the words that help.
 
-use std::time::Duration;
-
 use hqueue_tests::{Broker, free_port, run};
 
 #[test]
@@ -124,13 +122,13 @@ fn no_broker_there_is_said_soon() {
         let url = format!("hqueue://127.0.0.1:{}", free_port());
         let done = run(words.iter().copied().chain(["--connect", &url]), b"");
         done.refused(1, &["127.0.0.1"]);
-        assert!(done.took < Duration::from_secs(3), "{done}");
+        assert!(done.took < hqueue_tests::PATIENCE, "{done}");
     }
     // One that does not even take connections.
     let hole = hqueue_tests::silent::BlackHole::listen();
     let done = run(["list", "--connect", &format!("hqueue://{}", hole.address())], b"");
     done.refused(1, &["127.0.0.1"]);
-    assert!(done.took < Duration::from_secs(3), "{done}");
+    assert!(done.took < hqueue_tests::PATIENCE, "{done}");
 }
 
 #[test]

@@ -26,6 +26,11 @@ fn restart(broker: &mut Broker) {
     broker.restart();
 }
 
+fn is_merging(broker: &Broker) -> bool {
+    let mut threads = std::fs::read_dir(format!("/proc/{}/task", broker.pid())).unwrap().flatten();
+    threads.any(|thread| std::fs::read_to_string(thread.path().join("comm")).is_ok_and(|name| name.trim() == "hqueue-merge"))
+}
+
 fn stored_letters(broker: &Broker) -> i64 {
     broker.status("q").dead_letters.unwrap_or_default().values().sum()
 }
@@ -122,6 +127,7 @@ fn a_list_of_delayed_puts_reads_less_than_their_size() {
     // Half of them are due at the same time, and so are listed partition by partition.
     let due_ms = now_ms() + HOUR_MS;
     put_delayed(&broker, "q", 500, (0..PUTS).map(|n| ((n % 64) as i16, due_ms + i64::from(n.min(PUTS / 2)))));
+    wait("merges have stopped reading", PATIENCE, || !is_merging(&broker));
     let mut lines = Vec::new();
     let read = bytes_read(&broker, || lines.extend(broker.run(&["delayed", "list", "q"]).text().lines().map(str::to_owned)));
     assert_eq!(lines.len(), PUTS as usize);

@@ -8,9 +8,17 @@ use hqueue_tests::acknowledged::Acknowledged;
 use hqueue_tests::gateway::put_for_ids;
 use hqueue_tests::message::to_put;
 use hqueue_tests::order::{check_order, check_rising};
-use hqueue_tests::{Broker, Consumer, Dialect, PATIENCE, long_form, seed, wait};
+use hqueue_tests::{Broker, Consumer, Dialect, PATIENCE, long_form, seed, wait, wait_for};
 
 const PARTITIONS: i32 = 4;
+
+/// Waits until a standalone broker has written this text to its metadata. `status` shows checkpoints before they are stored.
+#[track_caller]
+pub(crate) fn wait_for_stored(broker: &Broker, text: &str) {
+    let journal = broker.data().join("coordination/coordination.journal");
+    let has_text = |bytes: Vec<u8>| bytes.windows(text.len()).any(|window| window == text.as_bytes());
+    wait(&format!("{text} is stored"), PATIENCE, || std::fs::read(&journal).is_ok_and(has_text));
+}
 
 /// Four putters and a subscriber while the broker is killed again and again. Long form: `HQUEUE_LONG_KILLS=100`.
 #[test]
@@ -115,17 +123,19 @@ fn progress_survives_a_kill() {
     let mut broker = Broker::start();
     broker.create("q", 1);
     let consumer = Consumer::start();
-    broker.subscribe("q", "s", &consumer.address(), &[("batch-messages", "10"), ("retry-min", "20ms"), ("retry-max", "50ms")]);
+    let options = [("batch-messages", "10"), ("retry-min", "20ms"), ("retry-max", "50ms"), ("max-attempts", "1000000")];
+    broker.subscribe("q", "s", &consumer.address(), &options);
     let values: Vec<String> = (0..100).map(|n| n.to_string()).collect();
     let ids = broker.put("q", 0, &values);
     wait("all are pushed", PATIENCE, || consumer.count() == 100);
-    // Checkpoints are written at most a second late.
-    wait("the checkpoint is written", PATIENCE, || broker.subscription("q", "s").checkpoint(0) >= Some(ids[99]));
-    std::thread::sleep(Duration::from_millis(1500));
+    let checkpoint =
+        wait_for("the checkpoint follows", PATIENCE, || broker.subscription("q", "s").checkpoint(0).filter(|id| *id >= ids[99]));
+    wait_for_stored(&broker, &format!(r#""timestamp":{},"sequence":{}"#, checkpoint.timestamp, checkpoint.sequence));
     consumer.answer_with(|_| hqueue_tests::Answer::Value(-1));
     broker.put("q", 0, &["failed"]);
     wait("the batch fails", PATIENCE, || consumer.call_count() > 10);
     broker.kill();
+    wait("the last call has ended", PATIENCE, || consumer.connections() == 0);
     consumer.answer_all();
     broker.restart();
     broker.put("q", 0, &["last"]);

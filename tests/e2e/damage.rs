@@ -157,8 +157,7 @@ fn a_damaged_byte_costs_one_block() {
         println!("a bit at {at}: lost {lost:?}");
         assert!(lost.len() <= 1, "a bit at {at}: lost {lost:?}");
         if !lost.is_empty() {
-            let log = remains.broker.log()[logged..].to_lowercase();
-            assert!(log.contains("damage"), "a bit at {at}: the log says nothing\n{log}");
+            wait("the damage is logged", PATIENCE, || remains.broker.log()[logged..].to_lowercase().contains("damage"));
         }
         remains.check_and_kill(&format!("a bit at {at}"));
     }
@@ -235,7 +234,7 @@ fn a_subscriber_goes_on_behind_a_damaged_block() {
     wait("what is whole comes", PATIENCE, || consumer.has("end"));
     remains.broker.wait_for_no_lag("q", "s");
     assert_eq!(consumer.count(), COUNT + 2 - 1, "all but one of partition 0, the neighbour, and the end");
-    assert!(remains.broker.log().contains("damaged"));
+    wait("the damage is logged", PATIENCE, || remains.broker.log().contains("damaged"));
     assert_eq!(remains.broker.subscription("q", "s").expired(), 0, "damage is not taken for expiry");
 }
 

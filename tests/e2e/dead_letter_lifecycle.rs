@@ -73,6 +73,6 @@ fn the_log_warns_before_and_after_expiry() {
     let broker = Broker::start();
     let _consumers = [("past", 10), ("soon", 70), ("later", 3600)].map(|(queue, ttl)| reject(&broker, queue, 1, 1, ttl));
     let logged = |queue: &str, text: &str| broker.log().lines().any(|line| line.contains(queue) && line.contains(text));
-    wait("the watchdog runs", 2 * PATIENCE, || logged("queue=soon", "dead letters are about to expire"));
+    wait("the watchdog runs", 3 * PATIENCE, || logged("queue=soon", "dead letters are about to expire"));
     assert!(logged("queue=past", "dead letters expired") && !logged("queue=later", "expire"));
 }

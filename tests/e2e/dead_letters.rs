@@ -1,7 +1,6 @@
 //! A message that cannot be consumed becomes a dead letter: alone, once, with its story, and the rest goes on.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use hqueue_protocol::generated::{THQueueAdminServiceSyncClient, THQueueServiceSyncClient, TMessage};
 use hqueue_tests::letters::{QUICK, failing_at, failing_whole, letters, place, values};
@@ -27,7 +26,7 @@ fn one_message_is_buried_and_the_rest_flows() {
         Answer::Value(i32::MAX),
         Answer::Exception("cannot eat boom".to_owned()),
         Answer::Close,
-        Answer::Late(Duration::from_millis(900), 0),
+        Answer::Late(PATIENCE, 0),
     ];
     std::thread::scope(|scope| {
         for (n, failure) in failures.into_iter().enumerate() {
@@ -40,7 +39,7 @@ fn one_message_is_buried_and_the_rest_flows() {
                 let ids = broker.put(&queue, 0, &texts);
                 let consumer = Consumer::answering(failing_whole(is_boom, failure.clone()));
                 let mut options = QUICK.to_vec();
-                options.extend([("call-timeout", "300ms")]);
+                options.extend([("call-timeout", if matches!(failure, Answer::Late(..)) { "1s" } else { "1m" })]);
                 broker.subscribe(&queue, "s", &consumer.address(), &options);
                 broker.put(&queue, 1, &["other"]);
                 wait("the rest is consumed", PATIENCE * 2, || consumer.count() >= 41);
@@ -133,6 +132,7 @@ fn the_dead_letter_queue_is_read_like_any_queue() {
     wait("letters are pushed, too", PATIENCE, || watcher.has("bad-1"));
     broker.put("q", 0, &["bad-2"]);
     wait("new ones as well", PATIENCE, || watcher.has("bad-2"));
+    broker.wait_for_no_lag("q", "s");
     // One that was redriven is not to be seen any more, by nobody.
     early.answer_all();
     broker.run(&["dlq", "redrive", "q", "s", "--yes"]).text();
@@ -290,7 +290,7 @@ fn kills_lose_no_letter_and_make_none_twice() {
             break;
         }
         let calls = consumer.call_count() + random.usize(1..40);
-        wait("some calls", PATIENCE, || consumer.call_count() >= calls);
+        wait("some calls", PATIENCE, || consumer.call_count() >= calls || broker.subscription("q", "s").lag() == 0);
         broker.kill();
         broker.restart();
     }

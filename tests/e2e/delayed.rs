@@ -115,7 +115,7 @@ fn kills_during_releases_lose_nothing_and_repeat_nothing() {
 #[test]
 fn a_disabled_queue_holds_due_messages() {
     let broker = broker();
-    put_at(&mut broker.gateway(), 0, now_ms() + 2000, "v").unwrap();
+    put_at(&mut broker.gateway(), 0, now_ms() + 5000, "v").unwrap();
     broker.admin().disable_queue("q".into()).unwrap();
     wait("it is overdue", PATIENCE, || broker.metrics().sum("hqueue_delayed_overdue_seconds", &[]) >= 1.0);
     assert_eq!(handles(&broker).unwrap().len(), 1);

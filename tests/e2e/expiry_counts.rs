@@ -27,7 +27,7 @@ fn assert_counts(broker: &Broker, delivered: i64, expired: i64) {
 #[test]
 fn failing_messages_expire_and_delivery_continues() {
     let broker = Broker::start();
-    broker.create_with_ttl("q", 1, 3);
+    broker.create_with_ttl("q", 1, 5);
     let consumer = Consumer::answering(failing_whole(is_bad, Answer::Value(-1)));
     subscribe_all(&broker, &consumer);
     broker.put("q", 0, &["bad"; 2500]);

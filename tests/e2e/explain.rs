@@ -220,7 +220,7 @@ fn explain_a_letter_that_was_dropped() {
 #[test]
 fn explain_what_is_not_there() {
     let broker = Broker::start();
-    broker.create_with_ttl("q", 2, 2);
+    broker.create_with_ttl("q", 2, 5);
     let consumer = Consumer::start();
     broker.subscribe("q", "served", &consumer.address(), &[]);
     broker.run(&["add_subscriber", "q", "nowhere", "--from", "earliest"]).text();
@@ -250,6 +250,7 @@ fn explain_what_is_not_there() {
     broker.create("r", 1);
     let ids = broker.put("r", 0, &["a", "b"]);
     let gap = Id { sequence: ids[1].sequence + 1, ..ids[1] };
+    wait("a later millisecond", PATIENCE, || hqueue_tests::delayed::now_ms() > gap.timestamp + 1);
     let last = broker.put("r", 0, &["c"])[0];
     let told = explain(&broker, "r", 0, gap);
     assert!(gap < last && text(&told).contains(&format!("the next one is {last}")), "{told}");

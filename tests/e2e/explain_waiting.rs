@@ -243,7 +243,7 @@ fn explain_under_load() {
     let texts: Vec<String> = (0..300).map(|n| n.to_string()).collect();
     let ids = broker.put("q", 0, &texts);
     for id in ids.iter().step_by(37) {
-        let before = consumer.accepted().last().map(|m| m.id);
+        let before = broker.subscription("q", "s").checkpoint(0);
         let told = &explain(&broker, "q", 0, *id)["subscriptions"][0];
         let state = state(told);
         let is_possible = match state.as_str() {
@@ -253,7 +253,7 @@ fn explain_under_load() {
             }
             _ => false,
         };
-        assert!(is_possible, "{id} while {before:?} was accepted: {told}");
+        assert!(is_possible, "{id} while the checkpoint was {before:?}: {told}");
     }
     broker.wait_for_no_lag("q", "s");
     assert_eq!(consumer.count(), 300);

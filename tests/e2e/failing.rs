@@ -7,7 +7,7 @@ use hqueue_tests::{Answer, Broker, Consumer, PATIENCE, wait};
 
 const MOST: usize = 3;
 const OPTIONS: [(&str, &str); 5] =
-    [("retry-min", "10ms"), ("retry-max", "500ms"), ("max-attempts", "2"), ("max-dead-in-a-row", "3"), ("call-timeout", "300ms")];
+    [("retry-min", "10ms"), ("retry-max", "500ms"), ("max-attempts", "2"), ("max-dead-in-a-row", "3"), ("call-timeout", "5s")];
 
 fn texts() -> Vec<String> {
     (0..40).map(|n| n.to_string()).collect()
@@ -21,7 +21,9 @@ fn fails_at_everything(answer: &Answer, ordering: &str) {
     broker.put("q", 1, &texts());
     let failing = answer.clone();
     let consumer = Consumer::answering(move |_| failing.clone());
-    let options = [OPTIONS.as_slice(), &[("ordering", ordering), ("batch-messages", "8")]].concat();
+    let hangs = *answer == Answer::Hang;
+    let mut options = [OPTIONS.as_slice(), &[("ordering", ordering), ("batch-messages", "8")]].concat();
+    options.extend(hangs.then_some(("call-timeout", "300ms")));
     broker.subscribe("q", "s", &consumer.address(), &options);
     wait("it is found out", PATIENCE, || broker.subscription("q", "s").state() == "failing");
     assert_eq!(broker.metrics().sum("hqueue_subscription_state", &["subscriber=\"s\"", "state=\"failing\""]), 1.0);
@@ -47,11 +49,14 @@ fn fails_at_everything(answer: &Answer, ordering: &str) {
     consumer.forget();
     consumer.answer_all();
     broker.wait_for_no_lag("q", "s");
-    assert_eq!(consumer.count(), 80 - MOST, "{answer:?} {ordering}");
+    // With the short timeout, a healthy call can time out and be repeated.
+    let distinct = consumer.accepted().iter().map(|m| (m.partition, m.id)).collect::<std::collections::BTreeSet<_>>().len();
+    assert_eq!(if hangs { distinct } else { consumer.count() }, 80 - MOST, "{answer:?} {ordering}");
     if ordering == "partition" {
         assert_eq!(consumer.calls()[0].messages.len(), 1, "it begins with one message");
     }
     assert_eq!(broker.subscription("q", "s").state(), "active");
+    wait("the recovery is logged", PATIENCE, || broker.log().contains("subscription recovered"));
     let log = broker.log();
     for said in ["failing: so many dead letters in a row", "subscription recovered"] {
         assert_eq!(log.lines().filter(|line| line.contains(said)).count(), 1, "{said} is said once");

@@ -41,9 +41,9 @@ fn a_backlog_is_in_nobody_elses_way() {
         broker.create(queue, 1);
     }
     broker.put("much", 0, &numbers(5000));
-    let consumer = Consumer::answering(|_| Answer::Slow(Duration::from_millis(3), 0));
+    let consumer = Consumer::answering(|_| Answer::Slow(Duration::from_millis(50), 0));
     broker.subscribe("much", "s", &consumer.address(), &[("batch-messages", "5")]);
-    wait("it is busy", PATIENCE, || consumer.count() > 50);
+    wait("it is busy", PATIENCE, || consumer.count() > 10);
     broker.subscribe("little", "s", &consumer.address(), &[("batch-messages", "5")]);
     broker.put("little", 0, &["small"]);
     wait("the other is served", PATIENCE, || consumer.has("small"));

@@ -11,7 +11,7 @@ use hqueue_tests::{Broker, Consumer, PATIENCE, Setup, wait};
 #[test]
 fn the_limit_is_survived() {
     let broker = Broker::with(Setup { before: Some("ulimit -n 256".to_owned()), ..Setup::default() });
-    assert!(broker.log().contains("WARN") && broker.log().contains("256"), "a start says that the limit is low");
+    wait("a start says that the limit is low", PATIENCE, || broker.log().contains("WARN") && broker.log().contains("256"));
     for n in 0..20 {
         broker.create(&format!("q{n}"), 2);
     }

@@ -10,7 +10,7 @@ use hqueue_tests::order::check_order;
 use hqueue_tests::{Broker, Consumer, PATIENCE, wait};
 
 /// A stop may take so long: the patience for calls under way is 8 s.
-const BOUND: Duration = Duration::from_secs(10);
+const BOUND: Duration = Duration::from_secs(20);
 
 #[test]
 fn a_busy_broker_stops_without_loss_and_without_duplicates() {

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use hqueue_tests::order::by_partition;
 use hqueue_tests::{Broker, Consumer, PATIENCE, wait};
 
-const QUICK: [(&str, &str); 3] = [("retry-min", "20ms"), ("retry-max", "50ms"), ("call-timeout", "500ms")];
+const QUICK: [(&str, &str); 5] =
+    [("retry-min", "20ms"), ("retry-max", "50ms"), ("call-timeout", "4s"), ("transport", "buffered"), ("protocol", "binary")];
 const PARTITIONS: i16 = 12;
 
 struct Group {
@@ -90,6 +91,7 @@ fn one_that_does_not_answer_is_passed_over_and_comes_back() {
         group.push(&text);
         group.who(&text) == before
     });
+    wait("both recoveries are logged", PATIENCE, || group.broker.log().matches("endpoint recovered").count() >= 2);
     let log = group.broker.log();
     for consumer in &group.consumers[1..] {
         let of = |said: &str| log.lines().filter(|line| line.contains(said) && line.contains(&consumer.address())).count();

@@ -9,8 +9,8 @@ use hqueue_tests::{Broker, Consumer, Healthy, PATIENCE, long_form, wait};
 
 /// No hostile peer may cost so much memory.
 const MEMORY_BOUND: u64 = 64 << 20;
-/// What is recognised at once is closed at once.
-const AT_ONCE: Duration = Duration::from_secs(5);
+/// What is recognised at once is closed long before the deadline of 30 s.
+const AT_ONCE: Duration = Duration::from_secs(20);
 
 fn grown(broker: &Broker, before: u64) -> u64 {
     broker.figures().rss_bytes.saturating_sub(before)

@@ -43,5 +43,5 @@ fn an_idle_broker_sleeps() {
     assert!(cpu < 400, "{cpu} ms of processor time in {seconds:?}");
     assert!(large.descriptors < small.descriptors + 50 * 4, "{} descriptors", large.descriptors);
     broker.put("q49", 3, &["b"]);
-    wait("it is awake at once", Duration::from_secs(2), || consumer.count() == 36);
+    wait("it is awake before the watchdog could wake it", PATIENCE / 2, || consumer.count() == 36);
 }

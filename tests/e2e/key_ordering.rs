@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hqueue_protocol::generated::TMessage;
-use hqueue_tests::explained::{text, wait_until};
+use hqueue_tests::explained::{explained, state, text, wait_until};
 use hqueue_tests::letters::{QUICK, failing_whole, letters, values};
 use hqueue_tests::{Answer, Broker, Consumer, Id, Message, PATIENCE, gateway, wait};
 
@@ -30,10 +30,14 @@ fn a_blocked_key_is_named_and_stays_blocked_across_a_restart() {
             broker.kill();
             broker.restart();
         }
-        wait_until(&broker, "q", 0, ids[6], "s", "delivered");
+        // If its progress was stored before the kill, it is not delivered again.
+        wait("the healthy key is finished", PATIENCE, || {
+            let told = state(&explained(&broker, "q", 0, ids[6], "s"));
+            told == "delivered" || (restart && told == "below_checkpoint")
+        });
         assert_eq!(wait_until(&broker, "q", 0, ids[5], "s", "waiting blocked")["behind"], ids[2].to_string());
-        let explained = wait_until(&broker, "q", 0, ids[4], "s", "waiting blocked");
-        assert!(explained["behind"] == ids[1].to_string() && text(&explained).contains("key \"stuck\""), "{explained}");
+        let told = wait_until(&broker, "q", 0, ids[4], "s", "waiting blocked");
+        assert!(told["behind"] == ids[1].to_string() && text(&told).contains("key \"stuck\""), "{told}");
         assert_eq!(broker.subscription("q", "s").0.blocked_keys, Some(vec![b"stuck".to_vec(), Vec::new()]));
         assert!(consumer.values().iter().all(|value| value.starts_with("a-")));
     }

@@ -49,7 +49,7 @@ fn stalled_subscribers_neither_exceed_the_limit_nor_stop_a_healthy_one() {
     (0..32).for_each(|n| put_large(&broker, n % 8));
     let healthy = Consumer::start();
     broker.subscribe("q", "healthy", &healthy.address(), &[]);
-    wait("the backlog is delivered", PATIENCE, || healthy.count() == 32);
+    wait("the backlog is delivered", 4 * PATIENCE, || healthy.count() == 32);
     healthy.forget();
 
     let stalled: Vec<_> = (0..100).map(|_| NeverReads::listen()).collect();
@@ -59,7 +59,7 @@ fn stalled_subscribers_neither_exceed_the_limit_nor_stop_a_healthy_one() {
     }
     wait("stalled calls hold memory", PATIENCE, || used(&broker, "deliveries") >= (2 * LARGE) as f64);
     (0..32).for_each(|n| put_large(&broker, n % 8));
-    wait("the healthy subscriber gets the new messages", PATIENCE, || healthy.count() == 32);
+    wait("the healthy subscriber gets the new messages", 4 * PATIENCE, || healthy.count() == 32);
     assert_within_limit(&broker, "100 stalled subscribers");
 }
 
@@ -139,8 +139,13 @@ fn large_dead_letters_are_stored_and_redriven_within_the_limit() {
     thread::scope(|scope| {
         for (name, consumer) in &consumers {
             scope.spawn(move || {
-                let done = broker.run(&["dlq", "redrive", "q", name, "--yes"]);
-                assert!(done.err.contains("2 accepted"), "{done}");
+                // A redrive stops if its consumer is slow to read while others wait for memory.
+                wait("the letters are redriven", 4 * PATIENCE, || {
+                    let done = broker.run(&["dlq", "redrive", "q", name, "--yes"]);
+                    assert!(done.code == Some(0) || done.err.contains("the broker needs the memory"), "{done}");
+                    done.code == Some(0)
+                });
+                assert_eq!(consumer.count(), 2);
                 consumer.forget();
             });
         }

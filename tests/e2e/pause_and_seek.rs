@@ -50,6 +50,7 @@ fn no_call_begins_after_a_pause() {
         broker.subscribe("q", name, &consumer.address(), &options);
         wait("it runs", PATIENCE, || consumer.count() >= 4);
         broker.run(&["pause", "q", name]).text();
+        wait("the call under way ends", PATIENCE, || broker.subscription("q", name).0.in_flight == Some(0));
         let calls = consumer.call_count();
         // What must not come has its time.
         std::thread::sleep(Duration::from_millis(700));
@@ -90,7 +91,8 @@ fn a_seek_moves_what_it_is_told_and_nothing_else() {
     assert_eq!(broker.subscription("q", "s").lag(), 0);
     broker.put("q", 2, &["new"]);
     broker.run(&["resume", "q", "s"]).text();
-    wait("what came after the command", PATIENCE, || consumer.has("new"));
+    wait("what came after the command", PATIENCE, || consumer.has("new") && other.has("new"));
+    broker.wait_for_no_lag("q", "s");
     assert_eq!((consumer.count(), other.count()), (1, 31));
 
     let before: Vec<_> = (0..3).map(|p| broker.subscription("q", "s").checkpoint(p)).collect();

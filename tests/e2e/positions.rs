@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use hqueue_tests::{Broker, Consumer, Id, PATIENCE, wait};
 
 /// Three groups of messages, each a little later than the one before.
-fn three_groups(broker: &Broker) -> Vec<Vec<Id>> {
+fn three_groups(broker: &Broker, last_gap_ms: u64) -> Vec<Vec<Id>> {
     broker.create("q", 1);
     let put = |values: &[&str], then: u64| {
         let ids = broker.put("q", 0, values);
@@ -13,7 +13,7 @@ fn three_groups(broker: &Broker) -> Vec<Vec<Id>> {
         std::thread::sleep(Duration::from_millis(then));
         ids
     };
-    vec![put(&["a1", "a2"], 100), put(&["b1", "b2"], 1500), put(&["c1", "c2"], 0)]
+    vec![put(&["a1", "a2"], 100), put(&["b1", "b2"], last_gap_ms), put(&["c1", "c2"], 0)]
 }
 
 fn scan(broker: &Broker, flags: &[&str]) -> Vec<String> {
@@ -46,7 +46,7 @@ fn rfc3339(millis: i64, minutes: i64) -> String {
 #[test]
 fn a_scan_from_to() {
     let broker = Broker::start();
-    let groups = three_groups(&broker);
+    let groups = three_groups(&broker, 5000);
     let at = groups[1][0];
     let id = |id: Id| id.to_string();
     let b_and_c = ["b1", "b2", "c1", "c2"];
@@ -79,7 +79,7 @@ fn a_scan_from_to() {
 #[test]
 fn the_local_zone_does_not_matter() {
     let broker = Broker::start();
-    let groups = three_groups(&broker);
+    let groups = three_groups(&broker, 100);
     let start = rfc3339(groups[1][0].timestamp, 0);
     for zone in ["Asia/Kolkata", "America/St_Johns", "UTC"] {
         let mut command = std::process::Command::new(hqueue_tests::hqueue());
@@ -92,7 +92,7 @@ fn the_local_zone_does_not_matter() {
 #[test]
 fn a_subscriber_begins_where_it_says() {
     let broker = Broker::start();
-    let groups = three_groups(&broker);
+    let groups = three_groups(&broker, 100);
     let at = groups[1][0];
     for (n, (from, expected)) in [
         ("earliest".to_owned(), &["a1", "a2", "b1", "b2", "c1", "c2"][..]),

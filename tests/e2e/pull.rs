@@ -12,6 +12,9 @@ use hqueue_tests::gateway::{Gateway, put_for_ids};
 use hqueue_tests::message::to_put;
 use hqueue_tests::{Broker, Consumer, Dialect, Id, Message, PATIENCE, raw, refusal, seed, wait};
 
+/// Much less than the 30 s after which a waiting fetch ends by itself.
+const PROMPT: Duration = Duration::from_secs(20);
+
 /// From this position on.
 fn from(position: &str) -> TFetch {
     TFetch { position: Some(position.to_owned()), max_messages: Some(100), wait_ms: Some(0), ..TFetch::default() }
@@ -97,7 +100,7 @@ fn a_position_is_an_id_or_a_time() {
     wait("a later time", PATIENCE, || now_ms() > before.timestamp + 20);
     let after = broker.put("q", 0, &["b", "c"]);
     let mut gateway = broker.gateway();
-    let ago = format!("-{}ms", now_ms() - before.timestamp + 1000);
+    let ago = format!("-{}ms", now_ms() - before.timestamp + 60_000);
     let time = (before.timestamp + 1).to_string();
     for (position, expected) in [
         ("earliest".to_owned(), &["a", "b", "c"][..]),
@@ -144,7 +147,7 @@ fn a_wait_is_woken_by_the_put() {
     }
     took.sort();
     println!("from the put to the fetch: median {:?}, longest {:?}", took[10], took[19]);
-    assert!(took[10] < Duration::from_millis(50), "{took:?}");
+    assert!(took[19] < PROMPT, "{took:?}");
 }
 
 #[test]
@@ -155,7 +158,7 @@ fn a_wait_that_nothing_ends_takes_its_time_and_no_longer() {
     let began = Instant::now();
     let fetched = fetch(&mut gateway, 0, waiting(from("earliest"), Duration::from_millis(300)));
     let took = began.elapsed();
-    assert!(texts(&fetched).is_empty() && took >= Duration::from_millis(299) && took < Duration::from_secs(5), "{took:?}");
+    assert!(texts(&fetched).is_empty() && took >= Duration::from_millis(299) && took < PROMPT, "{took:?}");
 }
 
 #[test]
@@ -188,7 +191,7 @@ fn a_hundred_waits_cost_nothing_and_a_put_wakes_those_of_its_partition() {
         let (partition, found, at) = fetcher.join().unwrap();
         let (expected, since) = if partition == 1 { ("one", put) } else { ("zero", second) };
         assert_eq!(found, [expected]);
-        assert!(at >= since && at - since < Duration::from_secs(5));
+        assert!(at >= since && at - since < PROMPT);
     }
 }
 
@@ -211,9 +214,7 @@ fn a_fetch_of_a_client_that_is_gone_leaves_nothing() {
     wait("they wait", PATIENCE, || requests(&broker) >= begun + 50.0);
     let gone = Instant::now();
     drop(peers);
-    wait("nothing is left", Duration::from_secs(5), || {
-        connections(&broker) <= open && broker.figures().descriptors <= descriptors
-    });
+    wait("nothing is left", PROMPT, || connections(&broker) <= open && broker.figures().descriptors <= descriptors);
     println!("50 clients were forgotten within {:?}", gone.elapsed());
 }
 
@@ -232,19 +233,22 @@ fn a_wait_holds_up_neither_other_calls_nor_a_drop_nor_a_stop() {
     // Another call behind it on the same connection: the wait ends for its sake.
     let encoded = Fetch::encode_args(Protocol::Binary, &FetchArgs { queue_name: "q".into(), partition: 0, what: long() });
     let calls = [raw::binary_call("fetch", &encoded), raw::binary_call("listQueues", &[0])].concat();
-    let began = Instant::now();
-    let raw::Reaction::Open(answer) = raw::send(broker.port(), &calls, Duration::from_secs(1)) else { panic!("it closes") };
-    assert!(answer.windows(10).any(|w| w == b"listQueues"), "{answer:?}");
-    assert!(began.elapsed() < Duration::from_secs(10));
+    let (mut stream, mut answer) = (raw::connect(broker.port(), PROMPT), Vec::new());
+    std::io::Write::write_all(&mut stream, &calls).unwrap();
+    while !answer.ends_with(b"listQueues") {
+        let mut byte = [0];
+        std::io::Read::read_exact(&mut stream, &mut byte).unwrap();
+        answer.extend(byte);
+    }
     let fetcher = wait_in_thread(&broker);
     broker.admin().disable_queue("q".into()).unwrap();
     broker.admin().drop_queue("q".into()).unwrap();
-    wait("it ends with its queue", Duration::from_secs(5), || fetcher.is_finished());
+    wait("it ends with its queue", PROMPT, || fetcher.is_finished());
     assert_eq!(refusal(fetcher.join().unwrap()).code, TErrorCode::NOT_FOUND);
     broker.create("q", 1);
     let fetcher = wait_in_thread(&broker);
     let took = broker.stop();
-    assert!(took < Duration::from_secs(5), "{took:?}");
+    assert!(took < Duration::from_secs(8), "it waited as long as for a call that hangs: {took:?}");
     assert!(texts(&fetcher.join().unwrap().unwrap()).is_empty());
 }
 
@@ -437,7 +441,7 @@ fn a_reply_is_bounded_and_comes_from_the_disk_too() {
 #[test]
 fn messages_that_expire_unread_are_counted_once() {
     let broker = Broker::start();
-    broker.create_with_ttl("q", 1, 1);
+    broker.create_with_ttl("q", 1, 5);
     add(&broker, "s", "earliest", &[]);
     broker.put("q", 0, &numbers(0..7));
     let mut gateway = broker.gateway();

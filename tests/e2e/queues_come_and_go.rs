@@ -102,7 +102,7 @@ fn an_emptied_queue_goes_on() {
     let mut consumer = Consumer::start();
     broker.subscribe("q", "s", &consumer.address(), &[("retry-min", "20ms"), ("retry-max", "50ms")]);
     let before = broker.put("q", 0, &["seen"]);
-    wait("it is pushed", PATIENCE, || consumer.has("seen"));
+    broker.wait_for_no_lag("q", "s");
     consumer.stop();
     let unseen = broker.put("q", 0, &["unseen"; 50]);
     broker.put("q", 1, &["unseen"; 50]);
@@ -125,7 +125,7 @@ fn an_emptied_queue_goes_on() {
 fn an_answer_about_messages_that_are_gone() {
     let broker = Broker::start();
     broker.create("q", 1);
-    let slow = hqueue_tests::Answer::Slow(std::time::Duration::from_millis(500), 0);
+    let slow = hqueue_tests::Answer::Slow(std::time::Duration::from_secs(20), 0);
     let consumer = Consumer::answering(move |_| slow.clone());
     broker.subscribe("q", "s", &consumer.address(), &[("batch-messages", "10")]);
     broker.put("q", 0, &["gone"; 100]);

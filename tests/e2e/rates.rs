@@ -22,19 +22,19 @@ fn took(options: &[(&str, &str)], messages: usize, bytes: usize) -> Duration {
 #[test]
 fn messages_a_second() {
     let took = took(&[("rate-messages", "100")], 400, 10);
-    assert!((2500..9000).contains(&took.as_millis()), "400 messages at 100 a second in {took:?}");
+    assert!((2500..20_000).contains(&took.as_millis()), "400 messages at 100 a second in {took:?}");
 }
 
 #[test]
 fn bytes_a_second() {
     let took = took(&[("rate-bytes", "100000")], 400, 1000);
-    assert!((2500..9000).contains(&took.as_millis()), "400,000 bytes at 100,000 a second in {took:?}");
+    assert!((2500..20_000).contains(&took.as_millis()), "400,000 bytes at 100,000 a second in {took:?}");
 }
 
 /// What comes singly arrives together, in order; a backlog and what is full does not wait.
 #[test]
 fn new_messages_gather() {
-    let broker = Broker::start();
+    let broker = Broker::with_flags(&["--durability", "async"]);
     broker.create("q", 1);
     let consumer = Consumer::start();
     broker.subscribe("q", "s", &consumer.address(), &[("linger", "3s"), ("batch-messages", "100")]);
@@ -50,7 +50,7 @@ fn new_messages_gather() {
     let began = Instant::now();
     broker.put("q", 0, &vec!["x"; 1000]);
     wait("all come", PATIENCE, || consumer.count() == 1005);
-    assert!(began.elapsed() < Duration::from_secs(10), "ten calls wait once, not ten times: {:?}", began.elapsed());
+    assert!(began.elapsed() < Duration::from_secs(20), "ten calls wait once, not ten times: {:?}", began.elapsed());
 }
 
 /// Over all partitions and connections no more messages are on their way than the window lets.

@@ -73,14 +73,14 @@ fn removed_letters_stay_removed_across_restarts() {
 /// As long as the subscriber fails, letters stay, and the reason is said.
 #[test]
 fn what_fails_again_stays() {
-    let (broker, consumer) = with_letters(1, &numbers(5), &QUICK);
+    let (broker, consumer) = with_letters(1, &numbers(5), &[QUICK.as_slice(), &[("call-timeout", "2s")]].concat());
     for (answer, reason) in [
         (Answer::Value(-1), "-1"),
         (Answer::Value(-2), "busy"),
         (Answer::Value(-3), "-3"),
         (Answer::Exception("the database is away".to_owned()), "the database is away"),
         (Answer::Close, "closed"),
-        (Answer::Late(Duration::from_secs(4), 0), "within"),
+        (Answer::Late(PATIENCE, 0), "within"),
     ] {
         consumer.answer_with(move |_| answer.clone());
         broker.run(&["dlq", "redrive", "q", "s", "--yes"]).refused(1, &["0 accepted", reason]);
@@ -145,7 +145,7 @@ fn only_the_named_ones() {
     assert!(broker.run(&["dlq", "drop", "q", "s", "--yes"]).err.contains("3 removed"));
     assert!(letters(&broker, "q", "s").is_empty() && broker.scan("q.dlq", 0).is_empty());
     let said = "dead letters dropped by command";
-    assert_eq!(broker.log().lines().filter(|line| line.contains(said)).count(), 2, "once for each command");
+    wait("it is logged once for each command", PATIENCE, || broker.log().matches(said).count() == 2);
 }
 
 /// Letters are those of one subscriber.
@@ -202,7 +202,7 @@ fn calls_stay_within_the_limits() {
 /// What fails waits its time out, whatever is redriven meanwhile.
 #[test]
 fn a_redrive_does_not_hasten_what_fails() {
-    let options = [("retry-min", "30s"), ("retry-max", "30s"), ("max-attempts", "3")];
+    let options = [("retry-min", "10m"), ("retry-max", "10m"), ("max-attempts", "3")];
     let (broker, consumer) = with_letters(1, &numbers(3), &options);
     consumer.answer_with(failing_at(|m: &Message| m.text() == "stuck", Answer::Value(-1)));
     broker.put("q", 0, &["stuck"]);

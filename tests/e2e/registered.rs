@@ -184,10 +184,11 @@ fn processes_of_one_name_share_the_partitions() {
     let time = Duration::from_millis(5);
     let start = || Consumer::answering(move |_| Answer::Slow(time, 0));
     let (one, two, three) = (start(), start(), start());
-    subscribe(&mut gateway, "s", &one);
+    let first = subscribe(&mut gateway, "s", &one);
     let second = subscribe(&mut gateway, "s", &two);
     let mut number = 0;
-    let mut put_round = || {
+    let mut put_round = |registrations: &[i64]| {
+        registrations.iter().for_each(|id| broker.gateway().renew(*id).unwrap());
         for partition in 0..8 {
             broker.put("q", partition, &[format!("{number}")]);
             number += 1;
@@ -195,22 +196,22 @@ fn processes_of_one_name_share_the_partitions() {
     };
     let total = || one.count() + two.count() + three.count();
     for _ in 0..20 {
-        put_round();
+        put_round(&[first, second]);
     }
     wait("two have all", PATIENCE, || total() >= 160);
     let of = |consumer: &Consumer| consumer.accepted().iter().map(|m| m.partition).collect::<BTreeSet<i16>>();
     assert!(of(&one).is_disjoint(&of(&two)), "{:?} and {:?}", of(&one), of(&two));
     assert_eq!((of(&one).len(), of(&two).len()), (4, 4), "evenly");
-    subscribe(&mut gateway, "s", &three);
+    let third = subscribe(&mut gateway, "s", &three);
     for _ in 0..20 {
-        put_round();
+        put_round(&[first, second, third]);
     }
     wait("three have all", PATIENCE, || total() >= 320);
     assert!(of(&three).len() >= 2, "the third has its part: {:?}", of(&three));
     gateway.unsubscribe(second).unwrap();
     let left = two.count();
     for _ in 0..10 {
-        put_round();
+        put_round(&[first, third]);
     }
     wait("those who stayed have all", PATIENCE, || total() >= 400);
     broker.wait_for_no_lag("q", "s");

@@ -5,7 +5,10 @@ use std::time::Duration;
 use hqueue_tests::consumer::{Call, turns};
 use hqueue_tests::{Answer, Broker, Consumer, PATIENCE, seed, wait};
 
-const QUICK: [(&str, &str); 4] = [("retry-min", "20ms"), ("retry-max", "40ms"), ("call-timeout", "1s"), ("batch-messages", "10")];
+const QUICK: [(&str, &str); 4] =
+    [("retry-min", "20ms"), ("retry-max", "40ms"), ("max-attempts", "1000000"), ("batch-messages", "10")];
+/// For the tests in which a call has to time out.
+const TIMEOUT: [(&str, &str); 1] = [("call-timeout", "4s")];
 
 /// Pushes the numbers 0..30 in calls of 10 to a consumer that gives these answers first. Returns the calls; everything was accepted
 /// once and in order.
@@ -14,8 +17,9 @@ fn push(answers: Vec<Answer>) -> Vec<Call> {
     broker.create("q", 1);
     let values: Vec<String> = (0..30).map(|n| n.to_string()).collect();
     broker.put("q", 0, &values);
+    let timeout = if matches!(answers[0], Answer::Late(..)) { TIMEOUT.as_slice() } else { &[] };
     let consumer = Consumer::answering(turns(answers));
-    broker.subscribe("q", "s", &consumer.address(), &QUICK);
+    broker.subscribe("q", "s", &consumer.address(), &[QUICK.as_slice(), timeout].concat());
     wait("all are accepted", PATIENCE, || consumer.count() >= 30);
     broker.wait_for_no_lag("q", "s");
     assert_eq!(consumer.values(), values, "in order, each accepted once");
@@ -64,7 +68,7 @@ fn failures_repeat_the_batch() {
 /// The first answer comes when its caller has given up: it must not pass for that of the next call.
 #[test]
 fn a_late_answer_counts_for_nothing() {
-    let calls = push(vec![Answer::Late(Duration::from_millis(1500), 0)]);
+    let calls = push(vec![Answer::Late(PATIENCE, 0)]);
     assert_eq!(numbers(&calls[1])[0], 0, "nothing is known of what was consumed");
     let sizes: Vec<usize> = calls[1..5].iter().map(|call| call.messages.len()).collect();
     assert_eq!(sizes, [1, 2, 4, 3], "the first message is retried alone, and the rest of its batch in growing calls");
@@ -163,12 +167,12 @@ fn any_mixture_keeps_order_and_skips_nothing() {
             2 => Answer::Exception("now and then".to_owned()),
             3 => Answer::Close,
             4 => Answer::Value(messages.len() as i32 + random.i32(1..5)),
-            5 if random.usize(0..4) == 0 => Answer::Late(Duration::from_millis(1500), random.i32(-2..10)),
+            5 if random.usize(0..4) == 0 => Answer::Late(PATIENCE, random.i32(-2..10)),
             6 => Answer::Slow(Duration::from_millis(random.u64(0..100)), 0),
             _ => Answer::Value(random.i32(0..=messages.len() as i32)),
         }
     });
-    broker.subscribe("q", "s", &consumer.address(), &QUICK);
+    broker.subscribe("q", "s", &consumer.address(), &[QUICK.as_slice(), &TIMEOUT].concat());
     wait("all are accepted", PATIENCE * 2, || consumer.count() >= 600);
     broker.wait_for_no_lag("q", "s");
     let accepted = consumer.accepted();

@@ -64,8 +64,8 @@ fn a_full_queue_refuses_puts_until_there_is_room() {
 
 #[test]
 fn what_expires_makes_room() {
-    let broker = Broker::start();
-    let flags = ["--partitions", "2", "--ttl", "2", "--max-bytes", "100000"];
+    let broker = Broker::with_flags(&["--durability", "async"]);
+    let flags = ["--partitions", "2", "--ttl", "5", "--max-bytes", "100000"];
     assert_eq!(broker.run(&[&["create", "q"], &flags[..]].concat()).code, Some(0));
     let (ids, _) = fill(&broker);
     wait("there is room again", PATIENCE, || put(&broker, 0, 9999).is_ok());

@@ -33,7 +33,7 @@ fn set_subscriber_changes_the_batch_size_under_load() {
     more(&broker);
     for size in ["1", "9", "2"] {
         let before = consumer.count();
-        wait("it runs", PATIENCE, || consumer.count() > before);
+        wait("it runs", PATIENCE, || consumer.count() > before || broker.subscription("q", "s").lag() == 0);
         broker.run(&["set_subscriber", "q", "s", "--batch-messages", size]).text();
         // What was under way when the command returned may still come: a call for each partition.
         let after = consumer.call_count() + 2;
@@ -152,6 +152,7 @@ fn set_subscriber_keeps_the_place_and_the_attempts() {
     assert_eq!(consumer.values(), ["a"]);
     broker.run(&["set_subscriber", "q", "s", "--retry-min", "10ms", "--retry-max", "20ms", "--max-attempts", "2"]).text();
     wait("it goes on", PATIENCE, || consumer.has("b"));
+    broker.wait_for_no_lag("q", "s");
     assert_eq!(values(&letters(&broker, "q", "s")), ["bad"]);
     assert_eq!(consumer.values(), ["a", "b"]);
 }
@@ -171,6 +172,7 @@ fn set_subscriber_of_one_that_is_blocked_or_paused() {
     assert_eq!((broker.subscription("q", "s").state(), consumer.call_count()), ("paused", calls));
     broker.run(&["resume", "q", "s"]).text();
     wait("it goes on", PATIENCE, || consumer.has("b"));
+    broker.wait_for_no_lag("q", "s");
     assert_eq!(values(&letters(&broker, "q", "s")), ["bad"]);
 }
 
@@ -186,7 +188,7 @@ fn set_subscriber_changes_the_ordering() {
         broker.put("q", 0, &numbers(put..put + 200));
         put += 200;
         let before = consumer.count();
-        wait("it runs", PATIENCE, || consumer.count() > before);
+        wait("it runs", PATIENCE, || consumer.count() > before || broker.subscription("q", "s").lag() == 0);
         broker.run(&["set_subscriber", "q", "s", "--ordering", ordering, "--calls", "3"]).text();
     }
     broker.wait_for_no_lag("q", "s");
@@ -213,7 +215,7 @@ fn set_subscriber_tries_nothing_once_more() {
         }
         let (calls, log) = (consumer.call_count(), broker.log().len());
         for calls in ["2", "3", "2"] {
-            broker.run(&["set_subscriber", "q", "s", "--calls", calls, "--call-timeout", &format!("{calls}s")]).text();
+            broker.run(&["set_subscriber", "q", "s", "--calls", calls, "--call-timeout", &format!("{calls}m")]).text();
         }
         wait("all of them count", PATIENCE, || broker.log()[log..].matches("subscription reconfigured").count() == 3);
         let failing = if ordering == "none" { vec![ids[0], ids[2]] } else { vec![ids[0]] };

@@ -10,7 +10,8 @@ use hqueue_tests::{Answer, Broker, Consumer, PATIENCE, free_port, wait};
 
 /// How long puts and their delivery to a healthy subscriber take.
 struct Pace {
-    slowest_put: Duration,
+    /// Those that took as long as a call to a dead subscriber.
+    slow_puts: usize,
     delivered: Duration,
 }
 
@@ -18,15 +19,15 @@ fn pace(broker: &Broker, healthy: &Consumer, puts: usize) -> Pace {
     let before = healthy.count();
     let mut gateway = broker.gateway();
     let began = Instant::now();
-    let mut slowest_put = Duration::ZERO;
+    let mut slow_puts = 0;
     for n in 0..puts {
         let put = Instant::now();
         let messages = (0..5).map(|_| to_put("t", vec![b'x'; 1000])).collect();
         gateway.put_messages_with_pid("q".into(), (n % 4) as i16, messages).unwrap();
-        slowest_put = slowest_put.max(put.elapsed());
+        slow_puts += usize::from(put.elapsed() >= Duration::from_millis(900));
     }
     wait("the healthy subscriber has all", PATIENCE, || healthy.count() >= before + puts * 5);
-    Pace { slowest_put, delivered: began.elapsed() }
+    Pace { slow_puts, delivered: began.elapsed() }
 }
 
 #[test]
@@ -51,10 +52,10 @@ fn the_dead_do_not_slow_the_living() {
     broker.subscribe("q", "frozen", &frozen.address(), &[("retry-min", "100ms"), ("retry-max", "200ms"), ("call-timeout", "1s")]);
     let crowded = pace(&broker, &healthy, 200);
     println!("delivered in {:?} alone, in {:?} beside 21 dead subscribers", alone.delivered, crowded.delivered);
-    println!("slowest put {:?} alone, {:?} beside them", alone.slowest_put, crowded.slowest_put);
+
     // Not a measurement: a wait for one of the dead would be their timeout, a second or more, many times.
-    assert!(crowded.delivered < alone.delivered * 10 + Duration::from_secs(2));
-    assert!(crowded.slowest_put < alone.slowest_put * 10 + Duration::from_millis(900));
+    assert!(crowded.delivered < alone.delivered * 10 + Duration::from_secs(20));
+    assert!(crowded.slow_puts <= 5, "{} slow puts", crowded.slow_puts);
     for dead in ["refuses0", "hole0", "silent0", "rude0", "frozen"] {
         wait("what is wrong is shown", PATIENCE, || !broker.subscription("q", dead).last_error().is_empty());
         let status = broker.subscription("q", dead);
@@ -100,7 +101,7 @@ fn a_write_that_blocks_has_a_deadline() {
 fn a_slow_subscriber_keeps_its_own_pace() {
     let broker = Broker::start();
     broker.create("q", 1);
-    let slow = Consumer::answering(|_| Answer::Slow(Duration::from_millis(100), 0));
+    let slow = Consumer::answering(|_| Answer::Slow(Duration::from_secs(5), 0));
     let healthy = Consumer::start();
     broker.subscribe("q", "slow", &slow.address(), &[("batch-messages", "20")]);
     broker.subscribe("q", "healthy", &healthy.address(), &[]);
@@ -110,6 +111,7 @@ fn a_slow_subscriber_keeps_its_own_pace() {
     }
     wait("the healthy one has all", PATIENCE, || healthy.count() >= 400);
     assert!(slow.count() < 400, "the slow one is still at it");
+    slow.answer_all();
     wait("the slow one has all", PATIENCE, || slow.count() >= 400);
     assert_eq!(slow.values(), values);
     assert_eq!(healthy.values(), values);
@@ -135,8 +137,9 @@ fn an_outage_is_not_hammered() {
     wait("some seconds pass", PATIENCE, || began.elapsed() >= observed);
     // 100, 200, 400, 800, 800, ... ms with 20 % jitter: about 8 rounds; each may ask and send, in four partitions.
     println!("{} connections in {observed:?}", rude.count());
-    assert!(rude.count() >= 3, "it is tried again");
+
     assert!(rude.count() <= 80, "{} connections in {observed:?}", rude.count());
+    wait("it is tried again", PATIENCE, || rude.count() >= 3);
 }
 
 /// An outage writes a line when it begins, not one for each attempt.

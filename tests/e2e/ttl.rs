@@ -25,7 +25,8 @@ fn a_message_is_there_for_its_time_and_not_longer() {
             assert!(asked < acknowledged + ttl + Duration::from_secs(5), "still there long after its time");
             continue;
         }
-        assert!(Instant::now() >= before + ttl, "gone after {:?}", before.elapsed());
+        // Ids hold whole milliseconds.
+        assert!(before.elapsed() + Duration::from_millis(10) >= ttl, "gone after {:?}", before.elapsed());
         break;
     }
     wait("both are gone", PATIENCE, || broker.scan("q", 0).is_empty());
@@ -35,7 +36,7 @@ fn a_message_is_there_for_its_time_and_not_longer() {
 #[test]
 fn what_expires_unread_is_counted() {
     let broker = Broker::start();
-    broker.create_with_ttl("short", 2, 2);
+    broker.create_with_ttl("short", 2, 5);
     broker.create_with_ttl("long", 2, 3600);
     let mut consumer = Consumer::start();
     consumer.stop();
@@ -63,7 +64,7 @@ fn what_expires_unread_is_counted() {
 #[test]
 fn consumed_and_expired_are_all() {
     let broker = Broker::start();
-    broker.create_with_ttl("q", 1, 2);
+    broker.create_with_ttl("q", 1, 5);
     let consumer = Consumer::answering(|messages| {
         let good = messages.iter().take_while(|m| m.text() != "stop").count() as i32;
         Answer::Value(if good > 0 { good } else { -1 })
@@ -74,6 +75,7 @@ fn consumed_and_expired_are_all() {
     broker.put("q", 0, &["1", "2", "3", "stop", "5", "6"]);
     wait("the first come", PATIENCE, || consumer.count() == 3);
     wait("the others expire", PATIENCE, || broker.subscription("q", "s").lag() == 0);
+    wait("they are counted", PATIENCE, || broker.subscription("q", "s").expired() >= 3);
     let status = broker.subscription("q", "s");
     assert_eq!((status.delivered(), status.expired()), (3, 3));
     broker.put("q", 0, &["7"]);
@@ -84,7 +86,7 @@ fn consumed_and_expired_are_all() {
 #[test]
 fn a_scanner_says_what_has_expired() {
     let broker = Broker::start();
-    broker.create_with_ttl("q", 1, 2);
+    broker.create_with_ttl("q", 1, 5);
     let ids = broker.put("q", 0, &["1", "2", "3"]);
     let mut gateway = broker.gateway();
     let from = |n: usize| TMessageScan { start_i_d: Some(ids[n].into()), ..everything() };
@@ -152,12 +154,12 @@ fn odd_times_to_live() {
 #[test]
 fn expiry_over_a_restart() {
     let mut broker = Broker::start();
-    broker.create_with_ttl("q", 1, 2);
+    broker.create_with_ttl("q", 1, 5);
     let consumer = Consumer::start();
     broker.put("q", 0, &["old"]);
     broker.kill();
     // The time to live has to pass while nobody is there.
-    std::thread::sleep(Duration::from_millis(2500));
+    std::thread::sleep(Duration::from_millis(5500));
     broker.restart();
     broker.subscribe("q", "s", &consumer.address(), &[]);
     broker.put("q", 0, &["new"]);

@@ -50,6 +50,7 @@ fn messages_are_traced_for_those_who_ask() {
     let (_, ids) = gateway::put_for_ids(&mut broker.gateway(), "q", 0, vec![traced]).unwrap();
     broker.put("q", 0, &["not traced"]);
     wait("both are pushed", PATIENCE, || consumer.count() == 2);
+    wait("both steps are traced", PATIENCE, || ["pushed", "put{"].iter().all(|step| broker.log().contains(step)));
     let log = broker.log();
     let lines: Vec<&str> = log.lines().filter(|line| line.contains("pushed")).collect();
     assert_eq!(lines.len(), 1, "{lines:?}");

@@ -40,6 +40,7 @@ fn a_message_that_breaks_the_backend_waits_for_evidence_or_a_skip() {
         broker.put("q", 1, &["other"]);
         receiver.bodies().contains(&"after".to_owned())
     });
+    broker.wait_for_no_lag("q", "s");
     assert_eq!(values(&letters(&broker, "q", "s")), ["bad-1", "bad-2"]);
     assert!(receiver.requests().iter().any(|request| request.body == "bad-2" && request.headers["hq-attempt"] == "2"));
 }

@@ -8,6 +8,8 @@ use std::time::Duration;
 use hqueue_tests::letters::{QUICK, failing_at, failing_whole, letters, values};
 use hqueue_tests::{Answer, Broker, Consumer, Message, PATIENCE, wait};
 
+use crate::crash::wait_for_stored;
+
 fn unordered(more: &[(&'static str, &'static str)]) -> Vec<(&'static str, &'static str)> {
     [QUICK.as_slice(), &[("ordering", "none"), ("batch-messages", "5")], more].concat()
 }
@@ -39,7 +41,7 @@ fn so_many_calls_of_one_partition_are_under_way() {
         if calls <= 2 { Answer::Value(0) } else { Answer::Hang }
     });
     broker.subscribe("q", "s", &consumer.address(), &options);
-    wait("as many as may be", PATIENCE, || consumer.call_count() == 2 + 3);
+    wait("as many as may be", PATIENCE, || consumer.call_count() == 2 + 3 && silent.call_count() > 0);
     assert_eq!((broker.subscription("q", "slow").0.in_flight, silent.call_count()), (Some(5), 1));
     assert_eq!(broker.subscription("q", "s").0.in_flight, Some(15));
     let sent = set(consumer.calls().iter().flat_map(|c| &c.messages).map(|m| m.text().to_owned()));
@@ -60,7 +62,7 @@ fn a_batch_that_fails_is_in_nobodys_way() {
     let consumer = Consumer::answering(failing_whole(is_bad, Answer::Value(-1)));
     broker.subscribe("q", "s", &consumer.address(), &unordered(&[("max-span", "40"), ("max-attempts", "1000000")]));
     // Message 7 is isolated, and the span counts from there.
-    wait("others go on", PATIENCE, || consumer.count() == 46);
+    wait("others go on", PATIENCE, || consumer.count() == 46 && broker.subscription("q", "s").lag() == 54);
     std::thread::sleep(Duration::from_millis(300));
     assert_eq!(consumer.count(), 46, "no further than the span");
     let status = broker.subscription("q", "s");
@@ -92,7 +94,8 @@ fn only_poison_becomes_a_letter() {
         }
     }
     let consumer = Consumer::answering(failing_whole(is_bad, Answer::Exception("no".to_owned())));
-    broker.subscribe("q", "s", &consumer.address(), &unordered(&[]));
+    // All healthy messages may be finished before any poison is.
+    broker.subscribe("q", "s", &consumer.address(), &unordered(&[("max-dead-in-a-row", "100")]));
     broker.wait_for_no_lag("q", "s");
     assert_eq!(set(consumer.values()), good);
     let found = values(&letters(&broker, "q", "s"));
@@ -117,7 +120,7 @@ fn poison_may_block_and_a_refusal_never_does() {
         broker.subscription("q", "s").state() == "blocked" && consumer.count() == 2
     });
     wait("the refused one is a letter", PATIENCE, || broker.subscription("q", "s").0.dead_lettered == Some(1));
-    assert_eq!(broker.subscription("q", "s").lag(), 1, "only the blocked message is unfinished");
+    wait("only the blocked message is unfinished", PATIENCE, || broker.subscription("q", "s").lag() == 1);
     consumer.answer_all();
     broker.run(&["resume", "q", "s"]).text();
     broker.wait_for_no_lag("q", "s");
@@ -168,8 +171,7 @@ fn attempts_survive_a_kill() {
     consumer.answer_with(|_| Answer::Value(-2));
     wait("no more failures", PATIENCE, || consumer.calls().last().is_some_and(|c| c.answer == Answer::Value(-2)));
     let attempts = broker.subscription("q", "s").attempts();
-    // They are stored at most a second late.
-    std::thread::sleep(Duration::from_millis(1500));
+    wait_for_stored(&broker, &format!(r#""attempts":{attempts}"#));
     broker.kill();
     let calls = consumer.call_count();
     broker.restart();
