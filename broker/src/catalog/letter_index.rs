@@ -237,7 +237,6 @@ impl HiddenMessages for LetterIndex {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
 
     use hqueue_protocol::stored::PutBatch;
     use hqueue_storage::conformance::{ManualClock, START_MS};
@@ -285,15 +284,9 @@ mod tests {
 
     #[tokio::test]
     async fn what_has_expired_is_forgotten() {
-        let ttl = Duration::from_millis(300);
-        let spec = QueueSpec {
-            name: "q.dlq".to_owned(),
-            uid: uuid::Uuid::from_u128(1),
-            partitions: 1,
-            ttl_ms: i64::try_from(ttl.as_millis()).unwrap(),
-            limit: None,
-        };
-        let memory = MemoryStore::default();
+        let clock = Arc::new(ManualClock::at(START_MS));
+        let spec = QueueSpec { name: "q.dlq".to_owned(), uid: uuid::Uuid::from_u128(1), partitions: 1, ttl_ms: 300, limit: None };
+        let memory = MemoryStore::new(Arc::clone(&clock) as _);
         let store = memory.open_queue(spec, Arc::new(Nobody)).await.unwrap();
         let index = LetterIndex::default();
         index.forget_expired(&store).await.unwrap();
@@ -302,12 +295,9 @@ mod tests {
         index.remove(&[key(2)]);
         index.forget_expired(&store).await.unwrap();
         assert_eq!((index.id_of(&key(1)).is_some(), index.state.lock().removed.len()), (true, 1), "all of it is there still");
-        let deadline = std::time::Instant::now() + Duration::from_secs(20);
-        while !index.state.lock().removed.is_empty() {
-            assert!(std::time::Instant::now() < deadline, "it is never forgotten");
-            index.forget_expired(&store).await.unwrap();
-            tokio::task::yield_now().await;
-        }
+        clock.advance(1000);
+        index.forget_expired(&store).await.unwrap();
+        assert!(index.state.lock().removed.is_empty());
         let only_the_unhandled_one = LetterSummary { subscriber: "s".to_owned(), stored: 0, oldest: None, expired: 1 };
         assert_eq!(index.summaries(), [only_the_unhandled_one]);
         index.add(key(1), put(&store).await);

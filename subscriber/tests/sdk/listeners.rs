@@ -39,6 +39,8 @@ async fn a_batch_listener_can_be_busy_and_reject_one_message() {
     subscriber.start().await.unwrap();
     seen.wait_for(&values.iter().map(String::as_str).filter(|value| *value != "50").collect::<Vec<_>>()).await;
     assert!(largest.load(SeqCst) > 1);
+    let admin = broker.connect().await.admin();
+    eventually("the letter is stored", || async { admin.list_subscribers("q").await.unwrap()[0].lag_messages == 0 }).await;
     let letter = queue.dead_letters("s").await.unwrap().next_batch(1).await.unwrap().remove(0);
     assert_eq!(letter.attempts, 1, "busy is not an attempt, and a rejection is final");
     subscriber.stop("test").await;

@@ -131,7 +131,7 @@ async fn while_the_name_is_taken_it_has_one_of_its_own() {
     let queue = cluster.create_queue(&cluster.connect().await, 1).await;
     // A process that was killed: nobody listens there any more.
     let dead = session(&cluster.zookeeper).await;
-    let nowhere = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let nowhere = std::net::SocketAddr::from(([127, 0, 0, 1], hqueue_tests::free_port()));
     hqueue_coordination::create_all(&*dead, &format!("/queues/{QUEUE}/0/s")).await.unwrap();
     dead.create(&path(0, "topics"), b"[]", NodeKind::Ephemeral).await.unwrap();
     dead.create(&path(0, "address"), nowhere.to_string().as_bytes(), NodeKind::Ephemeral).await.unwrap();

@@ -97,7 +97,7 @@ async fn slow_partitions_hold_up_no_others_and_a_stop_waits_for_them() {
         queue.put_to(0, "t", "behind").await.unwrap();
         let mut subscriber = start(&queue, Listeners::one(gated.clone()), attach).await;
         eventually("the others are finished", || async { status(&broker, name).await.lag_messages == 5 }).await;
-        assert_eq!(gated.0.values().len(), 40);
+        eventually("the slow ones have begun", || async { gated.0.values().len() == 40 }).await;
         let open = async {
             eventually("it has left", || async { status(&broker, name).await.endpoints.is_empty() }).await;
             gated.1.close();

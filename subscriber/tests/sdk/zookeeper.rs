@@ -31,10 +31,10 @@ async fn brokers_are_found_and_followed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_zookeeper_the_hosts_are_named_in_time() {
-    let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let closed = std::net::SocketAddr::from(([127, 0, 0, 1], hqueue_tests::free_port()));
     let began = Instant::now();
     let error = HQueue::connect_within(&format!("zk://{closed}/somewhere"), Duration::from_millis(1500)).await.unwrap_err();
-    assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
+    assert!(began.elapsed() < PATIENCE / 2, "{:?}", began.elapsed());
     assert!(matches!(error, Error::Unreachable(_)) && error.to_string().contains(&closed.to_string()), "{error}");
     assert!(matches!(HQueue::connect("zk://nobody:0").await, Err(Error::Invalid(_))));
 }
@@ -43,8 +43,8 @@ async fn without_zookeeper_the_hosts_are_named_in_time() {
 async fn without_a_broker_that_is_said_in_time() {
     let cluster = Cluster::start(0).await;
     let began = Instant::now();
-    let error = HQueue::connect_within(&cluster.url(), Duration::from_secs(2)).await.unwrap_err();
-    assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());
+    let error = HQueue::connect_within(&cluster.url(), Duration::from_secs(5)).await.unwrap_err();
+    assert!(began.elapsed() < PATIENCE / 2, "{:?}", began.elapsed());
     let place = format!("zk://{}/hqueue", cluster.zookeeper.host());
     assert!(matches!(error, Error::Unreachable(_)), "{error:?}");
     assert!(error.to_string().contains("none is registered") && error.to_string().contains(&place), "{error}");

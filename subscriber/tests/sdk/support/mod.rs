@@ -12,7 +12,7 @@ use hqueue_broker::{Coordination, Options};
 use tempfile::TempDir;
 
 /// Longer than anything here takes.
-pub const PATIENCE: Duration = Duration::from_secs(15);
+pub const PATIENCE: Duration = Duration::from_secs(30);
 
 /// A broker that can be stopped and started again at the same address.
 pub struct Broker {
@@ -29,7 +29,8 @@ impl Broker {
 
     pub async fn start_in(coordination: Coordination) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let running = run(&folder, ([127, 0, 0, 1], 0).into(), coordination.clone()).await;
+        // Not an ephemeral port, which another test could get while this broker is stopped.
+        let running = run(&folder, ([127, 0, 0, 1], hqueue_tests::free_port()).into(), coordination.clone()).await;
         let address = running.address();
         Self { folder, running: Some(running), address, coordination }
     }
@@ -61,6 +62,8 @@ impl Broker {
     }
 
     pub async fn start_again(&mut self) {
+        // A child that another test is spawning holds the old listener until it execs.
+        eventually("the port is closed", || async { std::net::TcpStream::connect(self.address).is_err() }).await;
         self.running = Some(run(&self.folder, self.address, self.coordination.clone()).await);
     }
 }
