@@ -1,5 +1,6 @@
 //! A broker's `--security` flags, and the reload on SIGHUP or when a certificate changes.
 
+use std::fmt::Display;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -29,11 +30,23 @@ impl SecurityFlags {
         let hangups = signal(SignalKind::hangup())?;
         let Some(dir) = &self.security else { return Ok(AbortOnDropHandle::new(tokio::spawn(ignore(hangups)))) };
         let watcher = Watcher::new(["ca.pem", "broker.pem", "broker.key"].map(|name| dir.join(name)));
-        let security = Arc::new(Security::load(dir).map_err(|error| Failure::failed(format_args!("--security: {error}")))?);
+        let security = Arc::new(Security::load(dir).map_err(invalid)?);
         check_certificate(&security);
         (process.security, process.allow_plaintext) = (Some(Arc::clone(&security)), self.allow_plaintext);
         Ok(AbortOnDropHandle::new(tokio::spawn(keep_current(security, hangups, watcher))))
     }
+
+    /// Fails if a running broker could not reload the directory.
+    pub(super) fn check(&self, advertised: Option<&str>) -> Result<(), Failure> {
+        let Some(dir) = &self.security else { return Ok(()) };
+        let security = Security::load(dir).map_err(invalid)?;
+        check_certificate(&security);
+        advertised.map_or(Ok(()), |address| security.require_cluster_identity(address)).map_err(invalid)
+    }
+}
+
+fn invalid(error: impl Display) -> Failure {
+    Failure::failed(format_args!("--security: {error}"))
 }
 
 async fn ignore(mut hangups: Signal) {

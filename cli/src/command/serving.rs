@@ -66,6 +66,9 @@ pub(crate) struct Serving {
     push_allow: Vec<AllowRule>,
     #[command(flatten)]
     security: SecurityFlags,
+    /// Check the options and the --security directory, and exit without starting a broker.
+    #[arg(long)]
+    check: bool,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -146,6 +149,9 @@ impl Serving {
     /// Runs a broker until a signal ends it.
     pub(crate) async fn run(self, coordination: Coordination, advertise: Option<String>) -> Result<(), Failure> {
         let (store, mut process) = (self.kept()?, self.process_options()?);
+        if self.check {
+            return self.security.check(advertise.as_deref());
+        }
         let options = Options {
             coordination,
             store,
