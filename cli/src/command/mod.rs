@@ -39,7 +39,7 @@ mod skip;
 mod standalone;
 mod status;
 mod subscribe;
-mod subscription_options;
+pub(crate) mod subscription_options;
 mod truncate_queue;
 mod verify;
 

@@ -8,7 +8,7 @@ use hqueue_broker::{OptionError, SubscriptionConfig};
 
 /// They go to the broker by their names.
 #[derive(Args, Debug)]
-pub(super) struct Options {
+pub(crate) struct Options {
     /// Backoff before the first retry; it doubles with each failure [default: 1s]
     #[arg(long, value_name = "D", value_parser = option("retry-min"))]
     retry_min: Option<String>,
