@@ -30,7 +30,8 @@ pub fn write(reports: &[Report], page: &Path) -> Outcome<()> {
     took(&mut text, reports);
     let peers: Vec<_> = reports.iter().flat_map(|report| &report.peers).map(|peer| peer.name.as_str()).collect();
     all_sides::write(&mut text, &scenarios, &peers);
-    goals(&mut text, &scenarios);
+    ratios(&mut text, &scenarios);
+    other_figures(&mut text, &scenarios);
     failures(&mut text, &scenarios);
     if let Some(scenario) = scenarios.iter().find(|scenario| scenario.name == "soak") {
         soak(&mut text, scenario);
@@ -42,8 +43,7 @@ pub fn write(reports: &[Report], page: &Path) -> Outcome<()> {
         std::fs::write(&path, picture).doing(|| format!("writing {}", path.display()))?;
         put!(text, "![{title}]({beside}/{name}.svg)\n");
     }
-    put!(text, "Every figure of every round, with the settings that were chosen, is in [rounds.json]({beside}/rounds.json).");
-    knobs(&mut text, reports);
+    put!(text, "[rounds.json]({beside}/rounds.json) has every figure of every round, and each peer setting with its reason.");
     std::fs::write(page, text).doing(|| format!("writing {}", page.display()))
 }
 
@@ -77,30 +77,37 @@ fn took(text: &mut String, reports: &[Report]) {
     put!(text, "\nRun time in minutes, including startup and warm-up: {}; total {minutes:.0}.", each.join(", "));
 }
 
-/// Every goal once: against the best peer where it is about peers.
-fn goals(text: &mut String, scenarios: &[&ScenarioReport]) {
-    put!(
-        text,
-        "\n## Goals\n\nA ratio to a peer is given for the best peer.\n\n| Scenario | Figure | Goal | Median | Range | Rounds | |\n|---|---|---|---|---|---|---|"
-    );
+/// The ratios between sides, each once: against the best peer where it is about peers.
+fn ratios(text: &mut String, scenarios: &[&ScenarioReport]) {
+    put!(text, "\n## Ratios\n\nA ratio to a peer is given for the best peer.\n");
+    put!(text, "| Scenario | Ratio | Median (range) | Rounds |\n|---|---|---|---|");
     for scenario in scenarios {
-        for ratio in hardest(&scenario.ratios) {
-            let met = match ratio.met {
-                Some(true) => "met",
-                Some(false) => "**missed**",
-                None => "",
-            };
+        for ratio in hardest(&scenario.ratios).into_iter().filter(|ratio| compares_sides(ratio)) {
             let median = ratio.median.map_or_else(|| "no figure".to_owned(), short);
-            let spread = ratio.least.zip(ratio.most).map(|(least, most)| format!("{} to {}", short(least), short(most)));
-            let spread = spread.unwrap_or_default();
-            put!(
-                text,
-                "| {} | {} | {} | {median} | {spread} | {} | {met} |",
-                scenario.name,
-                ratio.of,
-                ratio.goal,
-                ratio.values.len()
-            );
+            let range = ratio.least.zip(ratio.most).map(|(least, most)| format!(" ({} to {})", short(least), short(most)));
+            put!(text, "| {} | {} | {median}{} | {} |", scenario.name, ratio.of, range.unwrap_or_default(), ratio.values.len());
+        }
+    }
+}
+
+fn compares_sides(ratio: &Ratio) -> bool {
+    ratio.over.as_ref().is_some_and(|over| *over != ratio.side)
+}
+
+/// The figures that are compared with no other side.
+fn other_figures(text: &mut String, scenarios: &[&ScenarioReport]) {
+    put!(text, "\n## Other figures\n\n| Scenario | Figure | Median |\n|---|---|---|");
+    for scenario in scenarios {
+        let (compared, alone): (Vec<_>, Vec<_>) = hardest(&scenario.ratios).into_iter().partition(|ratio| compares_sides(ratio));
+        let mut seen: Vec<_> = compared.iter().map(|ratio| &ratio.figure).collect();
+        for figure in alone.iter().map(|ratio| &ratio.figure) {
+            if seen.contains(&figure) {
+                continue;
+            }
+            seen.push(figure);
+            let sides = alone.iter().filter(|ratio| ratio.figure == *figure).map(|ratio| &ratio.side);
+            let medians = sides.filter_map(|side| Some(format!("{side}: {}", short(scenario.summary(side, figure)?.median))));
+            put!(text, "| {} | {figure} | {} |", scenario.name, medians.collect::<Vec<_>>().join("; "));
         }
     }
 }
@@ -144,19 +151,5 @@ fn soak(text: &mut String, scenario: &ScenarioReport) {
         let medians = quarters
             .filter_map(|rounds| Summary::of(rounds.iter().filter_map(|round| round.get("hqueue-sdk", figure)).collect()));
         put!(text, "| {figure} | {} |", medians.map(|summary| short(summary.median)).collect::<Vec<_>>().join(" | "));
-    }
-}
-
-fn knobs(text: &mut String, reports: &[Report]) {
-    put!(text, "\n## Peer settings\n\n| Peer | Setting | Value | Reason |\n|---|---|---|---|");
-    let mut told: Vec<&str> = Vec::new();
-    for peer in reports.iter().flat_map(|report| &report.peers) {
-        if told.contains(&peer.name.as_str()) {
-            continue;
-        }
-        told.push(&peer.name);
-        for [name, value, why] in &peer.knobs {
-            put!(text, "| {} | {name} | {value} | {why} |", peer.name);
-        }
     }
 }
