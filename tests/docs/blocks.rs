@@ -9,6 +9,7 @@
 //!
 //! A comment on the line above a fence says otherwise: `<!-- not run: WHY -->`; `<!-- goes on -->`: it runs until the end of the document, and ends with exit code 0
 //! when it is told to; `<!-- exit N -->`: its exit code. Alone on a line, `<!-- run: COMMAND -->` is run and not shown, and `<!-- what goes on ends -->` ends it.
+//! `<!-- file: NAME -->` saves the block in the working directory, as the reader is asked to.
 
 use crate::document::Document;
 
@@ -35,6 +36,10 @@ pub(crate) enum What {
         code: i32,
     },
     GoesOn {
+        text: String,
+    },
+    File {
+        name: String,
         text: String,
     },
     AllEnd,
@@ -86,6 +91,9 @@ fn what(place: &str, info: &str, mark: Option<&str>, block: &[&str]) -> Option<W
             return Some(What::GoesOn { text });
         }
         Some(mark) => {
+            if let Some(name) = mark.strip_prefix("file: ") {
+                return Some(What::File { name: name.to_owned(), text });
+            }
             if let Some(reason) = mark.strip_prefix("not run:") {
                 assert!(reason.trim().len() > 10, "{place}: why is it not run?");
                 return None;

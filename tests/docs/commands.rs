@@ -10,7 +10,7 @@ use crate::session::Session;
 #[test]
 fn every_command_of_the_documents_does_as_they_say() {
     let documents: Vec<Document> = Document::all().into_iter().filter(Document::is_run_here).collect();
-    let run = |document: &Document| catch_unwind(AssertUnwindSafe(|| follow(document))).is_err();
+    let run = |document: &Document| catch_unwind(AssertUnwindSafe(|| follow(document, &mut Session::start()))).is_err();
     let failed: Vec<&str> = std::thread::scope(|scope| {
         // Two at a time: each has a broker, and starts many programs.
         let halves = documents.chunks(documents.len().div_ceil(2).max(1));
@@ -24,13 +24,22 @@ fn every_command_of_the_documents_does_as_they_say() {
     assert!(failed.is_empty(), "not as they say: {failed:?}");
 }
 
-fn follow(document: &Document) {
+/// A new user goes from the README to the tour, in one directory and with the same data.
+#[test]
+fn the_readme_and_the_tour_work_in_order() {
+    let mut session = Session::start();
+    session.add_python();
+    for name in ["README.md", "docs/tour.md"] {
+        follow(&Document::read(name), &mut session);
+    }
+}
+
+fn follow(document: &Document, session: &mut Session) {
     let steps = steps(document);
     if steps.is_empty() {
         return;
     }
     let began = Instant::now();
-    let mut session = Session::start();
     if !steps.iter().any(starts_a_broker) {
         session.start_broker();
     }
@@ -54,6 +63,7 @@ fn follow(document: &Document) {
                 }
             }
             What::GoesOn { text } => session.go_on(text),
+            What::File { name, text } => session.save(name, text),
             What::AllEnd => session.all_end(),
         }
     }

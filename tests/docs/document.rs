@@ -4,7 +4,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Documents whose commands are not run from here, and who runs them.
-const ELSEWHERE: [(&str, &str); 2] = [
+const ELSEWHERE: [(&str, &str); 4] = [
+    ("README.md", "it is run together with the tour"),
+    ("docs/tour.md", "it is run after the README"),
     ("docs/commands.md", "it is made from the table of commands; its examples are those of --help, see help.rs"),
     ("docs/hbase.md", "it needs HBase: tests/hbase"),
 ];

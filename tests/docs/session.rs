@@ -26,6 +26,8 @@ pub(crate) struct Session {
     consumer: Consumer,
     /// Refuses each message once: 127.0.0.1:9501.
     choosy: Consumer,
+    /// Nothing listens here: 127.0.0.1:9502.
+    closed: u16,
     zookeeper: Option<String>,
     goes_on: Vec<(String, Child)>,
 }
@@ -42,6 +44,7 @@ impl Session {
             http: free_port(),
             consumer: Consumer::start(),
             choosy: choosy(),
+            closed: free_port(),
             zookeeper: None,
             goes_on: Vec::new(),
         };
@@ -60,6 +63,23 @@ impl Session {
         let program = format!("#!/bin/bash\nif {is_broker}; then\n{flags}fi\nexec {} \"$@\"\n", hqueue().display());
         fs::write(bin.join("hqueue"), program).expect("it can be written");
         fs::set_permissions(bin.join("hqueue"), fs::Permissions::from_mode(0o755)).expect("it is ours");
+    }
+
+    /// `python` in the `PATH`, with the checkout's SDK and the Thrift library that the example client installs.
+    pub(crate) fn add_python(&self) {
+        let setup = Command::new(root().join("clients/python/run")).arg("setup").output().expect("it can be run");
+        assert!(setup.status.success(), "{}", String::from_utf8_lossy(&setup.stderr));
+        let target = root().join(std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into()));
+        let (sdk, python) = (root().join("sdk/python/src"), target.join("languages/python/venv/bin/python"));
+        let path = self.folder.path().join("bin/python");
+        fs::write(&path, format!("#!/bin/bash\nPYTHONPATH='{}' exec '{}' \"$@\"\n", sdk.display(), python.display()))
+            .expect("it can be written");
+        fs::set_permissions(path, fs::Permissions::from_mode(0o755)).expect("it is ours");
+    }
+
+    pub(crate) fn save(&mut self, name: &str, text: &str) {
+        let text = self.here(text);
+        fs::write(self.folder.path().join(name), text).expect("it can be written");
     }
 
     pub(crate) fn start_broker(&mut self) {
@@ -81,6 +101,7 @@ impl Session {
             .replace(":9191", &format!(":{}", self.http))
             .replace("127.0.0.1:9500", &self.consumer.address())
             .replace("127.0.0.1:9501", &self.choosy.address())
+            .replace("127.0.0.1:9502", &format!("127.0.0.1:{}", self.closed))
     }
 
     fn command(&mut self, text: &str) -> Command {

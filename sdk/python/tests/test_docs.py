@@ -47,7 +47,8 @@ def test_the_readme(hqueue_broker, tmp_path):
     [code] = examples("README.md")
     assert len(code.splitlines()) < 15
     hqueue_broker.create_queue("q1", 4)
-    assert run(code, hqueue_broker, "q1", tmp_path).splitlines() == [f"customer-42 order {n}" for n in range(3)]
+    assert run(code, hqueue_broker, "q1", tmp_path).splitlines() == [f"customer-42 order {n}" for n in range(2)]
+    assert len(rows(hqueue_broker, "dlq", "list", "q1", "billing")) == 1
 
 
 MANUAL = examples("docs/python.md")
