@@ -18,6 +18,8 @@ use crate::refusal::Refusal;
 
 /// How long a request waits for a partition that is about to be claimed.
 pub const CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a command that has succeeded waits for it to take effect on the other brokers.
+pub const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a put waits for a handover. A broker that is stopping may spend 8 seconds draining its calls.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(12);
 
@@ -191,6 +193,11 @@ impl Router {
             (name.clone(), result.map_err(|error| PeerError::new(name, error).refusal))
         });
         join_all(calls).await
+    }
+
+    /// Waits until the other brokers have applied a stored change. One that does not answer in time follows when it reads the change.
+    pub async fn settle<M: Method>(&self, args: &M::Args) {
+        let _ = tokio::time::timeout(SETTLE_TIMEOUT, self.broadcast::<M>(args, SETTLE_TIMEOUT)).await;
     }
 
     /// Broadcasts a call that every broker has to complete.

@@ -63,6 +63,10 @@ fn a_command_has_taken_effect_on_every_broker_when_it_returns() {
         assert_eq!((added.lag(), added.0.lag_exact), (4, Some(true)));
         first.admin().pause_subscriber("q".into(), name.clone().into()).unwrap();
         assert_eq!(second.subscription("q", &name).state(), "paused");
+        first.admin().disable_queue("q".into()).unwrap();
+        assert_eq!(second.status("q").state.as_deref(), Some("disabled"));
+        first.admin().enable_queue("q".into()).unwrap();
+        assert_eq!(second.status("q").state.as_deref(), Some("enabled"));
     }
 }
 

@@ -20,7 +20,7 @@ use crate::limit;
 use crate::placement::Placement;
 use crate::reconcile::truncate_shared;
 use crate::refusal::Refusal;
-use crate::routing::Router;
+use crate::routing::{Router, SETTLE_TIMEOUT};
 use crate::time::Moment;
 
 const APPLY_TIMEOUT: Duration = Duration::from_secs(15);
@@ -128,12 +128,24 @@ impl QueueAdmin {
     }
 
     pub async fn enable(&self, _: RequestContext, args: rpc::EnableQueueArgs) -> Result<(), Refusal> {
-        self.set_state(&args.queue_name, QueueState::Enabled).await
+        self.set_state(&args.queue_name, QueueState::Enabled).await?;
+        self.router.settle::<rpc::EnableQueue>(&args).await;
+        Ok(())
     }
 
-    /// Returns once no new put or push starts on this broker. Calls in flight continue.
+    pub async fn enable_local(&self, _: RequestContext, args: rpc::EnableQueueArgs) -> Result<(), Refusal> {
+        self.wait_for_stored_state(&args.queue_name).await
+    }
+
+    /// Returns once no new put or push starts on any broker that answers. Calls in flight continue.
     pub async fn disable(&self, _: RequestContext, args: rpc::DisableQueueArgs) -> Result<(), Refusal> {
-        self.set_state(&args.queue_name, QueueState::Disabled).await
+        self.set_state(&args.queue_name, QueueState::Disabled).await?;
+        self.router.settle::<rpc::DisableQueue>(&args).await;
+        Ok(())
+    }
+
+    pub async fn disable_local(&self, _: RequestContext, args: rpc::DisableQueueArgs) -> Result<(), Refusal> {
+        self.wait_for_stored_state(&args.queue_name).await
     }
 
     /// Deletes a disabled queue with its subscribers, dead letters and messages. Returns once nothing is left of it.
@@ -187,15 +199,27 @@ impl QueueAdmin {
     async fn set_state(&self, name: &[u8], state: QueueState) -> Result<(), Refusal> {
         let name = self.user_queue(name).await?;
         let version = self.write_state(&name, state).await?.version;
-        let is_applied = || match self.registry.get(name.as_bytes()) {
-            Some(queue) => queue.record().1 >= version,
-            None => self.registry.error(&name).is_some(),
-        };
-        if !self.registry.wait_until(APPLY_TIMEOUT, is_applied).await {
+        if !self.registry.wait_until(APPLY_TIMEOUT, || self.has_applied(&name, version)).await {
             return Err(Refusal::in_progress(format!("queue {name} will be {}", state.name())));
         }
         tracing::info!(queue = %name, "{}", state.name());
         Ok(())
+    }
+
+    async fn wait_for_stored_state(&self, name: &[u8]) -> Result<(), Refusal> {
+        let name = QueueName::from_bytes(name).map_err(Refusal::invalid)?;
+        if let Some(stored) = self.metadata.queue(name.as_str()).await? {
+            self.registry.wait_until(SETTLE_TIMEOUT, || self.has_applied(name.as_str(), stored.version)).await;
+        }
+        Ok(())
+    }
+
+    /// Whether this broker has applied a version of the queue's record, or cannot open the queue.
+    fn has_applied(&self, name: &str, version: i32) -> bool {
+        match self.registry.get(name.as_bytes()) {
+            Some(queue) => queue.record().1 >= version,
+            None => self.registry.error(name).is_some(),
+        }
     }
 
     /// Checks that `name` is an existing queue and not a dead-letter queue, whose state follows its parent's.

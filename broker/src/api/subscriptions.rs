@@ -18,13 +18,11 @@ use crate::cluster::Feature;
 use crate::limit;
 use crate::reconcile::drain;
 use crate::refusal::Refusal;
-use crate::routing::Router;
+use crate::routing::{Router, SETTLE_TIMEOUT};
 use crate::subscription::{CheckpointUpdater, Subscription};
 use crate::webhook::{FixedHeaders, HEADERS_OPTION};
 
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a command that has succeeded waits for it to take effect on the other brokers.
-const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
 const RESUME_TIMEOUT: Duration = Duration::from_secs(10);
 /// Includes the time that another broker needs to drain the subscriber's calls.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -221,15 +219,14 @@ impl SubscriptionAdmin {
         Ok(())
     }
 
-    /// Waits until every broker runs the subscriber as stored. One that does not answer in time follows when it reads the record.
+    /// Waits until every broker runs the subscriber as stored.
     async fn settle(&self, queue: &Queue, name: &str) {
         let args = rpc::UpdateSubscriberArgs {
             queue_name: queue.wire_name(),
             subscriber: name.into(),
             changes: TSubscriberChanges::default(),
         };
-        let peers = self.router.broadcast::<rpc::UpdateSubscriber>(&args, SETTLE_TIMEOUT);
-        let _ = tokio::join!(self.wait_until_running(queue, name), tokio::time::timeout(SETTLE_TIMEOUT, peers));
+        tokio::join!(self.wait_until_running(queue, name), self.router.settle::<rpc::UpdateSubscriber>(&args));
     }
 
     /// Gives the reconciler time to start this broker's workers, and to pause or resume them.

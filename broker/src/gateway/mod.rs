@@ -201,6 +201,8 @@ fn owner_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call
         return codec::handle::<FindLeftover, _, _>(call, handler, codec::success::<FindLeftover>);
     }
     dispatch! { api, context, method, call;
+        EnableQueue => queues.enable_local,
+        DisableQueue => queues.disable_local,
         TruncateQueue => queues.truncate_local,
         AlterQueue => alter.alter_local,
         AddSubscriber => positions.initialize_local,
