@@ -17,6 +17,7 @@ use crate::message::{Id, Message};
 use crate::metrics::{self, Metrics};
 use crate::port::free_port;
 use crate::subscription::Subscription;
+use crate::threads;
 use crate::wait::{PATIENCE, wait, wait_for};
 
 /// How a broker is started, where it differs from the usual.
@@ -50,6 +51,8 @@ pub struct Broker {
     port: u16,
     http: u16,
     process: Option<Child>,
+    /// Where the log of the latest start begins.
+    log_start: usize,
 }
 
 impl Broker {
@@ -101,7 +104,7 @@ impl Broker {
     #[must_use]
     pub fn prepared(setup: Setup) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        Self { setup, folder, port: free_port(), http: free_port(), process: None }
+        Self { setup, folder, port: free_port(), http: free_port(), process: None, log_start: 0 }
     }
 
     /// Starts the process again, on the same ports and data, and waits until it serves.
@@ -123,6 +126,12 @@ impl Broker {
             assert!(ended.is_none(), "the broker ended at once: {ended:?}");
             self.try_admin().is_ok_and(|mut admin| admin.cluster_status().is_ok())
         });
+        // The port opens before slow queues do. Some tests keep a queue from opening, so the deadline is not an error.
+        let deadline = Instant::now() + Duration::from_secs(10);
+        while Instant::now() < deadline && self.log().get(self.log_start..).is_some_and(|log| !log.contains("hqueue: serving on"))
+        {
+            std::thread::sleep(Duration::from_millis(5));
+        }
     }
 
     /// Starts the process and waits for nothing.
@@ -133,6 +142,7 @@ impl Broker {
     pub fn launch(&mut self) {
         assert!(self.process.is_none(), "the broker is running");
         let log = File::options().create(true).append(true).open(self.log_path()).expect("the log can be written");
+        self.log_start = self.log().len();
         let mut command = self.command();
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("a descriptor")).stderr(log);
         self.process = Some(command.spawn().expect("hqueue can be run"));
@@ -175,6 +185,8 @@ impl Broker {
     /// If the log cannot be read.
     #[must_use]
     pub fn log(&self) -> String {
+        // Lines reach the file through a queue.
+        self.process.iter().for_each(|process| threads::let_finish(process.id(), "hqueue-stderr"));
         String::from_utf8_lossy(&fs::read(self.log_path()).expect("the log can be read")).into_owned()
     }
 
@@ -237,7 +249,7 @@ impl Broker {
     /// # Panics
     /// If it is not running.
     pub fn freeze(&self) {
-        signal(self.pid(), Signal::STOP);
+        threads::freeze(self.pid());
     }
 
     /// # Panics
@@ -290,12 +302,12 @@ impl Broker {
     /// Stops it in order and returns how long that took.
     ///
     /// # Panics
-    /// If it does not end within 12 s, or not with exit code 0.
+    /// If it does not end in time, or not with exit code 0.
     #[track_caller]
     pub fn stop(&mut self) -> Duration {
         let began = Instant::now();
         self.terminate();
-        let status = self.ended(Duration::from_secs(12));
+        let status = self.ended(PATIENCE);
         assert_eq!(status.code(), Some(0), "an orderly stop ends with exit code 0");
         began.elapsed()
     }
@@ -431,10 +443,10 @@ impl Broker {
     #[track_caller]
     #[must_use]
     pub fn subscription(&self, queue: &str, name: &str) -> Subscription {
-        let status = self.status(queue);
-        let mut all = status.subscriptions.into_iter().flatten();
-        let found = all.find(|s| s.name.as_deref() == Some(name.as_bytes()));
-        Subscription(found.unwrap_or_else(|| panic!("{name} is not in the status of {queue}")))
+        // A subscriber that was written to the coordinator directly appears once the broker has read it.
+        wait_for(&format!("{name} is in the status of {queue}"), PATIENCE, || {
+            self.status(queue).subscriptions?.into_iter().find(|s| s.name.as_deref() == Some(name.as_bytes())).map(Subscription)
+        })
     }
 
     /// Waits until a subscription has finished everything that it wants.

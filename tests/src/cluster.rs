@@ -15,8 +15,8 @@ use crate::zookeeper::ZooKeeper;
 /// The session timeout of brokers, unless a test says otherwise: a busy machine ends no session of this length by itself.
 pub const SESSION: &str = "10s";
 
-/// The shortest session timeout there is: for tests that wait until a broker's session has ended.
-pub const SHORT: &str = "3s";
+/// For tests that wait until a broker's session has ended. The other brokers need each heartbeat answered within a third of it.
+pub const SHORT: &str = "6s";
 
 /// A server that no test harms. It ends with this process.
 pub fn shared_zookeeper() -> &'static ZooKeeper {
@@ -139,7 +139,7 @@ impl Cluster {
         self.add_as(setup(&self.zookeeper, SESSION, &self.flags));
     }
 
-    /// Starts one more broker with the shortest session, behind what a shell does before (see [`Setup::before`]).
+    /// Starts one more broker with a short session, behind what a shell does before (see [`Setup::before`]).
     ///
     /// # Panics
     /// If it does not serve.
@@ -228,6 +228,7 @@ impl Cluster {
             let assigned = self.assigned(queue);
             (0..partitions).zip(assigned).all(|(p, broker)| self.owner(queue, p) == Some(broker))
         });
+        self.wait_until_online(queue, self.assigned(queue)[0]);
     }
 
     /// Waits until each of these brokers has as many partitions as the others, or one more.
@@ -241,6 +242,16 @@ impl Cluster {
             let counts: Vec<usize> = brokers.iter().map(|b| owners.iter().filter(|o| **o == Some(*b)).count()).collect();
             let all: usize = counts.iter().sum();
             all == owners.len() && counts.iter().max().unwrap_or(&0) - counts.iter().min().unwrap_or(&0) <= 1
+        });
+        self.wait_until_online(queue, brokers[0]);
+    }
+
+    /// An owner node appears before its broker has acquired the partition in the store.
+    #[track_caller]
+    fn wait_until_online(&self, queue: &str, broker: usize) {
+        wait("every partition is online", PATIENCE, || {
+            let status = self.brokers[broker].try_admin().and_then(|mut admin| admin.queue_status(queue.into()));
+            status.is_ok_and(|status| status.partitions.iter().flatten().all(|p| p.state.as_deref() == Some("online")))
         });
     }
 

@@ -7,8 +7,7 @@ use crate::consumer::Answer;
 use crate::message::{Id, Message};
 
 /// Quick repetitions, and few of them.
-pub const QUICK: [(&str, &str); 4] =
-    [("retry-min", "10ms"), ("retry-max", "20ms"), ("max-attempts", "2"), ("call-timeout", "2s")];
+pub const QUICK: [(&str, &str); 3] = [("retry-min", "10ms"), ("retry-max", "20ms"), ("max-attempts", "2")];
 
 /// What `dlq list` shows, oldest first.
 ///

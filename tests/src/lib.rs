@@ -41,6 +41,7 @@ pub mod small_disk;
 pub mod streaming;
 mod subscription;
 pub mod text;
+mod threads;
 mod wait;
 pub mod webhook;
 pub mod zookeeper;

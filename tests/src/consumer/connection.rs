@@ -44,24 +44,26 @@ impl HQueueSubscriberServiceSyncHandler for Handler {
             return Ok(0);
         }
         let messages: Vec<Message> = messages.into_iter().map(Message::from).collect();
+        // Read first: a test may release this call as soon as the script has seen it.
+        let releases = self.shared.releases();
         let answer = self.shared.answer(&messages);
         self.shared.record().calls.push(Call { at, messages: messages.clone(), answer: answer.clone() });
         if let Answer::Slow(time, _) | Answer::Late(time, _) = answer {
-            self.shared.hang(Some(time));
+            self.shared.hang(releases, Some(time));
         }
         let consumed = answer.consumed(messages.len());
         self.shared.record().accepted.extend(messages.into_iter().take(consumed));
-        self.give(answer)
+        self.give(answer, releases)
     }
 }
 
 impl Handler {
-    fn give(&self, answer: Answer) -> thrift::Result<i32> {
+    fn give(&self, answer: Answer, releases: u64) -> thrift::Result<i32> {
         match answer {
             Answer::Value(value) | Answer::Slow(_, value) | Answer::Late(_, value) => Ok(value),
             Answer::Exception(text) => Err(thrift::Error::from(text.as_str())),
             Answer::Hang => {
-                self.shared.hang(None);
+                self.shared.hang(releases, None);
                 Ok(-1)
             }
             Answer::Close => {

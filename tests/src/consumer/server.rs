@@ -31,8 +31,8 @@ struct Gate {
     frozen: bool,
     /// Rises when calls that hang are let go.
     released: u64,
-    /// Rises when a server stops.
-    stopped: u64,
+    /// No server is running.
+    stopped: bool,
 }
 
 impl Shared {
@@ -91,16 +91,17 @@ impl Shared {
 
     /// Returns when it is not frozen, or its server stops.
     pub(super) fn wait_for_thaw(&self) {
-        let gate = self.gate();
-        let stopped = gate.stopped;
-        let _gate = self.changed.wait_while(gate, |g| g.frozen && g.stopped == stopped);
+        let _gate = self.changed.wait_while(self.gate(), |g| g.frozen && !g.stopped);
     }
 
-    /// Returns when calls that hang are let go, or the server stops, or `limit` is over.
-    pub(super) fn hang(&self, limit: Option<Duration>) {
+    pub(super) fn releases(&self) -> u64 {
+        self.gate().released
+    }
+
+    /// Returns once there were more than `releases` releases, the server stops, or `limit` is over.
+    pub(super) fn hang(&self, releases: u64, limit: Option<Duration>) {
         let gate = self.gate();
-        let (released, stopped) = (gate.released, gate.stopped);
-        let waits = |g: &mut Gate| g.released == released && g.stopped == stopped;
+        let waits = |g: &mut Gate| g.released == releases && !g.stopped;
         match limit {
             Some(limit) => drop(self.changed.wait_timeout_while(gate, limit, waits)),
             None => drop(self.changed.wait_while(gate, waits)),
@@ -122,6 +123,7 @@ impl Server {
         let listener = crate::wait_for("the consumer's port is free", crate::PATIENCE, || {
             TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()
         });
+        shared.gate().stopped = false;
         let stopping = Arc::new(AtomicBool::new(false));
         let accepting = {
             let (shared, stopping) = (Arc::clone(&shared), Arc::clone(&stopping));
@@ -136,7 +138,7 @@ impl Server {
         // Wakes the accept.
         drop(TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)));
         self.shared.close_connections();
-        self.shared.gate().stopped += 1;
+        self.shared.gate().stopped = true;
         self.shared.changed.notify_all();
         self.accepting.join().expect("the consumer's accept does not panic");
     }

@@ -20,7 +20,7 @@ const JARS: &str = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.j
 const KEEPER: &str = r#"exec 3<&0; "$@" </dev/null >>log 2>&1 & echo $!; read -r _ <&3; kill -9 $! 2>/dev/null; wait"#;
 
 /// How long one question waits for its answer: a server that is not ready answers nothing.
-const ASK: Duration = Duration::from_millis(500);
+const ASK: Duration = Duration::from_secs(2);
 
 /// A server; it is killed and its data removed with its value.
 #[derive(Debug)]
@@ -65,9 +65,10 @@ impl ZooKeeper {
     pub fn configured(port: u16, more: &str) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
         fs::create_dir(folder.path().join("data")).expect("a folder for the data");
+        // Without `forceSync=no`, every heartbeat waits for a disk that the brokers keep busy. No test cuts the power.
         let configuration = format!(
             "tickTime=500\ndataDir={}\nclientPort={port}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n\
-             4lw.commands.whitelist=*\nmaxClientCnxns=0\n{more}",
+             4lw.commands.whitelist=*\nmaxClientCnxns=0\nforceSync=no\n{more}",
             folder.path().join("data").display()
         );
         fs::write(folder.path().join("zoo.cfg"), configuration).expect("the configuration can be written");
@@ -164,7 +165,7 @@ impl ZooKeeper {
     /// # Panics
     /// If it is not running.
     pub fn freeze(&self) {
-        signal(self.pid(), Signal::STOP);
+        crate::threads::freeze(self.pid());
     }
 
     /// # Panics
