@@ -30,7 +30,7 @@ fn members_attach_to_every_owner_and_share_its_partitions() {
 
     let second = attach(&format!("zk://{}", cluster.zookeeper()));
     wait("both are registered", PATIENCE, || (0..4).all(|p| nodes(&cluster, p).len() == 4));
-    assert_eq!(cluster.brokers[0].subscription("q", "s").endpoints().len(), 2);
+    wait("both are endpoints", PATIENCE, || cluster.brokers[0].subscription("q", "s").endpoints().len() == 2);
     (0..4).for_each(|partition| drop(cluster.brokers[0].put("q", partition, &["v"])));
     cluster.brokers[0].wait_for_no_lag("q", "s");
     let lines: Vec<Vec<String>> = [first, second].into_iter().map(|member| member.terminate().1).collect();
@@ -54,7 +54,7 @@ fn a_broker_without_a_session_is_left_and_attached_to_again() {
     });
     way.set(Way::Held);
     wait("the session ends", PATIENCE, || cluster.owner_session("q", cut_off).is_none());
-    assert!(cluster.brokers[0].log().contains("consumer detached"));
+    wait("the consumer is detached", PATIENCE, || cluster.brokers[0].log().contains("consumer detached"));
     cluster.brokers[1].put("q", healthy, &["during"]);
     assert_eq!(consumer.json()["value"], "during");
     way.set(Way::Open);

@@ -4,13 +4,14 @@ use std::collections::HashSet;
 
 use hqueue_tests::hand::checkpoint;
 use hqueue_tests::zookeeper::ZooKeeper;
-use hqueue_tests::{Cluster, Consumer, Id, PATIENCE, wait};
+use hqueue_tests::{Cluster, Consumer, Id, PATIENCE, wait, wait_for};
 
 const PARTITIONS: i16 = 100;
 
 /// How many requests the server has received.
 fn requests(server: &ZooKeeper) -> i32 {
-    server.ask("srvr").unwrap().lines().find_map(|line| line.strip_prefix("Received: ")).unwrap().parse().unwrap()
+    let answer = wait_for("the server answers", PATIENCE, || server.ask("srvr"));
+    answer.lines().find_map(|line| line.strip_prefix("Received: ")).unwrap().parse().unwrap()
 }
 
 #[test]

@@ -82,7 +82,8 @@ fn moved_back_and_forward() {
         let status = scene.cluster.brokers[0].subscription("q", "s");
         (0..2).all(|p| status.checkpoint(p) == Some(more[p as usize][2]))
     });
-    scene.consumer.answer_all();
+    // A call from before the move may still be on its way.
+    scene.consumer.answer_with(|messages| Answer::Value(if messages[0].text() == "9" { 0 } else { -2 }));
     wait("the rest comes", PATIENCE, || scene.consumer.count() >= 2);
     scene.cluster.brokers[0].wait_for_no_lag("q", "s");
     assert_eq!(scene.consumer.values(), ["9", "9"]);
@@ -101,6 +102,7 @@ fn moved_into_the_future() {
     scene.edit(0, &checkpoint(scene.ids[0][5]));
     wait("repaired, it goes on", PATIENCE, || scene.consumer.has("0-meanwhile") && scene.consumer.has("now"));
     wait("and is not broken", PATIENCE, || broker.subscription("q", "s").state() == "active");
+    scene.wait_for_checkpoint(0, id);
     let soon = Id { timestamp: now + 60_000, sequence: 7 };
     scene.edit(0, &checkpoint(soon));
     wait("a minute ahead is taken", PATIENCE, || broker.subscription("q", "s").checkpoint(0) == Some(soon));

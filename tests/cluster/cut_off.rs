@@ -10,9 +10,10 @@ use hqueue_tests::order::{check_order, check_rising};
 use hqueue_tests::zookeeper::{Proxy, Way};
 use hqueue_tests::{Cluster, Consumer, PATIENCE, long_form, wait};
 
-const SESSION: Duration = Duration::from_secs(3);
+/// How long the cut lasts after the session has ended.
+const AFTERMATH: Duration = Duration::from_secs(3);
 
-/// Its way to ZooKeeper is silent for three sessions while clients put to both brokers directly. It refuses before its session can
+/// Its way to ZooKeeper is silent past its session while clients put to both brokers directly. It refuses before its session can
 /// end, loses nothing that it acknowledged, does not disturb the other, and works again by itself.
 #[test]
 fn refuses_in_time_and_comes_back() {
@@ -37,14 +38,9 @@ fn refuses_in_time_and_comes_back() {
         let refused_before = cut_off.outcomes().refused.len();
         way.set(Way::Held);
         let held = Instant::now();
-        let mut gone = None;
-        wait("three sessions pass", PATIENCE * 2, || {
-            if gone.is_none() && cluster.owner_session("q", partition).is_none() {
-                gone = Some(Instant::now());
-            }
-            held.elapsed() > 3 * SESSION
-        });
-        let gone = gone.expect("the server has ended the session");
+        wait("the server ends the session", PATIENCE, || cluster.owner_session("q", partition).is_none());
+        let gone = Instant::now();
+        wait("it has had time to act", PATIENCE, || gone.elapsed() > AFTERMATH);
         let outcomes = cut_off.outcomes();
         let (first_at, first) = outcomes.refused.get(refused_before).cloned().expect("puts are refused");
         let last_acknowledged = *outcomes.times.last().unwrap();
@@ -64,9 +60,10 @@ fn refuses_in_time_and_comes_back() {
         cut_off.wait_for(20);
         println!("round {round}: works again {:?} after the cut is over", opened.elapsed());
     }
-    let log = cluster.brokers[0].log();
+    let log = || cluster.brokers[0].log();
     for said in ["offline: this broker cannot be sure of its session", "the ZooKeeper session is confirmed"] {
-        assert_eq!(log.lines().filter(|line| line.contains(said)).count(), rounds, "{said}: once a cut");
+        wait(said, PATIENCE, || log().matches(said).count() >= rounds);
+        assert_eq!(log().matches(said).count(), rounds, "{said}: once a cut");
     }
     let other_log = cluster.brokers[1].log();
     assert!(other_log.contains("the partitions that it has are offline until it is back"), "the other says so, too");

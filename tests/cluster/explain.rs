@@ -36,6 +36,7 @@ fn any_broker_explains_what_the_owner_knows() {
     cluster.brokers[0].run(&["add_subscriber", "q", "half", "--partition", &here]).text();
     wait_until(&cluster.brokers[0], "q", partitions[0], ids[0][0], "half", "before_start");
     wait_until(&cluster.brokers[0], "q", partitions[1], ids[1][0], "half", "not_read");
+    wait("its checkpoint is stored", PATIENCE, || cluster.hand.checkpoint("q", partitions[1], "s") == Some(ids[1][2]));
     cluster.brokers[1].kill();
     let alive = &cluster.brokers[0];
     wait("it is seen to be away", PATIENCE, || {

@@ -76,7 +76,8 @@ fn many_idle_queues() {
         now.threads,
         now.descriptors
     );
-    assert_eq!(now.threads, few_figures.threads, "threads do not grow");
+    // Threads for blocking work come and go.
+    wait("threads do not grow", PATIENCE, || cluster.brokers[1].figures().threads <= few_figures.threads);
     assert!(u128::from(now.cpu_millis - cpu.cpu_millis) * 10 < began.elapsed().as_millis(), "an idle broker works");
     loaded(&server, &cluster);
     let began = Instant::now();

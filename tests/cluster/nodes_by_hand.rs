@@ -1,10 +1,8 @@
 //! A person edits, damages and deletes other nodes in ZooKeeper.
 
-use std::time::Duration;
-
 use hqueue_protocol::generated::{TErrorCode, THQueueAdminServiceSyncClient, THQueueServiceSyncClient};
 use hqueue_tests::message::to_put;
-use hqueue_tests::{Cluster, Consumer, Gateway, PATIENCE, Registered, refusal, wait, wait_for};
+use hqueue_tests::{Broker, Cluster, Consumer, Gateway, PATIENCE, Registered, refusal, wait, wait_for};
 
 fn put(gateway: &mut Gateway, topic: &str, value: &str) {
     gateway.put_message_with_pid("q".into(), 0, to_put(topic, value)).unwrap();
@@ -118,6 +116,7 @@ fn options() {
         second.has("new")
     });
     wait("the old one is not", PATIENCE, || broker.subscription("q", "s").endpoints() == [second.address()]);
+    broker.wait_for_no_lag("q", "s");
     for (damage, why) in [("{", "options"), (r#"{"partitions": [7]}"#, "partition 7")] {
         cluster.hand.set(node, damage);
         wait("it is broken", PATIENCE, || {
@@ -125,6 +124,7 @@ fn options() {
             status.state() == "broken" && status.last_error().contains(node) && status.last_error().contains(why)
         });
     }
+    wait("both brokers have stopped", PATIENCE, || broker.subscription("q", "s").endpoints().is_empty());
     let calls = second.call_count();
     let id = broker.put("q", 1, &["held"])[0];
     assert!(broker.scan("q", 1).iter().any(|m| m.id == id), "puts go on");
@@ -249,7 +249,7 @@ fn candidates_are_deleted() {
         cluster.hand.delete(&format!("/balancer/{name}"));
     }
     cluster.brokers[0].create("q", 2);
-    assert_eq!(cluster.hand.children("/balancer").len(), 2);
+    wait("both are candidates again", PATIENCE, || cluster.hand.children("/balancer").len() == 2);
 }
 
 /// A queue's nodes are deleted as a whole: it is served no more, its messages are kept, and that is said.
@@ -261,13 +261,12 @@ fn a_queue_is_deleted() {
     for p in 0..2 {
         cluster.brokers[0].put("q", p, &["a"]);
     }
-    // Owners put their nodes back while they are deleted, so this takes more than one go.
-    wait("it is deleted", PATIENCE, || {
-        let gone = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| cluster.hand.delete_tree("/queues/q")));
-        gone.is_ok() && cluster.hand.get("/queues/q").is_none()
-    });
+    // Running owners could put their nodes back faster than they are deleted.
+    cluster.brokers.iter().for_each(Broker::freeze);
+    cluster.hand.delete_tree("/queues/q");
+    cluster.brokers.iter().for_each(Broker::thaw);
     for broker in &cluster.brokers {
-        wait("it is unknown", Duration::from_secs(10), || {
+        wait("it is unknown", PATIENCE, || {
             matches!(broker.gateway().put_message("q".into(), to_put("t", "v")), Err(thrift::Error::User(_)))
         });
         wait("that is said", PATIENCE, || broker.log().contains("its node is gone although nobody dropped it"));

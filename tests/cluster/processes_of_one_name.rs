@@ -54,6 +54,7 @@ fn share_come_and_go() {
         put_everywhere(broker, &format!("work{round}"));
     }
     sessions[1].leave(registered(1));
+    wait("both brokers have seen it", PATIENCE, || broker.subscription("q", "s").endpoints() == [one.address()]);
     wait("who stays has the rest", PATIENCE, || total() >= 40 * 7);
     broker.wait_for_no_lag("q", "s");
     let left = two.count();

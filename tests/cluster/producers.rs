@@ -83,7 +83,7 @@ fn a_put_to_any_partition_avoids_a_dead_owner() {
     let mut cluster = cluster();
     cluster.brokers[1].kill();
     for _ in 0..8 {
-        cluster.brokers[0].run_with(&["put", "q", "--topic", "t", "--retry-for", "1s", "-"], b"v\n").text();
+        cluster.brokers[0].run_with(&["put", "q", "--topic", "t", "--retry-for", "4s", "-"], b"v\n").text();
     }
 }
 

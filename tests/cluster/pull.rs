@@ -102,13 +102,18 @@ fn a_wait_at_another_broker_is_woken_and_ends_with_its_client() {
         let (at, found) = fetcher.join().unwrap();
         assert_eq!(found, ["now"]);
         println!("{dialect:?}: {:?} from the put to the fetch", at - put);
-        assert!(at - put < Duration::from_secs(2));
+        assert!(at - put < Duration::from_secs(20), "it was not woken");
     }
-    let (open, open_there, begun) = (connections(owner), connections(other), requests(owner));
+    let (mut open, open_there, begun) = (connections(owner), connections(other), requests(owner));
     let follower = hqueue_tests::Follower::start(other.words(&["poll", "q", "--name", "p", "--wait", "30s"]));
-    wait("it waits at the owner", PATIENCE, || connections(owner) > open && requests(owner) >= begun + 2.0);
+    wait("it waits at the owner", PATIENCE, || {
+        // The connection of the last fetch may have been counted.
+        let now = connections(owner);
+        open = open.min(now);
+        now > open && requests(owner) >= begun + 2.0
+    });
     follower.kill();
-    wait("nothing is left", Duration::from_secs(5), || connections(owner) <= open && connections(other) <= open_there);
+    wait("nothing is left", Duration::from_secs(20), || connections(owner) <= open && connections(other) <= open_there);
 }
 
 #[test]

@@ -97,10 +97,8 @@ fn dropped_and_made_anew_while_a_broker_is_away() {
     cluster.wait_until_complete();
     let two = &cluster.brokers[1];
     let kept = two.data().join("queues/gone");
-    assert!(
-        kept.exists() && two.log().contains(kept.to_str().unwrap()),
-        "what nobody can tell from a wrong root is kept, and said"
-    );
+    wait("it says what it has kept", PATIENCE, || two.log().contains(kept.to_str().unwrap()));
+    assert!(kept.exists(), "what nobody can tell from a wrong root is kept");
     let names: BTreeSet<_> = two.admin().list_queues().unwrap().into_iter().map(|q| q.name.unwrap()).collect();
     assert_eq!(names, BTreeSet::from([b"anew".to_vec()]));
     for p in 0..4 {

@@ -144,7 +144,7 @@ fn a_subscriber_on_another_port_takes_its_place() {
         cluster.hand.delete(&format!("{at}/address"));
         cluster.hand.ephemeral(&format!("{at}/address"), new.address());
     }
-    wait("the new one has everything", Duration::from_secs(10), || new.count() >= 1000);
+    wait("the new one has everything", PATIENCE, || new.count() >= 1000);
     println!("on the new port after {:?}", began.elapsed());
     cluster.brokers[0].wait_for_no_lag("q", "s");
     assert_eq!((new.count(), old.count()), (1000, 4), "each once");

@@ -57,7 +57,8 @@ fn a_subscriber_that_fails() {
     let cluster = Cluster::start(2);
     cluster.brokers[0].create("q", 2);
     let consumer = Consumer::answering(|_| Answer::Exception("out of order".to_owned()));
-    cluster.brokers[0].subscribe("q", "s", &consumer.address(), &[("retry-min", "50ms"), ("retry-max", "200ms")]);
+    let options = [("retry-min", "50ms"), ("retry-max", "200ms"), ("max-attempts", "1000")];
+    cluster.brokers[0].subscribe("q", "s", &consumer.address(), &options);
     cluster.brokers[0].subscribe("q", "unknown", "no-such-host.invalid:9", &[]);
     for p in 0..2 {
         cluster.brokers[0].put("q", p, &["a", "b"]);
@@ -69,11 +70,11 @@ fn a_subscriber_that_fails() {
     for broker in &cluster.brokers {
         wait("it is told", PATIENCE, || {
             let status = broker.subscription("q", "s");
-            status.attempts() >= 2 && status.last_error().contains("out of order")
+            status.attempts() >= 2 && status.0.failed.unwrap() >= 4 && status.last_error().contains("out of order")
         });
         let status = broker.subscription("q", "s");
         assert_eq!((status.state(), status.lag()), ("retrying", 4));
-        assert!(status.0.last_error_time.as_ref().is_some_and(|t| !t.is_empty()) && status.0.failed.unwrap() >= 4);
+        assert!(status.0.last_error_time.as_ref().is_some_and(|t| !t.is_empty()));
         wait("what cannot be resolved is named", PATIENCE, || {
             let unknown = broker.subscription("q", "unknown");
             unknown.last_error().contains("no-such-host.invalid:9") && unknown.last_error().contains("resolve")

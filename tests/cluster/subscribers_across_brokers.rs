@@ -42,6 +42,8 @@ fn deleted_with_calls_in_flight() {
             one.put("q", p, &vec!["m"; 50]);
         }
         wait("calls of both brokers are under way", PATIENCE, || {
+            // A large batch can leave nothing to do.
+            (0..PARTITIONS).for_each(|p| drop(one.put("q", p, &["m"])));
             let status = one.subscription("q", name);
             status.0.in_flight.unwrap() > 0 && consumer.call_count() >= 4
         });
@@ -116,7 +118,9 @@ fn added_while_a_broker_is_away() {
             }
         }
     }
-    assert_eq!(consumers[3].values().iter().filter(|v| !v.contains("later")).count(), 1, "the newest itself");
+    // Partitions that were put to in the same millisecond have the same ids.
+    let with_that_id = last.iter().filter(|id| *id == newest).count();
+    assert_eq!(consumers[3].values().iter().filter(|v| !v.contains("later")).count(), with_that_id, "the newest itself");
 }
 
 /// Deleted while a broker is away: it does not come back with the broker.
