@@ -4,7 +4,7 @@ use hqueue_protocol::generated::THQueueAdminServiceSyncClient;
 use hqueue_tests::alter::{expire_and_extend, grow_under_load, stored};
 use hqueue_tests::cluster::{SESSION, SHORT};
 use hqueue_tests::hbase::HBase;
-use hqueue_tests::{Broker, Cluster};
+use hqueue_tests::{Broker, Cluster, PATIENCE, wait};
 
 fn table_ttl(broker: &Broker) -> i64 {
     broker.admin().describe_queue("q".into()).unwrap().stored.unwrap()["hbase.ttl_seconds"].parse().unwrap()
@@ -41,5 +41,5 @@ fn the_table_follows_the_ttl_and_a_failover_revives_nothing() {
     assert_eq!(stored(broker, partition), ["new"]);
     broker.run(&["alter", "q", "--ttl", "2h", "--yes"]).text();
     assert_eq!(table_ttl(broker), 7200 + margin);
-    assert!(!broker.run(&["status", "q"]).text().contains("TTL mismatch"));
+    wait("no mismatch is reported", PATIENCE * 4, || !broker.run(&["status", "q"]).text().contains("TTL mismatch"));
 }

@@ -6,6 +6,8 @@ use hqueue_tests::hbase::HBase;
 use hqueue_tests::message::to_put;
 use hqueue_tests::{Broker, Cluster, Consumer, PATIENCE, long_form, refusal, wait};
 
+use crate::support::wait_until_online;
+
 fn cluster(brokers: usize) -> Cluster {
     Cluster::in_hbase(brokers, SESSION, HBase::shared().gateway())
 }
@@ -38,6 +40,7 @@ fn any_broker_takes_any_call() {
     }
     let last: Vec<_> = (0..4).map(|p| a.scan("q", p)[2].id).collect();
     b.admin().truncate_queue("q".into()).unwrap();
+    wait_until_online(a);
     for p in 0..4 {
         assert!(a.scan("q", p).is_empty(), "partition {p} is empty");
         let ids = a.put("q", p, &["later"]);
@@ -50,6 +53,7 @@ fn any_broker_takes_any_call() {
     a.admin().drop_queue("q".into()).unwrap();
     assert!(cluster.hand.get("/queues/q").is_none());
     b.create("q", 4);
+    wait_until_online(a);
     for p in 0..4 {
         assert!(a.scan("q", p).is_empty(), "a queue made anew is empty");
     }
@@ -63,6 +67,7 @@ fn made_and_dropped_in_a_circle() {
     for round in 0..rounds {
         let (one, other) = (&cluster.brokers[round % 2], &cluster.brokers[1 - round % 2]);
         one.create("q", 4);
+        wait_until_online(other);
         for p in 0..4 {
             assert!(other.scan("q", p).is_empty(), "round {round}: nothing of the one before");
             other.put("q", p, &["x"]);

@@ -12,6 +12,8 @@ use hqueue_tests::order::{check_order, check_rising};
 use hqueue_tests::zookeeper::{Proxy, Way};
 use hqueue_tests::{Broker, Cluster, Consumer, PATIENCE, long_form, seed, wait};
 
+use crate::support::wait_until_online;
+
 fn loads(cluster: &Cluster, acknowledged: &Arc<Acknowledged>, brokers: &[usize], partitions: i16) -> Vec<Load> {
     let ports: Vec<u16> = brokers.iter().map(|n| cluster.brokers[*n].port()).collect();
     let puts = |partition| Puts { queue: "q", partition, pause: Duration::from_millis(5) };
@@ -19,11 +21,10 @@ fn loads(cluster: &Cluster, acknowledged: &Arc<Acknowledged>, brokers: &[usize],
     (0..partitions).map(|p| Load::start(&name(p), &ports, puts(p), acknowledged)).collect()
 }
 
-/// Its way to ZooKeeper is silent for three sessions, while clients put to it and to the other directly. It refuses before its session can
+/// Its way to ZooKeeper is silent past its session, while clients put to it and to the other directly. It refuses before its session can
 /// end; the other goes on with what it had, with ids above; it comes back by itself.
 #[test]
 fn a_broker_is_cut_off_from_zookeeper() {
-    let session = Duration::from_secs(3);
     let server = shared_zookeeper();
     let way = Proxy::to(server.address());
     let cluster = Cluster::in_hbase_by(&server.host(), vec![way.host(), server.host()], SHORT, HBase::shared().gateway());
@@ -39,14 +40,9 @@ fn a_broker_is_cut_off_from_zookeeper() {
         let at = usize::try_from(partition).unwrap();
         way.set(Way::Held);
         let held = Instant::now();
-        let mut taken = None;
-        wait("three sessions pass", PATIENCE * 2, || {
-            if taken.is_none() && cluster.owner("q", partition) == Some(1) {
-                taken = Some(Instant::now());
-            }
-            held.elapsed() > 3 * session
-        });
-        let taken = taken.expect("the other has taken it");
+        wait("the other takes it", PATIENCE, || cluster.owner("q", partition) == Some(1));
+        let taken = Instant::now();
+        wait("it has had time to act", PATIENCE, || taken.elapsed() > Duration::from_secs(3));
         let last = *cut_off[at].outcomes().times.last().unwrap();
         println!("round {round}: last acknowledged {:?} after the cut, taken over after {:?}", last - held, taken - held);
         assert!(last < taken, "it acknowledged what was another's by then");
@@ -114,6 +110,7 @@ fn whoever_empties_a_queue_is_killed() {
         cluster.wait_until_even("q", 3, &[0, 1, 2]);
     }
     cluster.brokers[0].admin().truncate_queue("q".into()).unwrap();
+    wait_until_online(&cluster.brokers[0]);
     assert!(cluster.scan_all("q", 3).is_empty());
 }
 

@@ -7,7 +7,9 @@ use hqueue_tests::cluster::{SESSION, SHORT};
 use hqueue_tests::hbase::HBase;
 use hqueue_tests::letters::{QUICK, failing_at, letters, values};
 use hqueue_tests::order::check_order;
-use hqueue_tests::{Answer, Cluster, Consumer, PATIENCE, wait};
+use hqueue_tests::{Answer, Broker, Cluster, Consumer, PATIENCE, wait};
+
+use crate::support::wait_until_online;
 
 fn cluster(brokers: usize, session: &str) -> Cluster {
     Cluster::in_hbase(brokers, session, HBase::shared().gateway())
@@ -45,9 +47,12 @@ fn checkpoints_and_seeks_hold_over_owners() {
     swap(1);
     consumer.forget();
     broker.run(&["pause", "q", "s"]).text();
+    // The command waits only briefly for a broker that is busy loading a partition.
+    let has_paused = |b: &Broker| b.metrics().sum("hqueue_subscription_state", &["state=\"paused\""]) > 0.0;
+    wait("both brokers have paused", PATIENCE, || cluster.brokers.iter().all(has_paused));
     broker.put("q", 0, &["paused"]);
     swap(0);
-    assert_eq!(cluster.brokers[1].subscription("q", "s").lag(), 1);
+    wait("the next owner counts it", PATIENCE, || cluster.brokers[1].subscription("q", "s").lag() == 1);
     assert_eq!(consumer.count(), 0, "it is paused at the next owner, too");
     broker.run(&["resume", "q", "s"]).text();
     wait("it goes on", PATIENCE, || consumer.has("paused"));
@@ -71,6 +76,7 @@ fn dead_letters() {
     let other = 1 - keeper;
     wait("its letters are at the other", PATIENCE, || cluster.owner("q.dlq", 0) == Some(other));
     let broker = &cluster.brokers[other];
+    wait_until_online(broker);
     wait("they are listed", PATIENCE, || broker.run(&["dlq", "list", "q", "s"]).code == Some(0));
     assert_eq!(values(&letters(broker, "q", "s")).len(), 2);
     broker.put("q", 0, &["bad"]);
@@ -87,13 +93,16 @@ fn messages_expire() {
     let cluster = cluster(2, SESSION);
     let broker = &cluster.brokers[0];
     broker.create_with_ttl("q", 2, 2);
+    wait_until_online(broker);
     broker.subscribe("q", "late", "127.0.0.1:9", &[]);
     for p in 0..2 {
         broker.put("q", p, &["old"]);
     }
     wait("they expire", PATIENCE, || (0..2).all(|p| cluster.brokers[1].scan("q", p).is_empty()));
-    let status = broker.subscription("q", "late").0;
-    assert_eq!((status.lag_messages, status.expired_messages), (Some(0), Some(2)), "{status:?}");
+    wait("both are counted as expired", PATIENCE, || {
+        let status = broker.subscription("q", "late");
+        (status.lag(), status.expired()) == (0, 2)
+    });
 }
 
 /// A consumer that fetches, from any broker, over owners.
@@ -102,6 +111,7 @@ fn fetches_and_commits() {
     let cluster = cluster(2, SESSION);
     let [a, b] = [&cluster.brokers[0], &cluster.brokers[1]];
     a.create("q", 1);
+    wait_until_online(a);
     a.run(&["add_subscriber", "q", "s", "--from", "earliest"]).text();
     a.put("q", 0, &["1", "2", "3"]);
     let what =
@@ -114,6 +124,7 @@ fn fetches_and_commits() {
     b.gateway().commit("q".into(), "s".into(), 0, next).unwrap();
     let to = cluster.name(1 - cluster.owner("q", 0).unwrap());
     a.run(&["move", "q", "0", &to]).text();
+    wait_until_online(a);
     let fetched = a.gateway().fetch("q".into(), 0, what(5)).unwrap().messages.unwrap();
     assert_eq!(fetched.len(), 1, "behind what was committed at the last owner");
     let next = a.gateway().fetch("q".into(), 0, what(5)).unwrap().next_i_d.unwrap();

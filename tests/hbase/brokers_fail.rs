@@ -3,14 +3,15 @@
 
 use std::time::{Duration, Instant};
 
-use hqueue_tests::cluster::{self, SHORT};
+use hqueue_tests::cluster;
 use hqueue_tests::hbase::HBase;
 use hqueue_tests::rising::Rising;
 use hqueue_tests::{Cluster, PATIENCE, long_form, wait};
 
 use crate::story::Story;
 
-const SESSION: Duration = Duration::from_secs(3);
+/// Long enough for the brokers that are not harmed to outlast a pause of the machine.
+const SESSION: Duration = Duration::from_secs(7);
 const PARTITIONS: i16 = 4;
 
 /// `kill -9` of one of three brokers, and it comes back. The long form is `failover` of the benchmarks.
@@ -18,7 +19,7 @@ const PARTITIONS: i16 = 4;
 fn a_broker_is_killed() {
     match long_form("HQUEUE_LONG_BROKER_KILLS") {
         None => killed(2, SESSION),
-        Some(kills) => [SESSION, 2 * SESSION].into_iter().for_each(|session| killed(kills, session)),
+        Some(kills) => [3, 6].into_iter().for_each(|seconds| killed(kills, Duration::from_secs(seconds))),
     }
 }
 
@@ -52,7 +53,7 @@ fn killed(kills: usize, session: Duration) {
 #[test]
 fn a_broker_stands_still() {
     let stalls = long_form("HQUEUE_LONG_BROKER_STALLS").unwrap_or(1);
-    let story = Story::begin(Cluster::in_hbase(2, SHORT, HBase::shared().gateway()), PARTITIONS);
+    let story = Story::begin(Cluster::in_hbase(2, &format!("{}s", SESSION.as_secs()), HBase::shared().gateway()), PARTITIONS);
     let checkpoints = Rising::watch(&story.cluster.hand, "q", PARTITIONS, "s");
     for _ in 0..stalls {
         story.go_on();

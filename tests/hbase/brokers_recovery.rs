@@ -20,6 +20,7 @@ fn a_table_is_adopted_after_its_metadata_was_lost() {
     broker.run(&["create", "q", "--partitions", "2", "--ttl", "1h"]).refused(1, &["--adopt", "HBase table"]);
     broker.run(&["create", "q", "--partitions", "1", "--ttl", "1h", "--adopt"]).refused(1, &["--partitions 2"]);
     broker.run(&["create", "q", "--partitions", "2", "--ttl", "1h", "--adopt"]).text();
+    cluster.wait_until_even("q", 2, &[0, 1]);
     assert!(broker.put("q", 1, &["new"]) > before);
     assert_eq!(broker.scan("q", 1).iter().map(|message| message.text()).collect::<Vec<_>>(), ["old", "new"]);
 }

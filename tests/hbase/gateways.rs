@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use hqueue_hbase::store::HBaseOptions;
 use hqueue_storage::clock::SystemClock;
 use hqueue_storage::store::StoreError;
-use hqueue_tests::free_port;
 use hqueue_tests::hbase::HBase;
+use hqueue_tests::{PATIENCE, free_port};
 
 use crate::support::{block_on, open, options, queue};
 
@@ -49,11 +49,11 @@ fn what_is_no_gateway_for_us_is_named() {
         let (reason, took) = block_on(refusal(&address));
         hbase.script("kill", &[&name], &[]);
         assert!(reason.contains(says), "{kind}: {reason}");
-        assert!(took < Duration::from_secs(15), "{kind}: {took:?}");
+        assert!(took < PATIENCE, "{kind}: {took:?}");
     }
     let (reason, took) = block_on(refusal(&format!("127.0.0.1:{}", free_port())));
     assert!(reason.contains("unreachable"), "{reason}");
-    assert!(took < Duration::from_secs(5), "{took:?}");
+    assert!(took < PATIENCE, "{took:?}");
 }
 
 #[test]

@@ -9,6 +9,7 @@ use hqueue_storage::conformance::Queue;
 use hqueue_storage::marks::NoMarks;
 use hqueue_storage::store::{QueueSpec, StoreError};
 use hqueue_tests::hbase::HBase;
+use hqueue_tests::{Broker, PATIENCE, wait};
 
 /// Runs our little program on HBase's Java client.
 pub(crate) fn foreign(what: &str, table: &str) -> String {
@@ -40,6 +41,15 @@ pub(crate) async fn queue(options: HBaseOptions, partitions: i16) -> (HBaseStore
 
 pub(crate) fn spec(partitions: i16) -> QueueSpec {
     QueueSpec { name: "orders".to_owned(), uid: uuid::Uuid::new_v4(), partitions, ttl_ms: 3_600_000, limit: None }
+}
+
+/// Waits until the owners of queue `q` have loaded its partitions. `create`, `move` and `truncate` return before that, and only puts
+/// wait long for it.
+#[track_caller]
+pub(crate) fn wait_until_online(broker: &Broker) {
+    wait("every partition is online", PATIENCE * 2, || {
+        broker.status("q").partitions.unwrap().iter().all(|partition| partition.state.as_deref() == Some("online"))
+    });
 }
 
 /// A runtime for one test.
