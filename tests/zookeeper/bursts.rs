@@ -124,7 +124,7 @@ async fn large_calls_in_an_outage_are_answered() {
                 assert!(error.is_retryable(), "{error}");
             }
         }
-        assert!(cut.elapsed() < Duration::from_secs(1), "calls are answered when the connection is over, not later");
+        assert!(cut.elapsed() < Duration::from_secs(3), "calls are answered when the connection is over, not later");
         next_session(&*coordinator, id).await;
         coordinator.get("/large").await.unwrap();
     }

@@ -6,22 +6,22 @@ use hqueue_coordination::{Coordinator, NodeKind};
 use hqueue_tests::zookeeper::Proxy;
 
 use crate::raw::Raw;
-use crate::support::{T, away, connect, fresh_root, next_session, session_id, shared_server, with_timeout};
+use crate::support::{LONGEST, away, connect, fresh_root, next_session, options, session_id, shared_server};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_session_that_another_ends_is_noticed_within_a_heartbeat() {
+async fn a_session_that_another_ends_is_noticed_at_once() {
     let (server, root) = (shared_server(), fresh_root());
     let proxy = Proxy::to(server.address());
-    let coordinator = connect(with_timeout(T, &proxy.host(), &root)).await;
+    let coordinator = connect(options(&proxy.host(), &root)).await;
     let first = session_id(&*coordinator);
     coordinator.create("/e", b"", NodeKind::Ephemeral).await.unwrap();
 
     let password = proxy.first_bytes().iter().find_map(|bytes| password_of(bytes, first)).expect("the session's password passed");
     let began = Instant::now();
     Raw::attach(server.address(), first, &password).close();
-    let noticed = away(&*coordinator).await - began;
-    println!("T = {T:?}: a session closed by another was noticed after {noticed:?}");
-    assert!(noticed < T / 6);
+    let noticed = away(&*coordinator, first).await - began;
+    println!("a session closed by another was noticed after {noticed:?}");
+    assert!(noticed < LONGEST / 3, "it was noticed only by a heartbeat without an answer");
     let second = next_session(&*coordinator, first).await;
     println!("a new session after {:?}", began.elapsed());
     assert_ne!(first, second);

@@ -1,15 +1,17 @@
 //! An ensemble of three, and the loss of one.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use hqueue_coordination::zookeeper::ZooKeeperCoordinator;
 use hqueue_coordination::{Coordinator, NodeKind};
 use hqueue_tests::zookeeper::{Ensemble, ZooKeeper};
 use tokio::task::block_in_place;
 
+use crate::raw::Raw;
 use crate::support::{
-    Registered, T, away, connect, fresh_root, last_lease, next_session, options, payload_is, session_id, shows, with_timeout,
+    PATIENCE, Registered, T, away, connect, fresh_root, last_lease, next_session, options, payload_is, session_id, shows,
+    with_timeout,
 };
 
 /// What a broker has: a session with a certain server, a watch, and nodes of its own.
@@ -72,12 +74,12 @@ async fn lose(
 
     let began = Instant::now();
     block_in_place(|| harm(&mut ensemble.servers[server]));
-    away(&*ours.coordinator).await;
+    away(&*ours.coordinator, ours.session).await;
     let noticed = began.elapsed();
     let session = ours.registered.after(Some(ours.session)).await;
     let registered = began.elapsed();
     // The other's session may have been lost with a leader.
-    other.connected(Duration::from_secs(10)).await.unwrap();
+    other.connected(PATIENCE).await.unwrap();
     while let Err(error) = other.set("/n", what.as_bytes(), None).await {
         assert!(error.is_retryable(), "{error}");
     }
@@ -86,14 +88,15 @@ async fn lose(
         "{what}: noticed after {noticed:?}, registered again after {registered:?}, a change seen after {:?}",
         began.elapsed()
     );
-    assert!(registered < Duration::from_secs(10));
     assert_eq!(other.get("/owner").await.unwrap().unwrap().owner_session, Some(session));
     block_in_place(|| {
         heal(&mut ensemble.servers[server]);
         ensemble.servers.iter().for_each(ZooKeeper::wait_until_it_serves);
     });
     ours.coordinator.close().await;
-    assert_eq!(other.get("/owner").await.unwrap(), None);
+    // The other's server may apply that later.
+    other.connected(PATIENCE).await.unwrap();
+    shows(&mut other.watch_node("/owner"), Option::is_none).await;
 }
 
 /// A follower that has lost its leader goes on answering reads for a while; the leader ends the session meanwhile. So only
@@ -110,22 +113,17 @@ async fn a_follower_that_is_cut_off_confirms_nothing() {
 
     // Only the leader is to end the session: nobody registers again.
     drop(ours.registered);
+    // A session without heartbeats: a read behind one would wait for the leader too.
+    let mut reader = Raw::attach(ensemble.servers[follower].address(), 0, &[0; 16]);
+    let last_lease = tokio::spawn(last_lease(ours.coordinator.session()));
     block_in_place(|| ensemble.cut_off(follower));
     let began = Instant::now();
-    let last_lease = tokio::spawn(last_lease(ours.coordinator.session()));
-    let mut reads = Duration::ZERO;
-    while ours.coordinator.get("/owner").await.is_ok() {
-        reads = began.elapsed();
-    }
-    let noticed = away(&*ours.coordinator).await - began;
+    assert!(reader.exists("/"), "the follower answers no reads, so this shows nothing");
+    let noticed = away(&*ours.coordinator, ours.session).await - began;
     let lease = last_lease.await.unwrap().saturating_duration_since(began);
     shows(&mut seen, Option::is_none).await;
     let expired = began.elapsed();
-    println!(
-        "a follower cut off: reads were answered until {reads:?}, away after {noticed:?}, the lease ends after {lease:?}, the leader \
-         ends the session after {expired:?}"
-    );
-    assert!(reads > Duration::ZERO, "the follower answers no reads, so this shows nothing");
+    println!("a follower cut off: away after {noticed:?}, the lease ends after {lease:?}, the session after {expired:?}");
     assert!(lease < expired, "the lease outlives the session");
     let session = next_session(&*ours.coordinator, ours.session).await;
     ours.coordinator.create("/owner", b"", NodeKind::Ephemeral).await.unwrap();

@@ -7,13 +7,13 @@ use hqueue_tests::zookeeper::{Proxy, Way};
 use hqueue_tests::{PATIENCE, wait};
 
 use crate::process::ClientProcess;
-use crate::support::{fresh_root, is_long, shared_server};
+use crate::support::{LONGEST, fresh_root, is_long, shared_server};
 
 #[test]
 fn a_server_that_accepts_and_closes_costs_little() {
     let length = Duration::from_secs(if is_long() { 60 } else { 6 });
     let proxy = Proxy::to(shared_server().address());
-    let client = ClientProcess::start(&proxy.host(), &fresh_root(), &[]);
+    let client = ClientProcess::start(&proxy.host(), &fresh_root(), LONGEST, &[]);
     let first = client.held();
     let (before, accepted) = (settled(&client, &proxy), proxy.accepted());
     proxy.set(Way::Closing);
@@ -31,14 +31,14 @@ fn a_server_that_accepts_and_closes_costs_little() {
     println!("before {before:?}\nafter {now:?}");
     assert!(u128::from(cpu) < length.as_millis() / 20, "{cpu} ms of CPU in {length:?}");
     assert!(dials <= 8 + length.as_secs(), "{dials} dials");
-    assert_eq!((now.threads, now.descriptors), (before.threads, before.descriptors));
+    nothing_is_left(&client, before);
 }
 
 #[test]
 fn connections_that_break_leave_nothing_behind() {
     let flaps = if is_long() { 50 } else { 5 };
     let proxy = Proxy::to(shared_server().address());
-    let client = ClientProcess::start(&proxy.host(), &fresh_root(), &[]);
+    let client = ClientProcess::start(&proxy.host(), &fresh_root(), LONGEST, &[]);
     let mut last = client.held();
     let before = settled(&client, &proxy);
     let began = Instant::now();
@@ -54,10 +54,17 @@ fn connections_that_break_leave_nothing_behind() {
     let cpu = now.cpu_millis - before.cpu_millis;
     println!("{flaps} flaps in {took:?}: {cpu} ms of CPU\nbefore {before:?}\nafter {now:?}");
     assert!(u128::from(cpu) * 20 < took.as_millis().max(5000), "{cpu} ms of CPU");
-    assert_eq!((now.threads, now.descriptors), (before.threads, before.descriptors));
+    nothing_is_left(&client, before);
     // The dialler's connection and the client's for each session: the crate never came back to a session by itself.
     assert_eq!(proxy.first_bytes().len(), 2 * (flaps + 1));
     assert!(now.rss_bytes < before.rss_bytes + (8 << 20), "memory grows");
+}
+
+fn nothing_is_left(client: &ClientProcess, before: Figures) {
+    wait("threads and descriptors are as few as before", PATIENCE, || {
+        let now = Figures::of(client.pid());
+        now.threads <= before.threads && now.descriptors <= before.descriptors
+    });
 }
 
 /// What it uses with one connection, once the dialler's own is gone.

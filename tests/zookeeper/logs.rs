@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
+use hqueue_tests::wait;
 use hqueue_tests::zookeeper::{Proxy, Way};
 
 use crate::process::ClientProcess;
-use crate::support::{fresh_root, shared_server};
+use crate::support::{LONGEST, PATIENCE, fresh_root, shared_server};
 
 #[test]
 fn neither_a_password_nor_a_flood_is_logged() {
     let proxy = Proxy::with(shared_server().address(), Way::Refused);
-    let mut client = ClientProcess::start(&proxy.host(), &fresh_root(), &[]);
+    let mut client = ClientProcess::start(&proxy.host(), &fresh_root(), LONGEST, &[]);
+    wait("it has tried", PATIENCE, || client.log().contains("no session with ZooKeeper"));
     std::thread::sleep(Duration::from_secs(1));
     proxy.set(Way::Closing);
     std::thread::sleep(Duration::from_secs(1));

@@ -10,8 +10,8 @@ use hqueue_tests::zookeeper::{Proxy, ZooKeeper};
 use tokio::time::sleep_until;
 
 use crate::support::{
-    PATIENCE, T, connect, fresh_root, is_long, make_all, next_session, options, payload_is, session_id, shared_server, shows,
-    with_timeout, write_all,
+    LONGEST, PATIENCE, connect, fresh_root, is_long, make_all, next_session, options, payload_is, session_id, shared_server,
+    shows, write_all,
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -84,24 +84,24 @@ async fn idle_watches_cost_heartbeats_only() {
 async fn all_is_read_again_now_and_then() {
     const NODES: u64 = 600;
     let (server, root) = (tokio::task::block_in_place(ZooKeeper::start), fresh_root());
-    let tuning = Tuning { reread_within: 2 * T, ..Tuning::default() };
-    let coordinator = ZooKeeperCoordinator::start_tuned(with_timeout(T, &server.host(), &root), tuning);
+    let tuning = Tuning { reread_within: LONGEST, ..Tuning::default() };
+    let coordinator = ZooKeeperCoordinator::start_tuned(options(&server.host(), &root), tuning);
     coordinator.connected(PATIENCE).await.unwrap();
     let mut watched: Vec<_> = (0..NODES).map(|n| coordinator.watch_node(&format!("/n{n}"))).collect();
     for node in &mut watched {
         shows(node, Option::is_none).await;
     }
-    let (start, first) = (Instant::now(), received(&server));
-    let mut last = first;
-    let mut most = 0;
-    for second in 1..=6 {
-        sleep_until((start + Duration::from_secs(second)).into()).await;
-        let now = received(&server);
-        (most, last) = (most.max(now - last), now);
-    }
-    println!("{NODES} watched nodes, a round of 6 s: {} requests, at most {most} in a second", last - first);
-    assert!(last - first > NODES * 8 / 10, "not all are read again");
-    assert!(most < NODES / 2, "they are read all at once");
+    // A round is six heartbeats, each with its part of the nodes. The server counts our questions too.
+    let mut other_requests = received(&server);
+    let mut wait_for_reads = |least| {
+        wait_for("nodes are read again", 2 * PATIENCE, || {
+            other_requests += 1;
+            Some(received(&server).saturating_sub(other_requests)).filter(|reads| *reads > least)
+        })
+    };
+    let reads = wait_for_reads(NODES / 4);
+    assert!(reads < NODES * 8 / 10, "they are read all at once: {reads}");
+    wait_for_reads(NODES * 8 / 10);
 }
 
 fn received(server: &ZooKeeper) -> u64 {

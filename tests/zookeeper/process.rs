@@ -8,7 +8,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::NamedTempFile;
 
-use crate::support::{PATIENCE, T};
+use crate::support::PATIENCE;
 
 /// A process that holds a session; it ends with its value.
 #[derive(Debug)]
@@ -21,9 +21,9 @@ pub(crate) struct ClientProcess {
 }
 
 impl ClientProcess {
-    pub(crate) fn start(hosts: &str, root: &str, words: &[&str]) -> Self {
+    pub(crate) fn start(hosts: &str, root: &str, session: Duration, words: &[&str]) -> Self {
         let mut command = Command::new(env!("CARGO_BIN_EXE_zookeeper-client"));
-        command.arg(format!("{hosts}{root}")).arg(T.as_millis().to_string()).args(words);
+        command.arg(format!("{hosts}{root}")).arg(session.as_millis().to_string()).args(words);
         let log = NamedTempFile::new().unwrap();
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log.reopen().unwrap());
         let mut child = command.spawn().unwrap();

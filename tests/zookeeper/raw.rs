@@ -39,6 +39,14 @@ impl Raw {
         assert_eq!(answer[12..16], [0; 4], "the node is made");
     }
 
+    pub(crate) fn exists(&mut self, full: &str) -> bool {
+        let mut request = 3_i32.to_be_bytes().to_vec();
+        string(&mut request, full);
+        // No watch.
+        request.push(0);
+        self.call(&request)[12..16] == [0; 4]
+    }
+
     pub(crate) fn close(mut self) {
         self.call(&(-11_i32).to_be_bytes());
     }

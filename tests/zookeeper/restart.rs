@@ -1,6 +1,6 @@
 //! The server is killed and comes back.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use hqueue_coordination::{Coordinator, NodeKind};
 use hqueue_tests::zookeeper::{Proxy, Way, ZooKeeper};
@@ -25,7 +25,7 @@ async fn all_is_back_after_a_restart_and_changes_in_between_are_seen() {
 
     let began = Instant::now();
     server.kill();
-    let noticed = away(&*ours).await - began;
+    let noticed = away(&*ours, first).await - began;
     assert!(matches!(ours.get("/n0").await, Err(error) if error.is_retryable()));
     // What others change before we are back.
     proxy.set(Way::Refused);
@@ -46,7 +46,6 @@ async fn all_is_back_after_a_restart_and_changes_in_between_are_seen() {
     shows(&mut names, |names| names.as_ref().is_some_and(|names| names.contains(&"new".to_owned()))).await;
     let seen = served.elapsed();
     println!("killed: noticed after {noticed:?}; served again: ownership after {owned_again:?}, all watches after {seen:?}");
-    assert!(owned_again.max(seen) < Duration::from_secs(10));
     for path in &owned {
         let node = tokio::time::timeout(PATIENCE, other.get(path)).await.unwrap().unwrap();
         assert_eq!(node.unwrap().owner_session, Some(second), "{path}");

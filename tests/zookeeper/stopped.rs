@@ -1,18 +1,18 @@
 //! The whole process is stopped for longer than its session lasts, and goes on.
 
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use hqueue_coordination::Coordinator;
 use rustix::process::Signal;
 
 use crate::process::ClientProcess;
-use crate::support::{T, connect, fresh_root, options, shared_server, shows};
+use crate::support::{PATIENCE, T, connect, fresh_root, options, shared_server, shows};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_process_that_was_stopped_finds_itself_fenced_before_it_acts() {
     let (server, root) = (shared_server(), fresh_root());
     let observer = connect(options(&server.host(), &root)).await;
-    let mut client = ClientProcess::start(&server.host(), &root, &["act"]);
+    let mut client = ClientProcess::start(&server.host(), &root, T, &["act"]);
     let first = tokio::task::block_in_place(|| client.held());
     let mut seen = observer.watch_node(&format!("/registered-{first}"));
     shows(&mut seen, Option::is_some).await;
@@ -36,7 +36,7 @@ async fn a_process_that_was_stopped_finds_itself_fenced_before_it_acts() {
 /// What was done in looks at the lease after `continued`: acts with their session; and the first lines of each kind.
 fn after(client: &ClientProcess, continued: u128) -> (Vec<(i64, u128)>, Vec<String>) {
     let (mut acts, mut told) = (Vec::new(), Vec::new());
-    let until = Instant::now() + Duration::from_secs(5);
+    let until = Instant::now() + PATIENCE;
     while let Some(line) = client.line_within(until.saturating_duration_since(Instant::now())) {
         let words: Vec<&str> = line.split(' ').collect();
         match words.as_slice() {

@@ -18,7 +18,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 pub(crate) const T: Duration = Duration::from_secs(3);
 
 /// The longest that the servers here grant, for sessions that are to stand on a machine that is busy with other things.
-const LONGEST: Duration = Duration::from_secs(10);
+pub(crate) const LONGEST: Duration = Duration::from_secs(10);
 
 /// A server that no test harms. It ends with this process.
 pub(crate) fn shared_server() -> &'static ZooKeeper {
@@ -77,22 +77,26 @@ pub(crate) fn next_session(coordinator: &dyn Coordinator, earlier: i64) -> impl 
     }
 }
 
-/// Waits until the session is not held, and returns when that was.
-pub(crate) async fn away(coordinator: &dyn Coordinator) -> Instant {
+/// Waits until the session `id` is not held, and returns when that was. The next one may be held by then.
+pub(crate) async fn away(coordinator: &dyn Coordinator, id: i64) -> Instant {
     let mut session = coordinator.session();
-    let left = session.wait_for(|state| held(state).is_none());
+    let left = session.wait_for(|state| held(state) != Some(id));
     timeout(PATIENCE, left).await.expect("the session ends").unwrap();
     Instant::now()
 }
 
-/// The end of the last lease that is told before the session is over.
-pub(crate) async fn last_lease(mut session: watch::Receiver<SessionState>) -> Instant {
-    let mut last = None;
-    loop {
-        let state = *session.borrow_and_update();
-        let SessionState::Held { lease_until, .. } = state else { return last.expect("a session was held") };
-        last = lease_until.map(tokio::time::Instant::into_std);
-        session.changed().await.unwrap();
+/// The end of the last lease that is told before the current session is over.
+pub(crate) fn last_lease(mut session: watch::Receiver<SessionState>) -> impl Future<Output = Instant> {
+    let first = *session.borrow_and_update();
+    let SessionState::Held { id: current, lease_until: Some(mut last) } = first else { panic!("{first:?}") };
+    async move {
+        loop {
+            session.changed().await.unwrap();
+            match *session.borrow_and_update() {
+                SessionState::Held { id, lease_until: Some(until) } if id == current => last = until,
+                _ => return last.into_std(),
+            }
+        }
     }
 }
 
