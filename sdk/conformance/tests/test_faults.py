@@ -66,8 +66,8 @@ def zookeeper(tmp_path):
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         port = probe.getsockname()[1]
-    settings = f"tickTime=500\ndataDir={tmp_path}\nclientPort={port}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n"
-    (tmp_path / "zoo.cfg").write_text(settings)
+    settings = f"dataDir={tmp_path}\nclientPort={port}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n"
+    (tmp_path / "zoo.cfg").write_text(settings + "tickTime=500\nforceSync=no\n")
     java = ["java", "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", ZOOKEEPER]
     with (tmp_path / "log").open("w") as log:
         server = subprocess.Popen([*java, "org.apache.zookeeper.server.ZooKeeperServerMain", tmp_path / "zoo.cfg"], stdout=log, stderr=log)
@@ -92,12 +92,16 @@ def zookeeper(tmp_path):
 @pytest.fixture
 def join(zookeeper, own):
     """Starts a broker of the cluster."""
-    return lambda: own(Broker("broker", "--zookeeper", zookeeper, "--session-timeout", "4s"))
+    return lambda: own(Broker("broker", "--zookeeper", zookeeper, "--session-timeout", "7s"))
 
 
 def share_queue(*brokers):
     """Creates `q` with six partitions, and returns their owners."""
-    wait("all brokers", lambda: sum(each["state"] == "online" for each in brokers[0].rows("status")[0]["brokers"]) == len(brokers))
+
+    def knows_all(broker):
+        return sum(each["state"] == "online" for each in broker.rows("status")[0]["brokers"]) == len(brokers)
+
+    wait("all brokers", lambda: all(map(knows_all, brokers)))
     brokers[0].create_queue("q", 6)
     owners = [line.split()[-1] for line in brokers[0].run("locations", "q").splitlines()][-6:]
     assert set(owners) == {broker.address for broker in brokers}

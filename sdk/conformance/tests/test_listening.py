@@ -22,10 +22,10 @@ def test_every_outcome_affects_only_its_own_message(broker, start, listen):
         *[("f", 1), ("g/reject", 1), ("h", 1)],
         *[("i/fail/fail/fail", 1), ("i/fail/fail/fail", 2), ("i/fail/fail/fail", 3), ("j", 1)],
     ]
+    broker.wait_until_consumed()
     rejected, exhausted = broker.rows("dlq", "list", "q", "s")
     assert rejected["value"] == "g/reject" and "rejected g" in rejected["last_error"]
     assert exhausted["value"] == "i/fail/fail/fail" and "failed i" in exhausted["last_error"]
-    assert broker.subscription()["lag_messages"] == 0
 
 
 def test_status_shows_the_reason_of_a_failure(broker, start, listen):

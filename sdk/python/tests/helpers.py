@@ -1,4 +1,6 @@
 import json
+import os
+import signal
 import subprocess
 import sys
 import time
@@ -11,6 +13,12 @@ def wait(condition):
     while not condition():
         assert time.monotonic() < deadline
         time.sleep(0.02)
+
+
+def freeze(broker):
+    """The broker's threads keep running for a moment after the signal, so this waits until all have stopped."""
+    broker.process.send_signal(signal.SIGSTOP)
+    os.waitpid(broker.process.pid, os.WUNTRACED)
 
 
 def values(messages):
@@ -31,6 +39,12 @@ def rows(broker, *arguments):
 
 def subscription(broker):
     return rows(broker, "status", "q")[0]["subscriptions"][0]
+
+
+def dead_letters(broker):
+    """Later messages wait only briefly for a dead letter to be stored, but the lag includes it."""
+    wait(lambda: subscription(broker)["lag_messages"] == 0)
+    return [row["value"] for row in rows(broker, "dlq", "list", "q", "s")]
 
 
 def add_subscriber(broker, *flags):

@@ -3,7 +3,7 @@ import os
 import signal
 
 import pytest
-from helpers import TIMEOUT, add_subscriber, fill, rows, subscription, values
+from helpers import TIMEOUT, add_subscriber, dead_letters, fill, freeze, subscription, values
 
 import hqueue_sdk
 from hqueue_sdk import aio
@@ -57,8 +57,7 @@ def test_listeners_run_concurrently_on_the_callers_loop(broker, queue):
 
     run(broker, body)
     assert seen == [("0", 1), ("1", 1), ("1", 2), ("2", 1)]
-    assert [row["value"] for row in rows(broker, "dlq", "list", "q", "s")] == ["1"]
-    assert subscription(broker)["lag_messages"] == 0
+    assert dead_letters(broker) == ["1"]
 
 
 def test_cancelling_a_wait_loses_nothing(broker):
@@ -66,7 +65,7 @@ def test_cancelling_a_wait_loses_nothing(broker):
         async with queue.producer() as producer, queue.pull("s") as messages:
             with pytest.raises(asyncio.TimeoutError):
                 await asyncio.wait_for(anext(messages), 0.1)
-            broker.process.send_signal(signal.SIGSTOP)
+            freeze(broker)
             deliveries = [await producer.send("t", value, key="k") for value in "abc"]
             for waiting in (deliveries[1], producer.flush(), anext(queue.scan())):
                 with pytest.raises(asyncio.TimeoutError):

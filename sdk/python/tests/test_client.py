@@ -1,12 +1,11 @@
 import pickle
-import signal
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 
 import pytest
-from helpers import run_python, values, wait
+from helpers import freeze, run_python, values, wait
 
 import hqueue_sdk
 from hqueue_sdk import BrokerError, ErrorCode, Message, NetworkError
@@ -88,8 +87,8 @@ def test_errors_say_what_a_retry_can_do(broker):
 
     with hqueue_sdk.connect(broker.url) as client:
         assert error_of("missing") == (BrokerError, ErrorCode.NOT_FOUND, False, False)
-        broker.process.send_signal(signal.SIGSTOP)
-        with hqueue_sdk.connect(broker.url, timeout=0.2) as client:
+        freeze(broker)
+        with hqueue_sdk.connect(broker.url, timeout=3) as client:
             assert error_of("q") == (NetworkError, None, True, True)
             broker.kill()
             assert error_of("q") == (NetworkError, None, True, False)

@@ -28,8 +28,8 @@ def run(code, broker, queue, tmp_path):
     with subprocess.Popen(command, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
         try:
             if ".run()" in code:
-                wait(lambda: [each["lag_messages"] for each in rows(broker, "status", queue)[0]["subscriptions"]] == [0])
                 wait(lambda: catches_sigterm(process))
+                wait(lambda: [each["lag_messages"] for each in rows(broker, "status", queue)[0]["subscriptions"]] == [0])
                 process.terminate()
             output, errors = process.communicate(timeout=TIMEOUT)
         finally:

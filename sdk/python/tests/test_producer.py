@@ -1,11 +1,10 @@
-import os
 import signal
 import sys
 import time
 from concurrent import futures
 
 import pytest
-from helpers import TIMEOUT, fill, run_python, values, wait
+from helpers import TIMEOUT, fill, freeze, run_python, values, wait
 
 import hqueue_sdk
 from hqueue_sdk import ErrorCode
@@ -50,7 +49,7 @@ def test_keys_follow_partitions_added_while_idle(broker, queue, monkeypatch):
 def test_an_idle_producer_accepts_keys_while_the_broker_is_frozen(broker, queue, monkeypatch):
     monkeypatch.setattr("hqueue_sdk._producer._RECOUNT_TIMEOUT_SECONDS", 0.1)
     with queue.producer() as producer:
-        broker.process.send_signal(signal.SIGSTOP)
+        freeze(broker)
         time.sleep(1.1)
         producer.send("t", "v", key="a")
         broker.process.send_signal(signal.SIGCONT)
@@ -76,7 +75,7 @@ def test_messages_over_a_small_limit_fail_without_their_batch():
     with Broker("standalone", "--max-message-bytes", "1000") as broker, hqueue_sdk.connect(broker.url) as client:
         broker.create_queue("q", 1)
         producer = client.queue("q").producer()
-        broker.process.send_signal(signal.SIGSTOP)
+        freeze(broker)
         deliveries = [producer.send("t", value) for value in sent]
         broker.process.send_signal(signal.SIGCONT)
         with pytest.raises(hqueue_sdk.BrokerError):
@@ -91,7 +90,7 @@ def test_messages_over_a_small_limit_fail_without_their_batch():
 
 def test_send_waits_while_the_buffer_is_full(broker, queue):
     with queue.producer(buffer_bytes=1000) as producer, futures.ThreadPoolExecutor() as pool:
-        broker.process.send_signal(signal.SIGSTOP)
+        freeze(broker)
         first = producer.send("t", bytes(1000))
         second = pool.submit(producer.send, "t", "v")
         is_blocked = not futures.wait([second], 0.3).done and not first.done()
@@ -116,7 +115,7 @@ def test_a_producer_gives_up_in_time_and_recovers(broker, client, queue):
 
 def test_a_callback_that_waits_for_the_sdk_fails_instead_of_hanging(broker, queue, caplog):
     with queue.producer() as producer:
-        broker.process.send_signal(signal.SIGSTOP)
+        freeze(broker)
         producer.send("t", "v", partition=1).add_done_callback(lambda _: producer.flush())
         broker.process.send_signal(signal.SIGCONT)
     wait(lambda: "must not wait" in caplog.text)
@@ -125,8 +124,7 @@ def test_a_callback_that_waits_for_the_sdk_fails_instead_of_hanging(broker, queu
 
 def test_a_callback_that_exits_does_not_end_the_io_thread(broker, queue, caplog):
     with queue.producer() as producer:
-        broker.process.send_signal(signal.SIGSTOP)
-        os.waitpid(broker.process.pid, os.WUNTRACED)
+        freeze(broker)
         producer.send("t", "v", partition=1).add_done_callback(lambda _: sys.exit(3))
         broker.process.send_signal(signal.SIGCONT)
     assert "SystemExit: 3" in caplog.text
@@ -136,9 +134,11 @@ def test_a_callback_that_exits_does_not_end_the_io_thread(broker, queue, caplog)
 @pytest.mark.parametrize("how", ["send()", "multiprocessing.get_context('fork').Process(target=send).start()"])
 def test_exiting_with_unsent_messages_is_logged(broker, how):
     code = f"""
-import multiprocessing, os, signal, hqueue_sdk
+import multiprocessing, os, pathlib, signal, time, hqueue_sdk
 producer = hqueue_sdk.connect("{broker.url}").queue("q").producer()
 os.kill({broker.process.pid}, signal.SIGSTOP)
+while "stopped" not in pathlib.Path("/proc/{broker.process.pid}/status").read_text():
+    time.sleep(0.01)
 send = lambda: producer.send("t", "v")
 {how}
 """

@@ -84,8 +84,10 @@ def test_a_pull_waits_on_every_partition_and_outlasts_a_restart(broker, client, 
     with queue.pull("s", topics=["t"], idle_timeout=60) as messages:
         for partition in (partitions - 1, 0):
             queue.put("filtered", "v", partition=partition)
-            threading.Timer(0.2, queue.put, ("t", "v"), {"partition": partition, "idempotency_key": "i"}).start()
+            put = threading.Timer(0.2, queue.put, ("t", "v"), {"partition": partition, "idempotency_key": "i"})
+            put.start()
             assert next(messages).partition == partition
+            put.join()
             broker.kill()
             broker.start()
 

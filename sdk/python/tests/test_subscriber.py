@@ -4,7 +4,7 @@ import sys
 import threading
 
 import pytest
-from helpers import TIMEOUT, add_subscriber, fill, rows, run_python, subscription, values, wait
+from helpers import TIMEOUT, add_subscriber, dead_letters, fill, run_python, subscription, values, wait
 
 import hqueue_sdk
 
@@ -81,7 +81,7 @@ def test_a_batch_without_a_valid_index_loses_no_innocent_message(broker, queue, 
     with queue.subscribe_batch("s", listener):
         wait(lambda: "3" in consumed)
     assert consumed == ["0", "1", "3"]
-    assert [row["value"] for row in rows(broker, "dlq", "list", "q", "s")] == ["2"]
+    assert dead_letters(broker) == ["2"]
 
 
 def test_concurrency_is_a_limit(queue):

@@ -21,7 +21,10 @@ final class Proxy implements AutoCloseable {
       while (true) {
         Socket client = server.accept();
         Socket upstream = new Socket(broker.getHostString(), broker.getPort());
-        sockets.addAll(List.of(client, upstream));
+        // A connection that follows a cut must not lose its replies.
+        synchronized (this) {
+          sockets.addAll(List.of(client, upstream));
+        }
         background(() -> pump(client, upstream, false));
         background(() -> pump(upstream, client, true));
       }
@@ -49,7 +52,7 @@ final class Proxy implements AutoCloseable {
   }
 
   /** Ends the open connections, and serves new ones normally. */
-  void cut() throws IOException {
+  synchronized void cut() throws IOException {
     for (Socket socket : sockets) {
       socket.close();
     }

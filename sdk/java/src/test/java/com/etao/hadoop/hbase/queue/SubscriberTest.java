@@ -49,6 +49,7 @@ class SubscriberTest {
     await(() -> seen.contains("z#1"));
     subscriber.close();
     assertEquals("fail#1 fail#2 a#1 busy#1 busy#1 b#1 reject#1 z#1", String.join(" ", seen));
+    await(() -> !BROKER.run("dlq", "list", name, "s", "--format", "json").isEmpty());
     String letters = BROKER.run("dlq", "list", name, "s", "--format", "json");
     assertTrue(letters.lines().count() == 1 && letters.contains("no such customer"), letters);
   }
@@ -140,7 +141,9 @@ class SubscriberTest {
   @Test
   void itAttachesAgainAfterACrashAndDrainsWhileTheBrokerIsDown() throws Exception {
     Queue queue = BROKER.createQueue("crash", 1);
+    CountDownLatch acknowledged = new CountDownLatch(1);
     HQueueSubscriber subscriber = queue.subscribe(quick(), message -> {
+      acknowledged.await();
       BROKER.kill();
       seen.add("killed");
       Thread.sleep(300);
@@ -148,7 +151,8 @@ class SubscriberTest {
     });
     BROKER.kill();
     BROKER.start();
-    queue.put(message("v"), new PutOptions().setDelay(Duration.ofSeconds(1)));
+    queue.put(message("v"));
+    acknowledged.countDown();
     await(() -> seen.contains("killed"));
     subscriber.close();
     BROKER.start();
