@@ -81,7 +81,9 @@ async fn a_listener_that_finishes_between_the_timeout_and_the_retry_runs_once() 
     let status = || async { admin.list_subscribers("q").await.unwrap().remove(0) };
     seen.wait_for(&["a"]).await;
     eventually("the call times out", || async { format!("{:?}", status().await.last_error).contains("timeout") }).await;
+    broker.pause_with_long_call_timeout("q", "s").await;
     gate.close();
+    admin.resume_subscriber("q", "s").await.unwrap();
     eventually("both are acknowledged", || async { status().await.lag_messages == 0 }).await;
     assert_eq!(seen.values(), ["a", "b"]);
     subscriber.stop("test").await;

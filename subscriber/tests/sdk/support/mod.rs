@@ -55,6 +55,14 @@ impl Broker {
         hqueue.queue(name).unwrap()
     }
 
+    /// After this, no reply can cross a short timeout, which would repeat its messages.
+    pub async fn pause_with_long_call_timeout(&self, queue: &str, name: &str) {
+        let admin = self.connect().await.admin();
+        admin.pause_subscriber(queue, name).await.unwrap();
+        eventually("no call in flight", || async { admin.list_subscribers(queue).await.unwrap()[0].in_flight == 0 }).await;
+        admin.set_subscriber(queue, name, &[("call-timeout".to_owned(), "10m".to_owned())].into()).await.unwrap();
+    }
+
     pub async fn stop(&mut self) {
         if let Some(running) = self.running.take() {
             running.stop().await;
