@@ -9,7 +9,11 @@ use crate::error::{Error, ErrorKind};
 pub(crate) async fn check(first: &Connection, second: &Connection) -> Result<(), Error> {
     let own = backend(first).await?;
     // A pooler hands out either the backend that was used last or the next one in turn.
-    if backend(first).await? == own && backend(second).await? != own && backend(first).await? == own {
+    let mut is_dedicated = true;
+    for (connection, is_own) in [(first, true), (second, false), (first, true), (first, true)] {
+        is_dedicated &= (backend(connection).await? == own) == is_own;
+    }
+    if is_dedicated {
         return Ok(());
     }
     Err(Error::new(

@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use hqueue_protocol::tls::{Identity, Roots, TlsConnector, TlsError};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::{CertificateError, DigitallySignedStruct, SignatureScheme};
 use tokio_postgres_rustls::MakeRustlsConnect;
+use webpki::RawPublicKeyEntity;
 
 use crate::config::{SslMode, TlsOptions};
 use crate::error::{Error, ErrorKind};
@@ -20,9 +22,10 @@ pub(crate) fn connector(options: &TlsOptions) -> Result<MakeRustlsConnect, Error
     };
     let identity = options.identity.as_ref().map(|(certificate, key)| Identity::from_files(certificate, key));
     let identity = identity.transpose().map_err(invalid("sslcert and sslkey"))?;
-    let verifier = Verifier { mode: options.mode, full: roots.rustls_verifier() };
+    let full = roots.rustls_verifier();
     let mut config = TlsConnector::new(roots, identity.as_ref()).map_err(invalid("TLS"))?.rustls_config();
-    config.dangerous().set_certificate_verifier(Arc::new(verifier));
+    let algorithms = config.crypto_provider().signature_verification_algorithms;
+    config.dangerous().set_certificate_verifier(Arc::new(Verifier { mode: options.mode, full, algorithms }));
     config.alpn_protocols = vec![b"postgresql".to_vec()];
     Ok(MakeRustlsConnect::new(config))
 }
@@ -32,6 +35,7 @@ pub(crate) fn connector(options: &TlsOptions) -> Result<MakeRustlsConnect, Error
 struct Verifier {
     mode: SslMode,
     full: Arc<dyn ServerCertVerifier>,
+    algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl ServerCertVerifier for Verifier {
@@ -61,7 +65,12 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.full.verify_tls12_signature(message, certificate, signature)
+        let key = public_key(certificate)?;
+        let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
+        let mut algorithms =
+            self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signature.scheme).flat_map(|(_, all)| *all);
+        let is_valid = algorithms.any(|algorithm| key.verify_signature(*algorithm, message, signature.signature()).is_ok());
+        if is_valid { Ok(HandshakeSignatureValid::assertion()) } else { Err(CertificateError::BadSignature.into()) }
     }
 
     fn verify_tls13_signature(
@@ -70,10 +79,16 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.full.verify_tls13_signature(message, certificate, signature)
+        verify_tls13_signature_with_raw_key(message, &public_key(certificate)?, signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.full.supported_verify_schemes()
+        self.algorithms.supported_schemes()
     }
+}
+
+/// rustls cannot parse a version 1 certificate, which is what `openssl x509 -req` long produced. Its key is enough for `require`.
+fn public_key<'a>(certificate: &'a CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDer<'a>, CertificateError> {
+    let (_, parsed) = x509_parser::parse_x509_certificate(certificate).map_err(|_| CertificateError::BadEncoding)?;
+    Ok(parsed.tbs_certificate.subject_pki.raw.into())
 }

@@ -2,3 +2,6 @@
 
 mod connecting;
 mod coordinator;
+mod pooler;
+mod sessions;
+mod tls;
