@@ -52,3 +52,28 @@ fn a_file_saved_by_powershell_is_read_and_keys_choose_missing_partitions() {
     broker.run_with(&["import", "q", "-"], &text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()).text();
     assert_eq!(broker.scan("q", 30)[0].text(), "Zoë");
 }
+
+#[test]
+fn positions_need_paused_subscribers_and_the_former_ids() {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    let positions = tempfile::NamedTempFile::new().unwrap();
+    let import =
+        |input: &str| broker.run_with(&["import", "q", "-", "--positions", positions.path().to_str().unwrap()], input.as_bytes());
+    import("").refused(1, &["expected the output of list_subscribers"]);
+    let listing = json!({"subscribers": [{"name": "s", "checkpoints": [{"partition": 0, "id": "5:1"}]}]});
+    std::fs::write(positions.path(), listing.to_string()).unwrap();
+    let scanned =
+        ["5:0", "5:1", "6:0"].map(|id| format!("{}\n", json!({"partition": 0, "id": id, "topic": "t", "value": id}))).concat();
+    import(&scanned).refused(1, &["and pause them: s"]);
+    broker.run(&["add_subscriber", "q", "s"]).text();
+    import(&scanned).refused(1, &["and pause them: s"]);
+    broker.run(&["pause", "q", "s"]).text();
+    import(&(scanned.clone() + &line(0, "no id")))
+        .refused(1, &["line 4: --positions needs", "3 messages stored", "truncate_queue"]);
+    broker.run(&["truncate_queue", "q", "--yes"]).text();
+    import(&scanned).text();
+    broker.run(&["resume", "q", "s"]).text();
+    let polled = broker.run(&["poll", "q", "--name", "s", "--format", "json"]).json_lines();
+    assert_eq!(polled.iter().map(|message| &message["value"]).collect::<Vec<_>>(), ["6:0"]);
+}

@@ -6,10 +6,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use hqueue::{ErrorCode, KEY_HEADER, NewMessage, Queue, Target, partition_of_key};
+use hqueue::{ErrorCode, KEY_HEADER, MessageId, NewMessage, Queue, Target, partition_of_key};
 use hqueue_protocol::limits::MAX_REQUEST_BYTES;
 use indicatif::ProgressBar;
 
+use super::positions::{Positions, START_OVER};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::input::{Mode, read_lines};
@@ -37,6 +38,10 @@ pub(crate) struct Import {
     /// Start at this line, to resume an import that stopped.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = values::number::<u64>(1, values::UNLIMITED, ""))]
     from_line: u64,
+    /// Afterwards move each subscriber to the message it had reached in the old queue. The file is the old queue's
+    /// `list_subscribers --format json`. The subscribers must exist and be paused.
+    #[arg(long, value_name = "FILE", conflicts_with = "from_line")]
+    positions: Option<PathBuf>,
     #[command(flatten)]
     connection: Connection,
 }
@@ -44,13 +49,22 @@ pub(crate) struct Import {
 impl Import {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let (source, bar) = self.open()?;
-        let queue = self.connection.open().await?.queue(&self.queue)?;
-        let mut importer = Importer { partitions: queue.partitions().await?, queue, batch: Batch::default(), stored: 0 };
+        let positions = self.positions.as_deref().map(Positions::read).transpose()?;
+        let client = self.connection.open().await?;
+        let (queue, admin) = (client.queue(&self.queue)?, client.admin());
+        if let Some(positions) = &positions {
+            positions.check(&admin, &self.queue).await?;
+        }
+        let mut importer =
+            Importer { partitions: queue.partitions().await?, queue, batch: Batch::default(), stored: 0, positions };
         let result = importer.read(bar.wrap_read(source), self.from_line).await;
         bar.finish_and_clear();
         result?;
         if importer.stored == 0 {
             warn("the input has no messages");
+        }
+        if let Some(positions) = &importer.positions {
+            positions.apply(&admin, &self.queue).await?;
         }
         if self.connection.is_json() {
             return print_json(&serde_json::json!({"stored": importer.stored}));
@@ -84,6 +98,8 @@ struct Batch {
     partition: Option<i16>,
     messages: Vec<NewMessage>,
     line_numbers: Vec<u64>,
+    /// Empty without `--positions`.
+    former_ids: Vec<MessageId>,
     bytes: usize,
 }
 
@@ -93,6 +109,7 @@ struct Importer {
     partitions: u16,
     batch: Batch,
     stored: usize,
+    positions: Option<Positions>,
 }
 
 impl Importer {
@@ -123,9 +140,10 @@ impl Importer {
     }
 
     async fn add(&mut self, number: u64, line: &[u8]) -> Result<(), Failure> {
-        let (partition, message) = match self.parse(line) {
-            Ok(parsed) => parsed,
-            Err(reason) => return self.reject(number, escaped(reason.as_bytes())).await,
+        let former_id = self.positions.as_ref().map(|_| Positions::former_id(line)).transpose();
+        let ((partition, message), former_id) = match (self.parse(line), former_id) {
+            (Ok(parsed), Ok(former_id)) => (parsed, former_id),
+            (Err(reason), _) | (_, Err(reason)) => return self.reject(number, escaped(reason.as_bytes())).await,
         };
         if partition != self.batch.partition || self.batch.bytes + line.len() > BATCH_BYTES {
             self.flush().await?;
@@ -133,6 +151,7 @@ impl Importer {
         self.batch.partition = partition;
         self.batch.messages.push(message);
         self.batch.line_numbers.push(number);
+        self.batch.former_ids.extend(former_id);
         self.batch.bytes += line.len();
         Ok(())
     }
@@ -156,11 +175,18 @@ impl Importer {
     }
 
     async fn flush(&mut self) -> Result<(), Failure> {
-        let Batch { partition, messages, line_numbers, .. } = std::mem::take(&mut self.batch);
+        let Batch { partition, messages, line_numbers, former_ids, .. } = std::mem::take(&mut self.batch);
         let (mut done, mut size) = (0, messages.len());
         while let (Some(&line), Some(part)) = (line_numbers.get(done), messages.get(done..messages.len().min(done + size))) {
             match self.queue.put_all(partition.map_or(Target::Any, Target::Partition), part).await {
-                Ok(_) => (done, self.stored) = (done + part.len(), self.stored + part.len()),
+                Ok(placed) => {
+                    if let Some(positions) = &mut self.positions {
+                        for (former, new) in former_ids.iter().skip(done).zip(placed.ids) {
+                            positions.stored(placed.partition, *former, new);
+                        }
+                    }
+                    (done, self.stored) = (done + part.len(), self.stored + part.len());
+                }
                 // Only the broker knows its size limit. Bisect to find the line that exceeds it.
                 Err(error) if part.len() > 1 && error.code() == Some(ErrorCode::TooLarge) => size = part.len() / 2,
                 Err(error) if error.may_have_been_carried_out() => {
@@ -180,7 +206,8 @@ impl Importer {
     }
 
     fn failure(&self, line: u64, reason: impl Display) -> Failure {
-        Failure::failed(format!("line {line}: {reason}\n{}; to resume, add --from-line {line}", self.summary()))
+        let advice = if self.positions.is_some() { START_OVER.to_owned() } else { format!("to resume, add --from-line {line}") };
+        Failure::failed(format!("line {line}: {reason}\n{}; {advice}", self.summary()))
     }
 
     fn summary(&self) -> String {

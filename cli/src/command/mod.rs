@@ -28,6 +28,7 @@ mod man;
 mod move_partition;
 mod pause;
 mod poll;
+mod positions;
 mod put;
 mod resume;
 mod scan;
