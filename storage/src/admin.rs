@@ -121,6 +121,11 @@ pub trait StoreAdmin: MessageStore {
         Vec::new()
     }
 
+    /// Examines the database behind the store, and returns problems to show in the status of the cluster.
+    fn inspect(&self) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(ready(Vec::new()))
+    }
+
     /// The host that stores each partition, or `None` if that is the owning broker.
     fn data_hosts<'a>(&'a self, _name: &'a str, _partitions: i16) -> BoxFuture<'a, Result<Option<Vec<String>>, StoreError>> {
         Box::pin(ready(Ok(None)))

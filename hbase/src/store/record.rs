@@ -147,7 +147,7 @@ impl Record {
                 largest,
                 latest_arrival_ms,
                 disordered_to: has(HAS_DISORDER).then_some(disordered_to),
-                gone: Gone { truncated: has(HAS_TRUNCATED).then_some(truncated), expired },
+                gone: Gone { truncated: has(HAS_TRUNCATED).then_some(truncated), evicted: None, expired },
             },
             key_window_ms: from.i64().filter(|_| !has(PADDED)),
             floor: if has(HAS_FLOOR) { Some(from.id()?) } else { None },
@@ -163,7 +163,7 @@ mod tests {
     fn records_go_both_ways() {
         let id = |ms| MessageId::new(ms, 9);
         let expired = vec![Expired { to: id(10), before_ms: 500 }, Expired { to: id(20), before_ms: 50 }];
-        let gone = Gone { truncated: Some(Truncated { to: id(3), number: 4 }), expired };
+        let gone = Gone { truncated: Some(Truncated { to: id(3), number: 4 }), evicted: None, expired };
         let full = Record {
             clean: true,
             summary: Summary {

@@ -1,4 +1,5 @@
-//! Messages that stay hidden although they may still be stored: truncated ones, and those that expired before the clock stepped back.
+//! Messages that stay hidden although they may still be stored: truncated and evicted ones, and those that expired before the
+//! clock stepped back.
 
 use hqueue_protocol::id::MessageId;
 
@@ -10,6 +11,7 @@ const MAX_STEPS: usize = 16;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Gone {
     pub truncated: Option<Truncated>,
+    pub evicted: Option<Evicted>,
     /// Ordered by rising id and falling time.
     pub expired: Vec<Expired>,
 }
@@ -20,6 +22,16 @@ pub struct Truncated {
     pub to: MessageId,
     /// The running number of the next message.
     pub number: u64,
+}
+
+/// The messages up to and including `to`, which the backend's own retention has given up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Evicted {
+    pub to: MessageId,
+    /// The running number of the next message.
+    pub number: u64,
+    /// The reason for the latest of them.
+    pub why: MissingReason,
 }
 
 /// The messages up to and including `to` that arrived before `before_ms`.
@@ -48,14 +60,23 @@ impl Gone {
         if self.truncated.is_some_and(|truncated| id <= truncated.to) {
             return Some(MissingReason::Truncated);
         }
+        if let Some(evicted) = self.evicted.filter(|evicted| id <= evicted.to) {
+            return Some(evicted.why);
+        }
         let is_expired = arrival_ms < cut_ms || self.expired.iter().any(|step| id <= step.to && arrival_ms < step.before_ms);
         is_expired.then_some(MissingReason::Expired)
     }
 
-    /// The first id at or after `from` that is not truncated.
+    /// The first id at or after `from` that is neither truncated nor evicted.
     #[must_use]
     pub fn begin(&self, from: MessageId) -> MessageId {
-        self.truncated.map_or(from, |truncated| from.max(truncated.to.successor()))
+        self.floor().map_or(from, |floor| from.max(floor.successor()))
+    }
+
+    /// The last id that is truncated or evicted.
+    #[must_use]
+    pub fn floor(&self) -> Option<MessageId> {
+        self.truncated.map(|truncated| truncated.to).max(self.evicted.map(|evicted| evicted.to))
     }
 }
 

@@ -100,12 +100,13 @@ impl<B: Backend> QueueStore for Handle<B> {
         self.0.partitions.with(partition, |held| held.raise_ids(floor))
     }
 
-    /// The engine has no size limit.
-    fn keep_from(&self, partition: i16, _: MessageId) -> Result<(), StoreError> {
-        self.0.partitions.check(partition)
+    fn keep_from(&self, partition: i16, from: MessageId) -> Result<(), StoreError> {
+        self.0.partitions.check(partition).map(|()| self.0.partitions.limit.keep_from(partition, from))
     }
 
-    fn set_share(&self, _: i16) {}
+    fn set_share(&self, partitions: i16) {
+        self.0.partitions.limit.set_share(partitions, self.0.spec().partitions());
+    }
 
     fn reconfigure(&self, spec: QueueSpec, former: Option<FormerTtl>) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(async move {

@@ -55,13 +55,14 @@ impl Lanes {
     }
 
     /// The chunks of a writer's next call. `None` ends the writer.
-    pub(super) fn take(&self, index: usize) -> Option<Vec<Chunk>> {
+    pub(super) fn take(&self, index: usize, max_bytes: usize) -> Option<Vec<Chunk>> {
+        let max_bytes = max_bytes.min(self.batching.bytes_per_call);
         let mut lane = self.lanes.get(index)?.lock();
         let (mut chunks, mut messages, mut bytes) = (Vec::new(), 0u32, 0usize);
         while let Some(next) = lane.waiting.front() {
             messages = messages.saturating_add(next.slice.count);
             bytes = bytes.saturating_add(next.slice.bytes.len());
-            if !chunks.is_empty() && (messages > self.batching.messages_per_call || bytes > self.batching.bytes_per_call) {
+            if !chunks.is_empty() && (messages > self.batching.messages_per_call || bytes > max_bytes) {
                 break;
             }
             chunks.extend(lane.waiting.pop_front());

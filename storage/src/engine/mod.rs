@@ -18,6 +18,7 @@ mod pending;
 mod queue;
 mod reader;
 mod searches;
+mod size_limit;
 mod tail;
 mod truncate;
 mod view;
@@ -35,7 +36,7 @@ use uuid::Uuid;
 pub use self::backend::{Acquired, Backend, Batching, Claim, PartitionState};
 use self::context::Context;
 pub use self::context::EngineOptions;
-pub use self::gone::{Expired, Gone, Truncated};
+pub use self::gone::{Evicted, Expired, Gone, Truncated};
 pub use self::known::{Known, Place};
 pub use self::partition::Partition;
 pub use self::partitions::Partitions;
@@ -50,6 +51,8 @@ use crate::tails::Tails;
 
 /// How long closing waits for the backend. The broker has already waited for its puts.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub type OpenQueue<B> = (Arc<B>, Arc<Partitions<<B as Backend>::State>>);
 
 /// The open queues of one broker.
 #[derive(Debug)]
@@ -110,6 +113,11 @@ impl<B: Backend> Engine<B> {
     /// The backend of an open queue.
     pub fn backend(&self, name: &str) -> Option<Arc<B>> {
         self.queues.lock().get(name).map(|queue| Arc::clone(&queue.backend))
+    }
+
+    /// All open queues, for a backend's background work.
+    pub fn open_queues(&self) -> Vec<OpenQueue<B>> {
+        self.queues.lock().values().map(|queue| (Arc::clone(&queue.backend), Arc::clone(&queue.partitions))).collect()
     }
 
     /// Closes a queue, waits for its writes, and returns its backend and partition count. `None` if it was not open.

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::pending::Progress;
 use super::tail::TailCache;
-use super::{Batching, Chunk, Known, PartitionState, Pending, Position, Summary, Truncated};
+use super::{Batching, Chunk, Evicted, Known, PartitionState, Pending, Position, Summary, Truncated};
 use crate::dedup::{Receipt, Tag};
 use crate::expiry::GuardedTime;
 use crate::store::{Append, Block, IdRun, IdRuns, StoreError};
@@ -223,6 +223,14 @@ impl<S: PartitionState> Partition<S> {
         self.summary.disordered_to.take_if(|disordered_to| *disordered_to <= to);
         self.tail = TailCache::after(Some(to));
         self.state.truncated();
+    }
+
+    /// Hides published messages for good. The backend has to save that.
+    pub fn evict(&mut self, evicted: Evicted) {
+        if self.summary.gone.floor() < Some(evicted.to) {
+            self.summary.gone.evicted = Some(evicted);
+            self.summary.disordered_to.take_if(|disordered_to| *disordered_to <= evicted.to);
+        }
     }
 
     pub(super) fn pending_receipts(&self) -> impl Iterator<Item = Receipt> {

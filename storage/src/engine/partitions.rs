@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::context::Context;
+use super::size_limit::LimitInputs;
 use super::{Acquired, Partition, PartitionState, Pending, View};
 use crate::dedup::ReceiptTable;
 use crate::expiry::GuardedTime;
@@ -23,6 +24,7 @@ pub struct Partitions<S> {
     /// Includes those of pending appends.
     pub(super) receipts: Mutex<ReceiptTable>,
     pub(super) is_closed: AtomicBool,
+    pub limit: LimitInputs,
     /// This queue's part of the engine's waiting bytes.
     waiting_bytes: AtomicUsize,
 }
@@ -36,6 +38,7 @@ impl<S: PartitionState> Partitions<S> {
             slots,
             receipts: Mutex::default(),
             is_closed: AtomicBool::new(false),
+            limit: LimitInputs::default(),
             waiting_bytes: AtomicUsize::new(0),
         }
     }
@@ -48,7 +51,12 @@ impl<S: PartitionState> Partitions<S> {
 
     /// Whether a session still lives. If it does, no other broker has acquired a partition that was acquired in it and not released.
     pub fn is_current(&self, session: u64) -> bool {
-        self.context.reservations.session() == Some(session)
+        self.session() == Some(session)
+    }
+
+    /// The broker's session, if it certainly lives.
+    pub fn session(&self) -> Option<u64> {
+        self.context.reservations.session()
     }
 
     pub fn is_closed(&self) -> bool {

@@ -29,6 +29,8 @@ pub(super) fn append<B: Backend>(
             return Ok((without_ids(None), None));
         }
         if held.is_leaving {
+            // The queue may have been closed since the check above.
+            partitions.check(partition)?;
             return Err(StoreError::NotHeld { partition, reason: "it is being handed over" });
         }
         if let Some((error, _)) = &held.read_only {
@@ -79,7 +81,7 @@ fn without_ids(original: Option<oneshot::Receiver<Result<(), StoreError>>>) -> A
 pub(super) fn start<B: Backend>(queue: &Arc<Queue<B>>, lane: usize) {
     let (runtime, queue) = (&queue.partitions.context.runtime, Arc::clone(queue));
     runtime.spawn(async move {
-        while let Some(chunks) = queue.lanes.take(lane) {
+        while let Some(chunks) = queue.lanes.take(lane, queue.partitions.limit.bytes_per_call(queue.spec())) {
             write_all(&queue, chunks).await;
         }
     });
