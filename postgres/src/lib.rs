@@ -14,9 +14,11 @@ mod pooler;
 mod schema;
 mod server;
 mod slot;
+mod store;
 mod tls;
 
 pub use config::{PostgresUrl, UrlError};
 pub use coordinator::PostgresCoordinator;
 pub use database::Database;
 pub use error::{Error, ErrorKind};
+pub use store::{PostgresStore, StoreOptions};

@@ -7,7 +7,7 @@ use crate::error::{Error, ErrorKind};
 const FORMAT: i32 = 1;
 
 /// Run once, in one transaction with the `format` table. A table that goes missing later is never created again empty.
-const TABLES: &[&str] = &[include_str!("coordinator/tables.sql")];
+const TABLES: &[&str] = &[include_str!("coordinator/tables.sql"), include_str!("store/tables.sql")];
 
 /// Quotes an identifier.
 pub(crate) fn quoted(name: &str) -> String {

@@ -1,0 +1,57 @@
+//! Asks the server about what endangers messages or wastes space. It needs no privileges.
+
+use super::pool::{Pool, Role};
+use super::tables::Table;
+use crate::error::Error;
+
+/// Smaller tables are never reported as bloated.
+const MIN_DEAD_ROWS: i64 = 10_000;
+const MIN_BLOATED_BYTES: i64 = 32 << 20;
+
+const SETTINGS: &str = "
+    SELECT current_setting('fsync') = 'off', current_setting('autovacuum') = 'off',
+           current_setting('synchronous_standby_names') = '' AND EXISTS (
+               SELECT FROM pg_stat_replication r
+               WHERE application_name NOT IN ('pg_basebackup', 'pg_receivewal')
+                 AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE active_pid = r.pid AND slot_type = 'logical'))";
+
+const MISSING: &str = "SELECT name FROM unnest($1::text[]) AS name WHERE to_regclass(name) IS NULL";
+
+/// Large bodies are in a table's TOAST relation.
+const BLOATED: &str = "
+    SELECT coalesce('queue ' || q.name, 'table ' || relname), pg_size_pretty(pg_total_relation_size(t.oid)) FROM (
+        SELECT oid, relname, pg_stat_get_dead_tuples(oid) + pg_stat_get_dead_tuples(reltoastrelid) AS dead,
+               pg_stat_get_live_tuples(oid) + pg_stat_get_live_tuples(reltoastrelid) AS live
+        FROM pg_class WHERE relkind = 'r' AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema())) t
+    LEFT JOIN queues q ON relname = 'blocks_' || encode(uid, 'hex')
+    WHERE CASE WHEN dead >= $1 AND dead > 2 * live THEN pg_total_relation_size(t.oid) >= $2 END ORDER BY dead DESC LIMIT 10";
+
+/// `open` has the name and the table of each open queue.
+pub(super) async fn inspect(pool: &Pool, open: &[(String, Table)]) -> Result<Vec<String>, Error> {
+    let (lent, mut warnings) = (pool.lend(Role::Read).await?, Vec::new());
+    for row in lent.query(SETTINGS, &[]).await? {
+        let texts = [
+            "PostgreSQL runs with fsync = off: a crash of its machine can lose acknowledged messages",
+            "PostgreSQL runs with autovacuum = off: its tables will grow without bound",
+            "PostgreSQL has only asynchronous standbys: a failover can lose acknowledged messages. Set synchronous_standby_names",
+        ];
+        warnings.extend(texts.into_iter().enumerate().filter(|(column, _)| row.get(*column)).map(|(_, text)| text.to_owned()));
+    }
+    let tables: Vec<&str> =
+        open.iter().map(|(_, table)| &*table.name).chain(["queues", "owners", "receipts", "delayed"]).collect();
+    for row in lent.query(MISSING, &[&tables]).await? {
+        let name: &str = row.get(0);
+        warnings.push(match open.iter().find(|(_, table)| table.name == name) {
+            Some((queue, table)) => format!("queue {queue} is offline: {}", table.missing()),
+            None => return Ok([warnings, vec![format!("PostgreSQL table {name} is missing: restore it from a backup")]].concat()),
+        });
+    }
+    for row in lent.query(BLOATED, &[&MIN_DEAD_ROWS, &MIN_BLOATED_BYTES]).await? {
+        let (what, size): (&str, &str) = (row.get(0), row.get(1));
+        warnings.push(format!(
+            "{what} is bloated: most of its {size} in PostgreSQL are deleted rows that vacuum has not freed. \
+             Look for a long transaction or an unused replication slot"
+        ));
+    }
+    Ok(warnings)
+}

@@ -1,0 +1,221 @@
+//! The message store: a backend of `hqueue_storage`'s engine that fences every write. [`tables`] describes the layout.
+
+mod backend;
+mod columns;
+mod count;
+mod delayed;
+mod expiry;
+mod health;
+mod lost;
+mod owner;
+mod page;
+mod pool;
+mod queue;
+mod read;
+mod save;
+mod saved;
+mod shared;
+mod size_limit;
+mod sweep;
+mod tables;
+mod takeover;
+mod upkeep;
+mod write;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use hqueue_storage::admin::{Capabilities, Properties, StoreAdmin};
+use hqueue_storage::clock::Clock;
+use hqueue_storage::engine::{Batching, Engine, EngineOptions};
+use hqueue_storage::marks::Marks;
+use hqueue_storage::store::{CommitListener, Leftover, MessageStore, QueueSpec, QueueStore, StoreCounters, StoreError};
+use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
+use uuid::Uuid;
+
+use self::backend::PostgresBackend;
+use self::queue::Queue;
+use self::shared::{Shared, failed};
+use self::tables::Table;
+use self::upkeep::Outage;
+use crate::database::Database;
+
+/// Informational requests give up early, so that `status` still answers while the database is down.
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// With two statements in flight for a queue, the server executes one while the other waits for the disk.
+const LANES: u16 = 2;
+
+/// The limits of a [`PostgresStore`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct StoreOptions {
+    /// Recent messages of all queues stay in memory up to this size. Default 256 MiB.
+    pub tail_bytes: usize,
+    /// Appends are rejected as busy while this many bytes wait for the database. Default 64 MiB.
+    pub waiting_bytes: usize,
+    /// How long an append is retried before it fails with an unknown outcome. Default 30 s.
+    pub write_timeout: Duration,
+    /// This is the only broker, so opening a queue acquires all its partitions. Default false.
+    pub owns_everything: bool,
+}
+
+impl Default for StoreOptions {
+    fn default() -> Self {
+        Self { tail_bytes: 256 << 20, waiting_bytes: 64 << 20, write_timeout: Duration::from_secs(30), owns_everything: false }
+    }
+}
+
+/// All queues of one broker, in PostgreSQL.
+#[derive(Debug)]
+pub struct PostgresStore {
+    shared: Arc<Shared>,
+    engine: Arc<Engine<PostgresBackend>>,
+    outage: Arc<Outage>,
+    tasks: [AbortOnDropHandle<()>; 2],
+    /// The engine must not open a name twice at a time.
+    opening: tokio::sync::Mutex<()>,
+}
+
+impl PostgresStore {
+    /// The store uses `marks` only to learn whether the broker's session lives, so they may allow every id.
+    ///
+    /// # Panics
+    /// Outside a Tokio runtime.
+    #[must_use]
+    pub fn new(database: Database, options: StoreOptions, clock: Arc<dyn Clock>, marks: Arc<dyn Marks>) -> Self {
+        let StoreOptions { tail_bytes, waiting_bytes, write_timeout, owns_everything } = options;
+        let options = EngineOptions { waiting_bytes, tail_bytes, write_timeout, owns_everything };
+        let (shared, engine) = (Arc::new(Shared::new(database)), Arc::new(Engine::new(options, clock, Arc::clone(&marks))));
+        let outage = Arc::default();
+        let tasks = [
+            tokio::spawn(upkeep::watch(Arc::clone(&shared), Arc::clone(&marks), Arc::clone(&outage))),
+            tokio::spawn(upkeep::sweep(Arc::clone(&engine), marks)),
+        ];
+        Self { shared, engine, outage, tasks: tasks.map(AbortOnDropHandle::new), opening: tokio::sync::Mutex::default() }
+    }
+}
+
+fn batching(spec: &QueueSpec) -> Batching {
+    // Under a size limit the writes run one at a time anyway.
+    let lanes = if spec.limit.is_some() { 1 } else { LANES };
+    Batching {
+        partitions_per_lane: spec.partitions.unsigned_abs().div_ceil(lanes).cast_signed(),
+        calls_per_lane: 1,
+        messages_per_call: u32::MAX,
+        bytes_per_call: 4 << 20,
+        splits_appends: false,
+    }
+}
+
+impl MessageStore for PostgresStore {
+    fn open_queue(
+        &self,
+        spec: QueueSpec,
+        listener: Arc<dyn CommitListener>,
+    ) -> BoxFuture<'_, Result<Arc<dyn QueueStore>, StoreError>> {
+        Box::pin(async move {
+            self.engine.check_open()?;
+            let table = Table::open(&self.shared.pool, &spec).await?;
+            let _one_at_a_time = self.opening.lock().await;
+            self.engine.check_open()?;
+            if let Some(open) = self.engine.reopen(&spec, &listener) {
+                return Ok(open);
+            }
+            let (backend, batching) = (PostgresBackend::new(Queue::new(Arc::clone(&self.shared), table)), batching(&spec));
+            self.engine.open(spec, backend, batching, listener).await
+        })
+    }
+
+    fn remove_queue(&self, name: &str, uid: Uuid) -> BoxFuture<'_, Result<(), StoreError>> {
+        let name = name.to_owned();
+        Box::pin(async move {
+            self.engine.check_open()?;
+            self.engine.detach(&name, uid).await;
+            Table::of(uid).destroy(&self.shared.pool).await.map_err(failed("removing a queue from PostgreSQL"))
+        })
+    }
+
+    fn leftover(&self, name: &str) -> BoxFuture<'_, Result<Option<Leftover>, StoreError>> {
+        let name = name.to_owned();
+        Box::pin(async move { tables::leftover(&self.shared.pool, &name).await })
+    }
+
+    fn close(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.tasks.iter().for_each(AbortOnDropHandle::abort);
+            self.engine.close().await;
+            self.shared.pool.reset();
+        })
+    }
+
+    fn outage(&self) -> Option<String> {
+        self.outage.reason()
+    }
+
+    fn counters(&self) -> StoreCounters {
+        let Shared { reads, read_bytes, expired, dropped, .. } = &*self.shared;
+        let [disk_reads, disk_read_bytes, expired_messages, dropped_messages] =
+            [reads, read_bytes, expired, dropped].map(|counter| counter.load(Relaxed));
+        StoreCounters { disk_reads, disk_read_bytes, expired_messages, dropped_messages, ..self.engine.counters() }
+    }
+}
+
+impl StoreAdmin for PostgresStore {
+    fn is_remote(&self) -> bool {
+        true
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::shared("PostgreSQL")
+    }
+
+    fn notices(&self, settings: &Properties) -> Vec<String> {
+        settings.keys().map(|key| format!("{key} is kept, but has no effect on PostgreSQL")).collect()
+    }
+
+    fn detach<'a>(&'a self, name: &'a str, uid: Uuid) -> BoxFuture<'a, ()> {
+        Box::pin(async move { drop(self.engine.detach(name, uid).await) })
+    }
+
+    fn truncate_unowned<'a>(
+        &'a self,
+        name: &'a str,
+        uid: Uuid,
+        has_lock: &'a (dyn Fn() -> bool + Send + Sync),
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            // The takeover is tied to the current session, which must be the one that holds the lock.
+            if !has_lock() {
+                let reason = "the session has ended".to_owned();
+                return Err(StoreError::Remote { what: "truncating a queue in PostgreSQL", reason, retryable: true });
+            }
+            self.engine.truncate_unowned(name, uid, has_lock).await
+        })
+    }
+
+    fn properties<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Option<Properties>> {
+        let table = self.engine.backend(name).map(|backend| backend.queue.table.name.trim_matches('"').to_owned());
+        Box::pin(std::future::ready(table.map(|table| [("postgres.table".to_owned(), table)].into())))
+    }
+
+    fn warnings(&self, name: &str) -> Vec<String> {
+        self.engine.backend(name).and_then(|backend| backend.queue.witness.warning(name)).into_iter().collect()
+    }
+
+    fn inspect(&self) -> BoxFuture<'_, Vec<String>> {
+        Box::pin(async move {
+            let open = self.engine.open_queues();
+            let tables: Vec<_> =
+                open.iter().map(|(backend, owned)| (owned.spec.name.clone(), backend.queue.table.clone())).collect();
+            match timeout(INSPECT_TIMEOUT, health::inspect(&self.shared.pool, &tables)).await {
+                Ok(Ok(warnings)) => warnings,
+                Ok(Err(error)) if !error.is_retryable() => vec![format!("PostgreSQL cannot be inspected: {error}")],
+                // An outage has a warning of its own.
+                _ => Vec::new(),
+            }
+        })
+    }
+}

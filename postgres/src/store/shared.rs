@@ -1,0 +1,42 @@
+//! What all queues of a store share.
+
+use std::sync::atomic::AtomicU64;
+
+use hqueue_storage::store::StoreError;
+
+use super::pool::Pool;
+use crate::database::Database;
+use crate::error::{Error, ErrorKind};
+
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) pool: Pool,
+    pub(super) reads: AtomicU64,
+    pub(super) read_bytes: AtomicU64,
+    pub(super) expired: AtomicU64,
+    pub(super) dropped: AtomicU64,
+}
+
+impl Shared {
+    pub(super) fn new(database: Database) -> Self {
+        Self { pool: Pool::new(database), reads: 0.into(), read_bytes: 0.into(), expired: 0.into(), dropped: 0.into() }
+    }
+}
+
+/// A missing table counts as retryable, so that clients see its queue as offline.
+pub(super) fn failed(what: &'static str) -> impl Fn(Error) -> StoreError {
+    move |error| match error.kind() {
+        ErrorKind::NoSpace => StoreError::NoSpace { path: "the PostgreSQL server".into(), free_bytes: 0 },
+        kind => {
+            StoreError::Remote { what, reason: error.to_string(), retryable: error.is_retryable() || kind == ErrorKind::Missing }
+        }
+    }
+}
+
+pub(super) fn damaged(what: &str) -> StoreError {
+    StoreError::Damaged { path: "PostgreSQL".into(), reason: format!("{what} cannot be decoded") }
+}
+
+pub(super) const fn fenced(partition: i16) -> StoreError {
+    StoreError::NotHeld { partition, reason: "another broker has taken it over" }
+}
