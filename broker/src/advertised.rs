@@ -2,10 +2,9 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use hqueue_coordination::zookeeper::ZooKeeperOptions;
 use tokio::net::UdpSocket;
 
-use crate::options::{Coordination, Options};
+use crate::options::{Coordination, Options, ProcessOptions};
 
 /// No address can be told.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -16,8 +15,8 @@ pub enum AdvertiseError {
     Unknown(SocketAddr),
 }
 
-/// What was asked for; else where it listens, or where that is everywhere, the address by which it reaches ZooKeeper.
-pub async fn advertised(options: &Options, bound: SocketAddr) -> Result<String, AdvertiseError> {
+/// What was asked for; else where it listens, or where that is everywhere, the address by which it reaches ZooKeeper or PostgreSQL.
+pub async fn advertised(options: &Options, process: &ProcessOptions, bound: SocketAddr) -> Result<String, AdvertiseError> {
     if let Some(address) = &options.advertise {
         let valid = address.rsplit_once(':').is_some_and(|(host, port)| {
             !host.is_empty() && !host.contains(char::is_whitespace) && port.parse::<u16>().is_ok_and(|port| port > 0)
@@ -28,9 +27,13 @@ pub async fn advertised(options: &Options, bound: SocketAddr) -> Result<String, 
         warn_if_unreachable(address).await;
         return Ok(address.clone());
     }
-    let Coordination::ZooKeeper(zookeeper) = &options.coordination else { return Ok(bound.to_string()) };
+    let servers = match (&process.postgres, &options.coordination) {
+        (Some(postgres), _) => postgres.url.addresses(),
+        (None, Coordination::ZooKeeper(zookeeper)) => zookeeper.hosts.clone(),
+        (None, Coordination::Embedded) => return Ok(bound.to_string()),
+    };
     let ip = if bound.ip().is_unspecified() {
-        own_address_towards(zookeeper).await.ok_or(AdvertiseError::Unknown(bound))?
+        own_address_towards(&servers).await.ok_or(AdvertiseError::Unknown(bound))?
     } else {
         bound.ip()
     };
@@ -52,8 +55,8 @@ async fn warn_if_unreachable(address: &str) {
 }
 
 /// Nothing is sent: the system only says which way it would go.
-async fn own_address_towards(zookeeper: &ZooKeeperOptions) -> Option<IpAddr> {
-    for host in &zookeeper.hosts {
+async fn own_address_towards(servers: &[String]) -> Option<IpAddr> {
+    for host in servers {
         for any in ["0.0.0.0:0", "[::]:0"] {
             let Ok(socket) = UdpSocket::bind(any).await else { continue };
             if socket.connect(host).await.is_ok() {

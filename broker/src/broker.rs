@@ -30,6 +30,7 @@ use crate::memory::MemoryBudgets;
 use crate::options::{Coordination, Options, ProcessOptions};
 use crate::permissions;
 use crate::placement::Placement;
+use crate::postgres;
 use crate::secure_start::{check_options, restrict_data, secure_cluster, secure_server};
 use crate::services::Services;
 use crate::start_error::StartError;
@@ -60,7 +61,7 @@ pub struct Broker {
 
 impl Broker {
     /// Starts a broker. Each queue is served as soon as it is open, and this returns once every queue is open or has failed to open.
-    /// A cluster member waits for ZooKeeper indefinitely.
+    /// A cluster member waits for ZooKeeper or PostgreSQL indefinitely.
     pub async fn start(options: Options) -> Result<Self, StartError> {
         Self::start_with(options, ProcessOptions::default()).await
     }
@@ -76,23 +77,35 @@ impl Broker {
         let folder = DataFolder::open(&options.data)?;
         let name = folder.broker_name()?;
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+        let (postgres, store) = match &process.postgres {
+            Some(url) => Some(postgres::open(url, &options, &folder, memory.plan.tail_cache).await?).unzip(),
+            None => (None, None),
+        };
         let zookeeper = connect_zookeeper(&options, &access).await;
-        let coordinator: SharedCoordinator = match &zookeeper {
-            Some(zookeeper) => Arc::clone(zookeeper) as _,
-            None => Arc::new(open_embedded(&folder, Arc::clone(&disk))?),
+        let is_cluster = postgres.is_some() || zookeeper.is_some();
+        let coordinator: SharedCoordinator = match (postgres, &zookeeper) {
+            (Some(postgres), _) => postgres,
+            (None, Some(zookeeper)) => Arc::clone(zookeeper) as _,
+            (None, None) => Arc::new(open_embedded(&folder, Arc::clone(&disk))?),
         };
         let (metadata, scope) = (MetadataStore::new(Arc::clone(&coordinator)), TaskScope::current());
-        identity::check(&metadata, &folder, zookeeper.is_none()).await?;
-        let store = open_store(&options, &process, &memory.plan, &folder, &metadata, &name, disk).await?;
+        identity::check(&metadata, &folder, !is_cluster).await?;
+        let store = match store {
+            Some(store) => store,
+            None => open_store(&options, &process, &memory.plan, &folder, &metadata, &name, disk).await?,
+        };
         restrict_data(&access, folder.path());
         // Bound early to learn the port, which is advertised before it accepts connections.
         let (socket, address) = bind(options.listen)?;
         let (http_socket, http_address) = options.http.map(bind).transpose()?.unzip();
-        let identity =
-            BrokerIdentity { name: name.clone(), address: advertised(&options, address).await?, data: folder.path().to_owned() };
+        let identity = BrokerIdentity {
+            name: name.clone(),
+            address: advertised(&options, &process, address).await?,
+            data: folder.path().to_owned(),
+        };
         let record = BrokerRecord { tls: access.is_secured(), ..BrokerRecord::new(identity.address.clone(), Moment::now().0) };
-        let placement = if let Some(zookeeper) = &zookeeper {
-            secure_cluster(&access, zookeeper, &name, address, &identity.address).await?;
+        let placement = if is_cluster {
+            secure_cluster(&access, &*coordinator, zookeeper.as_deref(), &name, address, &identity.address).await?;
             join(&coordinator, &folder, &name, record, store.capabilities().is_shared, &access, &scope).await
         } else {
             coordinator.create(&paths::broker(&name), &record.to_payload(), NodeKind::Ephemeral).await?;

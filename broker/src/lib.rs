@@ -23,6 +23,7 @@ mod partition;
 mod permissions;
 mod placement;
 mod pool;
+mod postgres;
 mod reconcile;
 mod refusal;
 mod routing;
@@ -43,11 +44,13 @@ mod wire;
 pub use broker::Broker;
 pub use hqueue_hbase::store::HBaseOptions;
 pub use hqueue_metadata::{OptionError, SubscriptionConfig, SubscriptionOptions};
+pub use hqueue_postgres::PostgresUrl;
 pub use hqueue_security::Security;
 pub use hqueue_storage::store::Durability;
 pub use memory::{MIN_MEMORY_LIMIT, memory_limit};
 pub use options::{
-    Coordination, HttpApi, MESSAGE_BYTES_LIMIT, Options, OptionsError, ProcessOptions, SMALLEST_TAIL_CACHE, Store,
+    Coordination, HttpApi, MESSAGE_BYTES_LIMIT, Options, OptionsError, PostgresOptions, ProcessOptions, SMALLEST_TAIL_CACHE,
+    Store,
 };
 pub use start_error::StartError;
 pub use subscription::{NotForwarded, WebhookForwarder};

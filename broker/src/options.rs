@@ -3,10 +3,12 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use hqueue_coordination::zookeeper::{ZooKeeperOptions, ZooKeeperOptionsError};
 
 use hqueue_hbase::store::HBaseOptions;
+use hqueue_postgres::PostgresUrl;
 use hqueue_protocol::limits;
 use hqueue_security::Security;
 use hqueue_storage::store::Durability;
@@ -91,6 +93,25 @@ pub struct ProcessOptions {
     pub allow_plaintext: bool,
     /// With HBase: keep partition state and delayed messages in the queues' namespace. It is fixed at a cluster's first start.
     pub hbase_own_tables: bool,
+    /// Join the cluster that keeps its messages and metadata in this database. [`Options::coordination`] and [`Options::store`] must
+    /// have their defaults.
+    pub postgres: Option<PostgresOptions>,
+}
+
+/// A cluster on PostgreSQL.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct PostgresOptions {
+    pub url: PostgresUrl,
+    /// A disconnected broker stops serving within this time, and the others wait this long for a broker that died.
+    pub session_timeout: Duration,
+}
+
+impl PostgresOptions {
+    #[must_use]
+    pub const fn new(url: PostgresUrl, session_timeout: Duration) -> Self {
+        Self { url, session_timeout }
+    }
 }
 
 /// Whether the HTTP port serves the API and the console, in addition to metrics and health checks.

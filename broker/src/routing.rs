@@ -83,6 +83,10 @@ impl Router {
         &self.placement
     }
 
+    pub const fn lease(&self) -> &Lease {
+        &self.lease
+    }
+
     /// Whether this broker's metadata session is certain to be alive.
     pub fn has_session(&self) -> bool {
         self.lease.session().is_some()
@@ -90,7 +94,7 @@ impl Router {
 
     /// Fails without a session: what this broker knows about the cluster may then be outdated.
     pub fn require_session(&self) -> Result<(), Refusal> {
-        if self.has_session() { Ok(()) } else { Err(Refusal::no_session("this broker is cut off from ZooKeeper")) }
+        if self.has_session() { Ok(()) } else { Err(Refusal::no_session(self.lease.cut_off())) }
     }
 
     /// The error for a partition that this broker cannot serve or reach.
@@ -121,7 +125,7 @@ impl Router {
             _ if access == Access::Read && !moves => Route::Local,
             Placement::Standalone => unserved(false, "the broker is stopping"),
             _ if self.has_session() => unserved(true, "it is assigned to this broker, which has not claimed it yet"),
-            _ => unserved(false, "this broker owns it, but is cut off from ZooKeeper"),
+            _ => unserved(false, &format!("this broker owns it, but is cut off from {}", self.lease.service())),
         }
     }
 

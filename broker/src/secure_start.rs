@@ -51,7 +51,8 @@ fn is_exposed(listen: SocketAddr) -> bool {
 /// Checks that this broker and the others will accept each other, and then closes the znodes to everyone else.
 pub async fn secure_cluster(
     access: &AccessControl,
-    zookeeper: &ZooKeeperCoordinator,
+    coordinator: &dyn Coordinator,
+    zookeeper: Option<&ZooKeeperCoordinator>,
     name: &str,
     address: SocketAddr,
     advertised: &str,
@@ -63,7 +64,8 @@ pub async fn secure_cluster(
     if access.accepts_plaintext() {
         return Ok(());
     }
-    retry_startup(|| check_peers(zookeeper, name)).await?;
+    retry_startup(|| check_peers(coordinator, name)).await?;
+    let Some(zookeeper) = zookeeper else { return Ok(()) };
     let restricted = retry_startup(|| zookeeper.restrict_access(paths::TOP_LEVEL)).await?;
     if restricted > 0 {
         tracing::warn!("removed world access from {restricted} znodes");
@@ -71,9 +73,10 @@ pub async fn secure_cluster(
     Ok(())
 }
 
-async fn check_peers(zookeeper: &ZooKeeperCoordinator, own_name: &str) -> Result<(), CoordinationError> {
-    for name in zookeeper.children(paths::BROKERS).await?.unwrap_or_default() {
-        let record = zookeeper.get(&paths::broker(&name)).await?.and_then(|node| BrokerRecord::from_payload(&node.payload).ok());
+async fn check_peers(coordinator: &dyn Coordinator, own_name: &str) -> Result<(), CoordinationError> {
+    for name in coordinator.children(paths::BROKERS).await?.unwrap_or_default() {
+        let record =
+            coordinator.get(&paths::broker(&name)).await?.and_then(|node| BrokerRecord::from_payload(&node.payload).ok());
         if name != own_name && record.is_some_and(|record| !record.tls) {
             return Err(CoordinationError::Failed(format!(
                 "{name} is running without --security and would be locked out: use --allow-plaintext until every broker is secured"

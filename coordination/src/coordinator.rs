@@ -85,6 +85,11 @@ pub trait Coordinator: Debug + Send + Sync + 'static {
     /// The state of our session.
     fn session(&self) -> watch::Receiver<SessionState>;
 
+    /// What messages about a lost session call the service.
+    fn name(&self) -> &'static str {
+        "ZooKeeper"
+    }
+
     /// Whether new nodes are unreadable without this process's credentials or files.
     fn is_private(&self) -> bool {
         false

@@ -24,7 +24,6 @@ use crate::routing::{Access, Route, Router};
 use crate::wire::{to_i32, to_i64};
 
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
-const CUT_OFF: &str = "this broker is cut off from ZooKeeper: it accepts no puts, and its view of other brokers may be stale";
 
 /// This broker's name, advertised address and data directory.
 #[derive(Debug)]
@@ -90,7 +89,7 @@ impl Status {
             }
         }
         warnings.extend(owners.iter().filter_map(|owner| self.down_warning(owner)));
-        warnings.extend((!self.router.has_session()).then(|| CUT_OFF.to_owned()));
+        warnings.extend(self.session_warning());
         status.warnings = union(status.warnings, Some(warnings));
         Ok(status)
     }
@@ -184,12 +183,15 @@ impl Status {
             queues.insert(queue.name.to_string(), summary::open(&self.registry, &queue, offline, &mut probe).await);
             warnings.extend(self.open_queue_warnings(&queue).await);
         }
-        warnings.extend(self.outage_warning());
+        match self.outage_warning() {
+            Some(outage) => warnings.push(outage),
+            None => warnings.extend(self.store.inspect().await),
+        }
         warnings.extend(probe.warning(&self.identity.name));
         Ok(TClusterStatus {
             brokers: Some(self.brokers()),
             queues: Some(queues.into_values().collect()),
-            trouble: (!self.router.has_session()).then(|| CUT_OFF.to_owned()),
+            trouble: self.session_warning(),
             warnings: Some(warnings),
         })
     }
@@ -234,6 +236,11 @@ impl Status {
     async fn open_queue_warnings(&self, queue: &Queue) -> Vec<String> {
         let warnings = queue_warnings(queue, &self.registry, self.router.placement(), &self.identity.name).await;
         [warnings, self.store.warnings(queue.name.as_str())].concat()
+    }
+
+    fn session_warning(&self) -> Option<String> {
+        let consequence = "it accepts no puts, and its view of other brokers may be stale";
+        (!self.router.has_session()).then(|| format!("{}: {consequence}", self.router.lease().cut_off()))
     }
 
     fn outage_warning(&self) -> Option<String> {

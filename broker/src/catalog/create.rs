@@ -67,10 +67,11 @@ pub async fn wait_until_served(
         Some(opened) => opened?,
         None => {
             let why = match placement.cluster() {
-                Some(cluster) if cluster.claims.lease.session().is_none() => "is cut off from ZooKeeper",
-                _ => "is opening other queues, is still removing a dropped queue of this name, or has a slow disk",
+                Some(cluster) if cluster.claims.lease.session().is_none() => cluster.claims.lease.cut_off(),
+                _ => "this broker is opening other queues, is still removing a dropped queue of this name, or has a slow disk"
+                    .to_owned(),
             };
-            return Err(Refusal::in_progress(format!("queue {name} is created, but not open yet: this broker {why}")));
+            return Err(Refusal::in_progress(format!("queue {name} is created, but not open yet: {why}")));
         }
     };
     if let Some(cluster) = placement.cluster() {

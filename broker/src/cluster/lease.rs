@@ -8,12 +8,25 @@ use tokio::time::Instant;
 #[derive(Clone, Debug)]
 pub struct Lease {
     state: watch::Receiver<SessionState>,
+    service: &'static str,
 }
 
 impl Lease {
     #[must_use]
     pub fn new(coordinator: &dyn Coordinator) -> Self {
-        Self { state: coordinator.session() }
+        Self { state: coordinator.session(), service: coordinator.name() }
+    }
+
+    /// What keeps the session, for messages to users.
+    #[must_use]
+    pub const fn service(&self) -> &'static str {
+        self.service
+    }
+
+    /// Says that there is no session.
+    #[must_use]
+    pub fn cut_off(&self) -> String {
+        format!("this broker is cut off from {}", self.service)
     }
 
     /// The session that is certainly ours now; `None`: there is none, or it could have ended without our knowing.

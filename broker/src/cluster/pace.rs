@@ -48,13 +48,13 @@ impl Pace {
     }
 }
 
-/// Repeats an idempotent startup step for as long as ZooKeeper is unreachable.
+/// Repeats an idempotent startup step for as long as the metadata store is unreachable.
 pub async fn retry_startup<T, E, F>(step: impl Fn() -> F) -> Result<T, CoordinationError>
 where
     E: Into<MetadataError>,
     F: Future<Output = Result<T, E>>,
 {
-    let mut pace = Pace::new("waiting for ZooKeeper");
+    let mut pace = Pace::new("waiting for the metadata store");
     loop {
         let result = step().await.map_err(|error| CoordinationError::from(error.into()));
         let Err(error @ CoordinationError::Away(_)) = result else { return result };

@@ -9,7 +9,7 @@ use crate::routing::Router;
 pub(super) fn problems(registry: &QueueRegistry, router: &Router, store: &dyn MessageStore) -> Vec<String> {
     let mut problems = Vec::new();
     if !router.has_session() {
-        problems.push("no ZooKeeper session".to_owned());
+        problems.push(format!("no {} session", router.lease().service()));
     }
     problems.extend(store.outage());
     // Queues that are still opening do not count, or creating one would take every broker out of service.

@@ -70,7 +70,8 @@ impl<'a> Partitions<'a> {
                 let is_locked = watched.node(&paths::emptying(name)).await?.is_some();
                 let previous = queue.assignment().unwrap_or_default();
                 let assigned = self.assigned(&cluster.claims, watched).await?;
-                let mut owners = self.watch_owners(assigned, watched).await?;
+                self.set_share(&assigned);
+                let mut owners = self.watch_owners(assigned.clone(), watched).await?;
                 former_owners::track(queue, &cluster.members, &previous, watched).await?;
                 // A partition that its previous owner is still draining is claimed when that owner node disappears.
                 let is_ours = |owner: i64| Some(owner) == session || cluster.claims.book.contains(owner);
@@ -85,6 +86,7 @@ impl<'a> Partitions<'a> {
                 }
                 let ((), claimed) =
                     tokio::join!(self.hand_over(&cluster.claims, leaving), self.take_over(&cluster.claims, owners));
+                self.set_share(&assigned);
                 (all.filter(|p| session.is_some() && queue.ownership.claim_of(*p) == session).collect(), claimed)
             }
         };
@@ -98,6 +100,15 @@ impl<'a> Partitions<'a> {
             subscriptions.iter().for_each(|subscription| subscription.wake(p));
         }
         Ok(outcome)
+    }
+
+    /// In a shared store, a partition counts towards this broker's share of the size limit until it is handed over.
+    fn set_share(&self, assigned: &[i16]) {
+        let queue = self.queue;
+        if queue.assignment().is_some_and(|assignment| assignment.is_complete(queue.partitions())) {
+            let is_here = |p: &i16| assigned.binary_search(p).is_ok() || queue.ownership.claim_of(*p).is_some();
+            queue.store.set_share(i16::try_from((0..queue.partitions()).filter(is_here).count()).unwrap_or(i16::MAX));
+        }
     }
 
     /// Whether a partition that moves accepts puts until its calls have ended. Older brokers would send those puts to the next owner.
@@ -214,6 +225,7 @@ impl<'a> Partitions<'a> {
             // Another broker may have owned it since we did, so the workers restart from the stored checkpoints.
             queue.subscriptions().iter().for_each(|subscription| subscription.end(partition));
         }
+        queue.unread.unknown(partition);
         queue.store.acquire(partition).await?;
         queue.delayed.invalidate(partition);
         if let Some(letters) = &queue.letters {

@@ -8,6 +8,7 @@ use crate::cluster::{Cluster, Lease};
 /// Logs when this broker's partitions go offline because its session may have expired, and when they recover.
 pub(super) async fn log_outages(lease: Lease, registry: Arc<QueueRegistry>) {
     let claimed = |queue: &Arc<Queue>| (0..queue.partitions()).filter_map(|p| queue.ownership.claim_of(p)).count();
+    let service = lease.service();
     loop {
         lease.over().await;
         let counts: Vec<usize> = registry.queues().iter().map(claimed).filter(|count| *count > 0).collect();
@@ -16,12 +17,12 @@ pub(super) async fn log_outages(lease: Lease, registry: Arc<QueueRegistry>) {
             tracing::warn!(
                 queues,
                 partitions,
-                "offline: this broker cannot be sure of its session with ZooKeeper; no puts, pushes and checkpoints until it can"
+                "offline: this broker cannot be sure of its session with {service}; no puts, pushes and checkpoints until it can"
             );
         }
         lease.holds().await;
         if partitions > 0 {
-            tracing::info!(queues, partitions, "recovered: the ZooKeeper session is confirmed");
+            tracing::info!(queues, partitions, "recovered: the {service} session is confirmed");
         }
     }
 }

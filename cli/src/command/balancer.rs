@@ -10,7 +10,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::print_json;
 
-/// Turn the balancer on or off, or show its state (HBase store only).
+/// Turn the balancer on or off, or show its state (PostgreSQL or HBase only).
 ///
 /// When on, it spreads all queues evenly whenever a broker joins or leaves. When off, it assigns only new queues and the
 /// partitions of brokers that have left.

@@ -1,9 +1,10 @@
 //! `hqueue broker`
 
+use std::convert::Infallible;
 use std::time::Duration;
 
-use clap::Args;
-use hqueue_broker::Coordination;
+use clap::{ArgGroup, Args};
+use hqueue_broker::{Coordination, PostgresOptions, PostgresUrl};
 use hqueue_coordination::zookeeper::{MAX_SESSION_TIMEOUT, MIN_SESSION_TIMEOUT, ZooKeeperOptions};
 
 use super::serving::Serving;
@@ -12,17 +13,24 @@ use crate::failure::Failure;
 use crate::output::warn;
 use crate::{paths, values};
 
-/// Run a broker in a cluster coordinated by ZooKeeper.
+/// Run a broker in a cluster on PostgreSQL or ZooKeeper.
 ///
-/// A queue's partitions are assigned to the brokers that are running when it is created. Each broker stores its partitions in its
-/// data directory, so they are offline while it is down. With --store hbase, messages are stored in HBase and partitions move
-/// when a broker joins or leaves. SIGTERM or SIGINT starts a graceful shutdown; a second signal exits immediately.
+/// With --postgres, the database holds the messages and the metadata, and partitions move when a broker joins or leaves. With
+/// --zookeeper, a queue's partitions are assigned to the brokers that are running when it is created. Each broker stores its
+/// partitions in its data directory, so they are offline while it is down; with --store hbase they are in HBase and move. SIGTERM or
+/// SIGINT starts a graceful shutdown; a second signal exits immediately.
 #[derive(Args, Debug)]
+#[command(group(ArgGroup::new("cluster").required(true).args(["postgres", "zookeeper"])))]
 pub(crate) struct Broker {
+    /// The database for messages and metadata: postgres://USER@HOST:PORT[,HOST:PORT]/DATABASE[?sslmode=MODE&schema=NAME]. A password
+    /// is best kept in PGPASSWORD, a password file or the environment variable.
+    #[arg(long, value_name = "URL", env = "HQUEUE_POSTGRES", hide_env_values = true, value_parser = postgres,
+          conflicts_with_all = ["store", "hbase", "hbase_namespace", "hbase_own_tables"])]
+    postgres: Option<ParsedUrl>,
     /// ZooKeeper servers and root znode: HOST:PORT[,HOST:PORT][/ROOT]. The root is created if it does not exist.
     #[arg(long, value_name = "HOSTS[/ROOT]", value_parser = zookeeper)]
-    zookeeper: ZooKeeperOptions,
-    /// ZooKeeper session timeout, at least 3s. A disconnected broker stops serving within this time, and the others wait this
+    zookeeper: Option<ZooKeeperOptions>,
+    /// Session timeout, at least 3s. A disconnected broker stops serving within this time, and the others wait this
     /// long for a broker that died. ZooKeeper may adjust it.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = values::length(MIN_SESSION_TIMEOUT, MAX_SESSION_TIMEOUT))]
     session_timeout: Duration,
@@ -40,16 +48,25 @@ fn zookeeper(text: &str) -> Result<ZooKeeperOptions, String> {
     ZooKeeperOptions::parse(text).map_err(|error| error.to_string())
 }
 
+/// The error is reported later, because clap would quote the value with its password.
+#[derive(Clone, Debug)]
+struct ParsedUrl(Result<PostgresUrl, String>);
+
+fn postgres(text: &str) -> Result<ParsedUrl, Infallible> {
+    Ok(ParsedUrl(text.parse::<PostgresUrl>().map_err(|error| error.to_string())))
+}
+
 impl Broker {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        if paths::has_variable(&self.zookeeper.root) {
-            warn(format_args!("variables are not expanded, so the ZooKeeper root is {:?}", self.zookeeper.root));
-        }
-        let zookeeper = ZooKeeperOptions {
-            session_timeout: self.session_timeout,
-            auth: self.zookeeper_auth.map(UserAndPassword::into_pair),
-            ..self.zookeeper
-        };
-        self.serving.run(Coordination::ZooKeeper(zookeeper), self.advertise).await
+        let url = self.postgres.map(|ParsedUrl(url)| url).transpose().map_err(Failure::Usage)?;
+        let postgres = url.map(|url| PostgresOptions::new(url, self.session_timeout));
+        let coordination = self.zookeeper.map_or(Coordination::Embedded, |zookeeper| {
+            if paths::has_variable(&zookeeper.root) {
+                warn(format_args!("variables are not expanded, so the ZooKeeper root is {:?}", zookeeper.root));
+            }
+            let auth = self.zookeeper_auth.map(UserAndPassword::into_pair);
+            Coordination::ZooKeeper(ZooKeeperOptions { session_timeout: self.session_timeout, auth, ..zookeeper })
+        });
+        self.serving.run(coordination, postgres, self.advertise).await
     }
 }

@@ -37,7 +37,7 @@ impl Locations {
                 offline.broker = known.map(|known| known.owner.clone()).unwrap_or_default();
             }
         }
-        let in_hbase = !admin.describe_queue(&self.queue).await?.stored.is_empty();
+        let in_hbase = admin.describe_queue(&self.queue).await?.stored.keys().any(|key| key.starts_with("hbase."));
         // Brokers are known although HBase is away.
         let region_servers = if in_hbase { admin.data_locations(&self.queue).await.unwrap_or_default() } else { Vec::new() };
         if self.connection.is_json() {

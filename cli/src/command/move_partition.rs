@@ -7,7 +7,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::values;
 
-/// Move a partition to another broker (HBase store only).
+/// Move a partition to another broker (PostgreSQL or HBase only).
 ///
 /// Calls in flight finish first, so nothing is delivered twice. The command returns when the other broker owns the partition. It
 /// stays there until a broker joins or leaves and the balancer, if it is on, rebalances all queues.

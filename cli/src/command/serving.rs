@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use hqueue_broker::{
-    Broker, Coordination, Durability, HBaseOptions, HttpApi, MESSAGE_BYTES_LIMIT, MIN_MEMORY_LIMIT, Options, ProcessOptions,
-    SMALLEST_TAIL_CACHE, Store,
+    Broker, Coordination, Durability, HBaseOptions, HttpApi, MESSAGE_BYTES_LIMIT, MIN_MEMORY_LIMIT, Options, PostgresOptions,
+    ProcessOptions, SMALLEST_TAIL_CACHE, Store,
 };
 use hqueue_protocol::dial::AllowRule;
 use hqueue_protocol::size;
@@ -45,7 +45,7 @@ pub(crate) struct Serving {
     /// With --store hbase: keep partition state and delayed messages in that namespace too. It is fixed at a cluster's first start.
     #[arg(long, requires = "hbase")]
     hbase_own_tables: bool,
-    /// When the log store acknowledges a put. The HBase store always waits for HBase.
+    /// When the log store acknowledges a put. With PostgreSQL or HBase, a put always waits for the commit.
     #[arg(long, value_enum, default_value_t = Acknowledge::Sync)]
     durability: Acknowledge,
     /// Maximum size of a message value.
@@ -147,11 +147,17 @@ impl Serving {
     }
 
     /// Runs a broker until a signal ends it.
-    pub(crate) async fn run(self, coordination: Coordination, advertise: Option<String>) -> Result<(), Failure> {
+    pub(crate) async fn run(
+        self,
+        coordination: Coordination,
+        postgres: Option<PostgresOptions>,
+        advertise: Option<String>,
+    ) -> Result<(), Failure> {
         let (store, mut process) = (self.kept()?, self.process_options()?);
         if self.check {
             return self.security.check(advertise.as_deref());
         }
+        process.postgres = postgres;
         let options = Options {
             coordination,
             store,

@@ -17,6 +17,6 @@ pub(crate) struct Standalone {
 
 impl Standalone {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        self.serving.run(Coordination::Embedded, None).await
+        self.serving.run(Coordination::Embedded, None, None).await
     }
 }

@@ -69,6 +69,14 @@ impl FromStr for PostgresUrl {
     }
 }
 
+impl PostgresUrl {
+    /// The servers that are reached over TCP, as `host:port`.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<String> {
+        self.hosts.iter().filter(|host| !host.is_socket()).map(Host::to_string).collect()
+    }
+}
+
 impl Host {
     pub(crate) fn is_socket(&self) -> bool {
         self.name.starts_with('/')

@@ -141,6 +141,10 @@ impl Coordinator for PostgresCoordinator {
         self.shared.state.subscribe()
     }
 
+    fn name(&self) -> &'static str {
+        "PostgreSQL"
+    }
+
     /// Other roles can read a table only after a grant.
     fn is_private(&self) -> bool {
         true

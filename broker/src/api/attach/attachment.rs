@@ -62,8 +62,8 @@ impl Attachment {
         let supervise = async {
             let error = tokio::select! {
                 refusal = self.follow(share, owners) => Some(refusal),
-                () = self.lease.over() => Some(no_session()),
-                () = self.lease.other_than(Some(self.metadata_session)) => Some(no_session()),
+                () = self.lease.over() => Some(Refusal::no_session(self.lease.cut_off())),
+                () = self.lease.other_than(Some(self.metadata_session)) => Some(Refusal::no_session(self.lease.cut_off())),
                 () = self.stopped() => Some(Refusal::busy("the broker is stopping")),
                 () = self.detached() => None,
             };
@@ -150,8 +150,4 @@ impl Attachment {
             sleep(REMOVAL_RETRY).await;
         }
     }
-}
-
-pub(super) fn no_session() -> Refusal {
-    Refusal::no_session("this broker is cut off from ZooKeeper")
 }

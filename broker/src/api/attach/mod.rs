@@ -12,7 +12,7 @@ use hqueue_protocol::rpc;
 use hqueue_protocol::server::Session;
 use tokio::sync::oneshot;
 
-use self::attachment::{Attachment, no_session};
+use self::attachment::Attachment;
 use self::share::Share;
 use super::access::Caller;
 use super::enrollment::{Enrollment, Wanted};
@@ -54,7 +54,7 @@ impl Attachments {
     pub async fn attach(&self, caller: Caller, session: &Session, args: rpc::AttachArgs) -> Result<TAttached, Refusal> {
         let AttachContext { metadata, registry, placement, scope, .. } = &*self.context;
         let lease = Lease::new(&**metadata.coordinator());
-        let metadata_session = lease.session().ok_or_else(no_session)?;
+        let metadata_session = lease.session().ok_or_else(|| Refusal::no_session(lease.cut_off()))?;
         let (queue, id) = (registry.find(&args.queue_name).await?, fastrand::i64(1..));
         let request = TRegistration {
             address: Some(session.peer().to_string()),

@@ -61,13 +61,13 @@ async fn overview(client: Client, _: NoQuery) -> Result<Json<Overview>> {
     Ok(Json(Overview::new(call!(client.status.cluster(rpc::ClusterStatusArgs {}))?, Moment::now().0)))
 }
 
-/// Show whether the balancer is on (HBase store)
+/// Show whether the balancer is on (PostgreSQL or HBase)
 #[utoipa::path(get, path = "/balancer", responses((status = 200, body = BalancerState)))]
 async fn balancer(client: Client, _: NoQuery) -> Result<Json<BalancerState>> {
     Ok(Json(BalancerState::new(call!(client.cluster.is_balancer_on(rpc::IsBalancerOnArgs {}))?)))
 }
 
-/// Turn the balancer on or off (HBase store)
+/// Turn the balancer on or off (PostgreSQL or HBase)
 #[utoipa::path(put, path = "/balancer", request_body = BalancerState, responses((status = 204)))]
 async fn switch_balancer(client: Client, _: NoQuery, JsonBody(body): JsonBody<BalancerState>) -> Result<StatusCode> {
     let args = rpc::SwitchBalancerArgs { on: body.is_on() };
@@ -86,7 +86,7 @@ impl Example for Move {
     const EXAMPLE: &'static str = r#"{"broker": "10.0.0.2:9090"}"#;
 }
 
-/// Move a partition to another broker (HBase store)
+/// Move a partition to another broker (PostgreSQL or HBase)
 #[utoipa::path(
     post,
     path = "/queues/{queue}/partitions/{partition}/move",

@@ -1,0 +1,86 @@
+//! Starts a broker whose messages and metadata are both in PostgreSQL.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use hqueue_coordination::{BoxFuture, SharedCoordinator};
+use hqueue_postgres::{Database, PostgresCoordinator, PostgresStore, StoreOptions};
+use hqueue_storage::admin::StoreAdmin;
+use hqueue_storage::clock::SystemClock;
+use hqueue_storage::marks::{Mark, MarkError, Marks};
+use hqueue_storage::store::StoreError;
+use tokio::time::{Instant, sleep};
+
+use crate::cluster::Lease;
+use crate::data_folder::DataFolder;
+use crate::options::{Coordination, Options, PostgresOptions, Store};
+
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+type Opened = (SharedCoordinator, Arc<dyn StoreAdmin>);
+
+/// Waits for the server indefinitely, unless it rejects the URL.
+pub fn open<'a>(
+    postgres: &'a PostgresOptions,
+    options: &'a Options,
+    folder: &'a DataFolder,
+    tail_bytes: usize,
+) -> BoxFuture<'a, Result<Opened, StoreError>> {
+    let refuse = |reason| StoreError::Remote { what: "using PostgreSQL", reason, retryable: false };
+    Box::pin(async move {
+        if !matches!((&options.coordination, &options.store), (Coordination::Embedded, Store::Log)) {
+            return Err(refuse("it holds both messages and metadata, and cannot be combined with ZooKeeper or HBase".to_owned()));
+        }
+        if folder.has_queues() {
+            let data = folder.path().display();
+            return Err(refuse(format!("the data directory {data} contains the messages of a local log: use another directory")));
+        }
+        let (database, coordinator) = connect(postgres).await.map_err(|error| refuse(error.to_string()))?;
+        let mut limits = StoreOptions::default();
+        limits.tail_bytes = tail_bytes;
+        let session = Arc::new(SessionOnly(Lease::new(&coordinator)));
+        let store = PostgresStore::new(database, limits, Arc::new(SystemClock::default()), session);
+        store.inspect().await.iter().for_each(|warning| tracing::warn!("{warning}"));
+        Ok((Arc::new(coordinator) as _, Arc::new(store) as _))
+    })
+}
+
+async fn connect(postgres: &PostgresOptions) -> Result<(Database, PostgresCoordinator), hqueue_postgres::Error> {
+    let mut log_at = Instant::now();
+    loop {
+        let attempt = async {
+            let database = Database::open(postgres.url.clone()).await?;
+            let coordinator = PostgresCoordinator::connect(&database, postgres.session_timeout).await?;
+            Ok::<_, hqueue_postgres::Error>((database, coordinator))
+        };
+        match attempt.await {
+            Err(error) if error.is_retryable() => {
+                if Instant::now() >= log_at {
+                    log_at = Instant::now() + LOG_INTERVAL;
+                    tracing::warn!("waiting for PostgreSQL: {error}");
+                }
+                sleep(RETRY_DELAY).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+/// Allows every id while the session lives. The store fences its writes, so it needs no reservations.
+#[derive(Debug)]
+struct SessionOnly(Lease);
+
+impl Marks for SessionOnly {
+    fn current(&self) -> Option<Mark> {
+        self.0.session().map(|session| Mark { session: session.cast_unsigned(), below_ms: i64::MAX })
+    }
+
+    fn reserve(&self, _: i64) -> BoxFuture<'_, Result<Mark, MarkError>> {
+        Box::pin(async { self.current().ok_or_else(|| MarkError { reason: "there is no session".to_owned() }) })
+    }
+
+    fn highest(&self) -> BoxFuture<'_, Result<i64, MarkError>> {
+        Box::pin(async { Ok(0) })
+    }
+}
