@@ -1,7 +1,13 @@
 //! Messages and metadata in a real PostgreSQL.
 
+mod cluster;
 mod connecting;
 mod coordinator;
+mod features;
+mod fencing;
+mod history;
+mod operating;
 mod pooler;
 mod sessions;
+mod store;
 mod tls;

@@ -36,7 +36,7 @@ pub struct Setup {
 /// Where brokers of a cluster meet.
 #[derive(Clone, Debug)]
 pub struct Meeting {
-    /// `HOST:PORT/root` of ZooKeeper.
+    /// `HOST:PORT/root` of ZooKeeper, or the URL of PostgreSQL.
     pub zookeeper: String,
     /// `3s`
     pub session_timeout: String,
@@ -160,7 +160,8 @@ impl Broker {
         match &self.setup.meeting {
             None => drop(command.arg("standalone")),
             Some(Meeting { zookeeper, session_timeout }) => {
-                command.args(["broker", "--zookeeper", zookeeper, "--session-timeout", session_timeout]);
+                let flag = if zookeeper.starts_with("postgres://") { "--postgres" } else { "--zookeeper" };
+                command.args(["broker", flag, zookeeper, "--session-timeout", session_timeout]);
             }
         }
         command.arg("--data").arg(self.data());
