@@ -52,6 +52,7 @@ const MORE_SCENARIOS: &[(&str, &str)] = &[
     ("handlers", "Handlers of 1, 5 and 50 ms, in the SDK and in a stock Java server"),
     ("headline", "The published comparison: the SDK against warm, tuned peers"),
     ("features", "The cost of TLS, idempotency keys, HTTP puts and webhooks"),
+    ("postgres", "A broker on the server of --postgres, against direct inserts and a SKIP LOCKED table"),
     ("spread", "Latency of keyed messages on 1, 32 and 256 partitions"),
     ("delayed", "A million pending delayed messages"),
     ("soak", "One broker at full speed with retention active"),
@@ -121,6 +122,9 @@ struct RunOptions {
     /// The folder of an HBase that `scripts/hbase start` has started, for `hbase`
     #[arg(long)]
     hbase: Option<PathBuf>,
+    /// For `postgres`: the URL of a superuser on a server without TLS. The schema `hqueue_bench` is dropped
+    #[arg(long)]
+    postgres: Option<String>,
     /// So many puts in each measurement, whatever time they take
     #[arg(long)]
     puts: Option<u64>,
@@ -231,6 +235,7 @@ async fn run(options: RunOptions) -> Outcome<()> {
             "headline" => scenarios::run_headline(&bench, &options.case).await?,
             "features" => scenarios::run_features(&bench).await?,
             "spread" => scenarios::run_spread(&bench, &options.case, options.spread_rate).await?,
+            "postgres" => scenarios::run_postgres(&bench, options.postgres.as_deref()).await?,
             "delayed" => scenarios::run_delayed(&bench).await?,
             "soak" => scenarios::run_soak(&bench, Duration::from_secs(options.soak_seconds)).await?,
             "handlers" => scenarios::run_handlers(&bench, &options.case).await?,

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use super::port::free_port;
 use super::process::{Process, wait_for_port};
@@ -78,6 +79,18 @@ pub(super) async fn start_in_hbase(places: &Places, setup: &Setup) -> Outcome<Ru
     let process = spawn_with(places, &places.hqueue, &data, address, &flags)?;
     let mut running = serving(process, address, data).await?;
     running.beside = hbase.ids()?;
+    set_up(running.address, setup).await?;
+    Ok(running)
+}
+
+/// The only broker of a cluster on PostgreSQL.
+pub(super) async fn start_on_postgres(places: &Places, setup: &Setup, url: &str) -> Outcome<Running> {
+    let (data, address) = (places.data.join("hqueue-on-postgres"), free_port()?);
+    std::fs::create_dir_all(&data).doing(|| format!("making {}", data.display()))?;
+    let mut command = Command::new(&places.hqueue);
+    command.args(["broker", "--postgres", url, "--listen", &address.to_string(), "--http", &free_port()?.to_string()]);
+    command.arg("--data").arg(&data);
+    let running = serving(Process::start_command(command, places.data.join("hqueue.out"))?, address, data).await?;
     set_up(running.address, setup).await?;
     Ok(running)
 }

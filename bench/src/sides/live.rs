@@ -48,6 +48,20 @@ impl Live {
 
     /// `handler` is the time per message. The consumers of the SDK, Kafka, NATS and Redis support it.
     pub(crate) async fn start_with_handler(side: Side, places: &Places, plan: &Plan, handler: Option<Duration>) -> Outcome<Self> {
+        Self::start_on(side, places, plan, handler, None).await
+    }
+
+    pub(crate) async fn start_on_postgres(places: &Places, plan: &Plan, url: &str) -> Outcome<Self> {
+        Self::start_on(Side::HQueue, places, plan, None, Some(url)).await
+    }
+
+    async fn start_on(
+        side: Side,
+        places: &Places,
+        plan: &Plan,
+        handler: Option<Duration>,
+        postgres: Option<&str>,
+    ) -> Outcome<Self> {
         calm::disk(&places.data)?;
         if plan.ages == Ages::Every {
             calm::memory().await;
@@ -83,7 +97,10 @@ impl Live {
                     setup.subscribers.push(receiver.addresses().to_vec());
                     ears.push(Ear::Port { _receiver: receiver });
                 }
-                side.start(places, &setup).await?
+                match postgres {
+                    Some(url) => super::hqueue::start_on_postgres(places, &setup, url).await?,
+                    None => side.start(places, &setup).await?,
+                }
             }
         };
         Ok(Self { side, intakes, ears, running, clock, is_keyed: false })
