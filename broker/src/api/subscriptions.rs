@@ -196,7 +196,13 @@ impl SubscriptionAdmin {
     pub async fn resume(&self, context: RequestContext, args: rpc::ResumeSubscriberArgs) -> Result<(), Refusal> {
         self.set_paused(&args.queue_name, &args.subscriber, false).await?;
         self.resume_local(context, args.clone()).await?;
-        self.router.broadcast_all::<rpc::ResumeSubscriber>(&args, RESUME_TIMEOUT).await
+        // A broker that has just died is still a member. Whoever delivers its partitions next starts with nothing blocked.
+        let results = self.router.broadcast::<rpc::ResumeSubscriber>(&args, RESUME_TIMEOUT).await;
+        results
+            .into_iter()
+            .filter_map(|(_, result)| result.err())
+            .find(|refusal| refusal.code != TErrorCode::OFFLINE)
+            .map_or(Ok(()), Err)
     }
 
     pub async fn resume_local(&self, _: RequestContext, args: rpc::ResumeSubscriberArgs) -> Result<(), Refusal> {
