@@ -27,7 +27,7 @@ pub fn open<'a>(
     folder: &'a DataFolder,
     tail_bytes: usize,
 ) -> BoxFuture<'a, Result<Opened, StoreError>> {
-    let refuse = |reason| StoreError::Remote { what: "using PostgreSQL", reason, retryable: false };
+    let refuse = |reason| StoreError::Remote { what: "--postgres", reason, retryable: false };
     Box::pin(async move {
         if !matches!((&options.coordination, &options.store), (Coordination::Embedded, Store::Log)) {
             return Err(refuse("it holds both messages and metadata, and cannot be combined with ZooKeeper or HBase".to_owned()));

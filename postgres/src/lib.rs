@@ -2,9 +2,6 @@
 //!
 //! A [`PostgresUrl`] says where the database is. [`Database::open`] checks the server and creates the schema.
 
-// Until the store and the coordinator use all of it.
-#![allow(dead_code)]
-
 mod config;
 mod connection;
 mod coordinator;

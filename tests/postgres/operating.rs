@@ -24,6 +24,8 @@ fn a_missing_table_is_offline_and_a_full_disk_has_no_space() {
     server.sql("CREATE FUNCTION is_full() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END'");
     server.sql(&format!("CREATE TRIGGER is_full BEFORE INSERT ON hqueue.{table} FOR EACH ROW EXECUTE FUNCTION is_full()"));
     assert_eq!(refusal(put(&broker, "q", "full")).code, TErrorCode::NO_SPACE);
+    wait_for_warning(&broker, "disk of PostgreSQL was full");
+    server.wait_until("SELECT least(pg_relation_size('hqueue.nodes'), pg_relation_size('hqueue.ballast')) >= 1000000", "t");
     server.sql("DROP FUNCTION is_full CASCADE");
 
     server.sql(&format!("ALTER TABLE hqueue.{table} RENAME TO elsewhere"));

@@ -23,6 +23,7 @@ impl Schema {
     async fn connect(&self, clock: Arc<ManualClock>, owns_everything: bool) -> Result<Arc<dyn MessageStore>, StoreError> {
         let mut options = StoreOptions::default();
         (options.tail_bytes, options.owns_everything) = (self.tail_bytes, owns_everything);
+        options.reserves_space = false;
         let database = Database::open(self.url.parse().unwrap()).await.unwrap();
         Ok(Arc::new(PostgresStore::new(database, options, clock, Arc::new(NoMarks))))
     }

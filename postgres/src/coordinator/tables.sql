@@ -5,7 +5,7 @@ CREATE TABLE sessions (
     timeout_ms integer NOT NULL,
     renewals   bigint NOT NULL DEFAULT 0,
     renewed    timestamptz NOT NULL DEFAULT clock_timestamp()
-) WITH (fillfactor = 50);
+) WITH (fillfactor = 50, vacuum_truncate = false);
 
 CREATE TABLE nodes (
     path        text COLLATE "C" PRIMARY KEY,
@@ -16,7 +16,7 @@ CREATE TABLE nodes (
     session     bigint,
     -- For the next sequential child.
     next_number integer NOT NULL DEFAULT 0
-) WITH (fillfactor = 70);
+) WITH (fillfactor = 70, vacuum_truncate = false);
 CREATE INDEX nodes_parent ON nodes (parent);
 CREATE INDEX nodes_session ON nodes (session) WHERE session IS NOT NULL;
 INSERT INTO nodes (path, payload) VALUES ('/', '');

@@ -23,12 +23,11 @@ use super::{count, read, save, takeover, write};
 pub(super) struct PostgresBackend {
     pub(super) queue: Arc<Queue>,
     pub(super) sweep: Mutex<Sweep>,
-    insert: String,
 }
 
 impl PostgresBackend {
     pub(super) fn new(queue: Queue) -> Self {
-        Self { insert: write::statement(&queue.table.name), queue: Arc::new(queue), sweep: Mutex::default() }
+        Self { queue: Arc::new(queue), sweep: Mutex::default() }
     }
 
     fn pages<'a>(&'a self, view: &'a View) -> Pages<'a> {
@@ -44,7 +43,7 @@ impl Backend for PostgresBackend {
     }
 
     async fn write(&self, owned: &Owned, chunks: &[Chunk], deadline: Instant) -> Result<(), StoreError> {
-        write::write(&self.queue, &self.insert, owned, chunks, deadline).await
+        write::write(&self.queue, owned, chunks, deadline).await
     }
 
     async fn save(&self, owned: &Owned, which: &[i16], is_final: bool) -> Result<(), StoreError> {
@@ -54,7 +53,8 @@ impl Backend for PostgresBackend {
 
     /// The messages are already hidden. If the table is in use, as by a backup, their owners delete them row by row.
     async fn purge(&self, _: &(dyn Fn() -> bool + Send + Sync)) -> Result<(), StoreError> {
-        if let Err(error) = self.queue.table.truncate(self.queue.pool()).await {
+        let (queue, pool) = (&self.queue, self.queue.pool());
+        if let Err(error) = queue.shared.reserve.spend_on(pool, || queue.table.truncate(pool)).await {
             tracing::debug!(%error, "cannot truncate a table; its rows are deleted in the background");
         }
         Ok(())

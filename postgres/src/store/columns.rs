@@ -61,7 +61,11 @@ impl ToSql for Joined<'_> {
     to_sql_checked!();
 }
 
-/// The tables' constraints ensure that an id column can be read.
+/// One field of each row, as an array parameter.
+pub(super) fn column<'a, R, T>(rows: &'a [R], field: impl Fn(&'a R) -> T) -> Vec<T> {
+    rows.iter().map(field).collect()
+}
+
 pub(super) fn id(row: &Row, column: &str) -> MessageId {
     row.get::<_, Id>(column).0
 }

@@ -7,13 +7,16 @@ use crate::error::Error;
 /// Smaller tables are never reported as bloated.
 const MIN_DEAD_ROWS: i64 = 10_000;
 const MIN_BLOATED_BYTES: i64 = 32 << 20;
+/// The shared tables wait for autovacuum, so a burst leaves them with many dead rows for a minute.
+const MIN_BLOATED_SHARED_BYTES: i64 = 512 << 20;
 
 const SETTINGS: &str = "
     SELECT current_setting('fsync') = 'off', current_setting('autovacuum') = 'off',
            current_setting('synchronous_standby_names') = '' AND EXISTS (
                SELECT FROM pg_stat_replication r
                WHERE application_name NOT IN ('pg_basebackup', 'pg_receivewal')
-                 AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE active_pid = r.pid AND slot_type = 'logical'))";
+                 AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE active_pid = r.pid AND slot_type = 'logical')),
+           EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query_start < now() - interval '3s')";
 
 const MISSING: &str = "SELECT name FROM unnest($1::text[]) AS name WHERE to_regclass(name) IS NULL";
 
@@ -24,7 +27,8 @@ const BLOATED: &str = "
                pg_stat_get_live_tuples(oid) + pg_stat_get_live_tuples(reltoastrelid) AS live
         FROM pg_class WHERE relkind = 'r' AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema())) t
     LEFT JOIN queues q ON relname = 'blocks_' || encode(uid, 'hex')
-    WHERE CASE WHEN dead >= $1 AND dead > 2 * live THEN pg_total_relation_size(t.oid) >= $2 END ORDER BY dead DESC LIMIT 10";
+    WHERE CASE WHEN dead >= $1 AND dead > 2 * live THEN pg_total_relation_size(t.oid) >= CASE WHEN uid IS NULL THEN $3::int8 ELSE $2::int8 END END
+    ORDER BY dead DESC LIMIT 10";
 
 /// `open` has the name and the table of each open queue.
 pub(super) async fn inspect(pool: &Pool, open: &[(String, Table)]) -> Result<Vec<String>, Error> {
@@ -34,6 +38,7 @@ pub(super) async fn inspect(pool: &Pool, open: &[(String, Table)]) -> Result<Vec
             "PostgreSQL runs with fsync = off: a crash of its machine can lose acknowledged messages",
             "PostgreSQL runs with autovacuum = off: its tables will grow without bound",
             "PostgreSQL has only asynchronous standbys: a failover can lose acknowledged messages. Set synchronous_standby_names",
+            "PostgreSQL is waiting for its synchronous standby: nothing is committed until that is back or replaced",
         ];
         warnings.extend(texts.into_iter().enumerate().filter(|(column, _)| row.get(*column)).map(|(_, text)| text.to_owned()));
     }
@@ -46,11 +51,11 @@ pub(super) async fn inspect(pool: &Pool, open: &[(String, Table)]) -> Result<Vec
             None => return Ok([warnings, vec![format!("PostgreSQL table {name} is missing: restore it from a backup")]].concat()),
         });
     }
-    for row in lent.query(BLOATED, &[&MIN_DEAD_ROWS, &MIN_BLOATED_BYTES]).await? {
+    for row in lent.query(BLOATED, &[&MIN_DEAD_ROWS, &MIN_BLOATED_BYTES, &MIN_BLOATED_SHARED_BYTES]).await? {
         let (what, size): (&str, &str) = (row.get(0), row.get(1));
         warnings.push(format!(
             "{what} is bloated: most of its {size} in PostgreSQL are deleted rows that vacuum has not freed. \
-             Look for a long transaction or an unused replication slot"
+             If this lasts, look for a long transaction or an unused replication slot"
         ));
     }
     Ok(warnings)

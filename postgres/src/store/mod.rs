@@ -6,12 +6,14 @@ mod count;
 mod delayed;
 mod expiry;
 mod health;
+mod insert;
 mod lost;
 mod owner;
 mod page;
 mod pool;
 mod queue;
 mod read;
+mod reserve;
 mod save;
 mod saved;
 mod shared;
@@ -33,6 +35,7 @@ use hqueue_storage::engine::{Batching, Engine, EngineOptions};
 use hqueue_storage::marks::Marks;
 use hqueue_storage::store::{CommitListener, Leftover, MessageStore, QueueSpec, QueueStore, StoreCounters, StoreError};
 use tokio::time::timeout;
+use tokio_postgres::error::SqlState;
 use tokio_util::task::AbortOnDropHandle;
 use uuid::Uuid;
 
@@ -60,11 +63,19 @@ pub struct StoreOptions {
     pub write_timeout: Duration,
     /// This is the only broker, so opening a queue acquires all its partitions. Default false.
     pub owns_everything: bool,
+    /// Set aside about 5 MB, so that failover, retention and commands work on a full disk. Default true.
+    pub reserves_space: bool,
 }
 
 impl Default for StoreOptions {
     fn default() -> Self {
-        Self { tail_bytes: 256 << 20, waiting_bytes: 64 << 20, write_timeout: Duration::from_secs(30), owns_everything: false }
+        Self {
+            tail_bytes: 256 << 20,
+            waiting_bytes: 64 << 20,
+            write_timeout: Duration::from_secs(30),
+            owns_everything: false,
+            reserves_space: true,
+        }
     }
 }
 
@@ -86,13 +97,14 @@ impl PostgresStore {
     /// Outside a Tokio runtime.
     #[must_use]
     pub fn new(database: Database, options: StoreOptions, clock: Arc<dyn Clock>, marks: Arc<dyn Marks>) -> Self {
-        let StoreOptions { tail_bytes, waiting_bytes, write_timeout, owns_everything } = options;
+        let StoreOptions { tail_bytes, waiting_bytes, write_timeout, owns_everything, reserves_space } = options;
         let options = EngineOptions { waiting_bytes, tail_bytes, write_timeout, owns_everything };
-        let (shared, engine) = (Arc::new(Shared::new(database)), Arc::new(Engine::new(options, clock, Arc::clone(&marks))));
+        let (shared, engine) =
+            (Arc::new(Shared::new(database, reserves_space)), Arc::new(Engine::new(options, clock, Arc::clone(&marks))));
         let outage = Arc::default();
         let tasks = [
             tokio::spawn(upkeep::watch(Arc::clone(&shared), Arc::clone(&marks), Arc::clone(&outage))),
-            tokio::spawn(upkeep::sweep(Arc::clone(&engine), marks)),
+            tokio::spawn(upkeep::sweep(Arc::clone(&shared), Arc::clone(&engine), marks)),
         ];
         Self { shared, engine, outage, tasks: tasks.map(AbortOnDropHandle::new), opening: tokio::sync::Mutex::default() }
     }
@@ -134,7 +146,16 @@ impl MessageStore for PostgresStore {
         Box::pin(async move {
             self.engine.check_open()?;
             self.engine.detach(&name, uid).await;
-            Table::of(uid).destroy(&self.shared.pool).await.map_err(failed("removing a queue from PostgreSQL"))
+            Table::of(uid)
+                .destroy(&self.shared.pool)
+                .await
+                .map_err(|error| match error.code() {
+                    Some(code) if *code == SqlState::LOCK_NOT_AVAILABLE => {
+                        error.context("its table is in use, as by a backup, and is removed afterwards")
+                    }
+                    _ => error,
+                })
+                .map_err(failed("removing a queue from PostgreSQL"))
         })
     }
 
@@ -210,12 +231,17 @@ impl StoreAdmin for PostgresStore {
             let open = self.engine.open_queues();
             let tables: Vec<_> =
                 open.iter().map(|(backend, owned)| (owned.spec.name.clone(), backend.queue.table.clone())).collect();
-            match timeout(INSPECT_TIMEOUT, health::inspect(&self.shared.pool, &tables)).await {
+            let mut warnings = match timeout(INSPECT_TIMEOUT, health::inspect(&self.shared.pool, &tables)).await {
                 Ok(Ok(warnings)) => warnings,
                 Ok(Err(error)) if !error.is_retryable() => vec![format!("PostgreSQL cannot be inspected: {error}")],
                 // An outage has a warning of its own.
                 _ => Vec::new(),
+            };
+            if self.shared.reserve.was_full() {
+                warnings
+                    .push("the disk of PostgreSQL was full within the last minute: add space, or truncate a queue".to_owned());
             }
+            warnings
         })
     }
 }

@@ -9,7 +9,7 @@ use hqueue_protocol::limits::PRODUCER_BATCHES;
 use hqueue_storage::dedup::{Identity, Receipt};
 use hqueue_storage::engine::Partition;
 
-use super::columns::put_id;
+use super::columns::{column, put_id};
 use super::owner::{Owned, Owner, with_owner};
 use super::pool::Role;
 use super::queue::Queue;
@@ -125,9 +125,6 @@ fn confirm(state: &mut Owner, mut saved: Saved) {
 }
 
 async fn send(queue: &Queue, owned: &Owned, snapshots: &[Snapshot], role: Role) -> Result<Vec<i16>, Error> {
-    fn column<T>(snapshots: &[Snapshot], value: impl Fn(&Snapshot) -> T) -> Vec<T> {
-        snapshots.iter().map(value).collect()
-    }
     let floor = |snapshot: &Snapshot| {
         let mut bytes = Vec::new();
         snapshot.saved.summary.gone.floor().inspect(|floor| put_id(&mut bytes, *floor));

@@ -5,12 +5,14 @@ use std::sync::atomic::AtomicU64;
 use hqueue_storage::store::StoreError;
 
 use super::pool::Pool;
+use super::reserve::Reserve;
 use crate::database::Database;
 use crate::error::{Error, ErrorKind};
 
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) pool: Pool,
+    pub(super) reserve: Reserve,
     pub(super) reads: AtomicU64,
     pub(super) read_bytes: AtomicU64,
     pub(super) expired: AtomicU64,
@@ -18,8 +20,15 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    pub(super) fn new(database: Database) -> Self {
-        Self { pool: Pool::new(database), reads: 0.into(), read_bytes: 0.into(), expired: 0.into(), dropped: 0.into() }
+    pub(super) fn new(database: Database, reserves_space: bool) -> Self {
+        Self {
+            pool: Pool::new(database),
+            reserve: Reserve::new(reserves_space),
+            reads: 0.into(),
+            read_bytes: 0.into(),
+            expired: 0.into(),
+            dropped: 0.into(),
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use super::owner::{Owned, each_owned, with_owner};
 use super::pool::Role;
 use super::queue::Queue;
 use super::{expiry, save};
+use crate::connection::Parameters;
 use crate::error::Error;
 
 /// Expired messages are deleted once they are a twentieth of the TTL overdue, within these bounds.
@@ -46,7 +47,8 @@ impl Sweep {
             let live: u64 = each_owned(owned, |_, held| Some(held.state.live_bytes())).into_iter().sum();
             if live <= MAX_VACUUMED_TABLE && self.deleted_bytes >= live / 5 && !has_more {
                 self.deleted_bytes = 0;
-                queue.table.vacuum(queue.pool()).await?;
+                let (reserve, pool) = (&queue.shared.reserve, queue.pool());
+                reserve.spend_on(pool, || queue.table.vacuum(pool, reserve.was_full())).await?;
             }
         }
         Ok(has_more)
@@ -98,10 +100,9 @@ impl Sweep {
         sql: &str,
         partitions: &[i16],
         owners: &[i64],
-        more: crate::connection::Parameters<'_>,
+        more: Parameters<'_>,
     ) -> Result<bool, Error> {
-        let usual: crate::connection::Parameters<'_> =
-            &[&queue.table.key, &partitions, &owners, &ROWS_PER_DELETE, &BYTES_PER_DELETE];
+        let usual: Parameters<'_> = &[&queue.table.key, &partitions, &owners, &ROWS_PER_DELETE, &BYTES_PER_DELETE];
         let rows = queue.pool().query(Role::Upkeep, sql, &[usual, more].concat()).await?;
         let (rows, bytes) = rows.first().map_or((0, 0), |row| (unsigned(row, "rows"), unsigned(row, "bytes")));
         self.deleted_bytes += bytes + rows * ROW_OVERHEAD;

@@ -122,9 +122,12 @@ impl Table {
         Ok(())
     }
 
-    /// Makes the space of deleted rows reusable.
-    pub(super) async fn vacuum(&self, pool: &Pool) -> Result<(), Error> {
-        pool.lend(Role::Upkeep).await?.batch(&format!("VACUUM (SKIP_LOCKED, TRUNCATE false) {}", self.name), LONG_STATEMENT).await
+    /// Makes the space of deleted rows reusable. With `shrinks`, empty pages at the end go back to the file system.
+    pub(super) async fn vacuum(&self, pool: &Pool, shrinks: bool) -> Result<(), Error> {
+        pool.lend(Role::Upkeep)
+            .await?
+            .batch(&format!("VACUUM (SKIP_LOCKED, TRUNCATE {shrinks}) {}", self.name), LONG_STATEMENT)
+            .await
     }
 }
 

@@ -13,7 +13,7 @@ CREATE TABLE owners (
     floor bytea NOT NULL DEFAULT '',
     state bytea,
     PRIMARY KEY (queue, partition)
-) WITH (fillfactor = 30);
+) WITH (fillfactor = 30, vacuum_truncate = false);
 
 CREATE TABLE receipts (
     queue bytea REFERENCES queues ON DELETE CASCADE,
@@ -22,7 +22,7 @@ CREATE TABLE receipts (
     revision bigint,
     receipts bytea NOT NULL,
     PRIMARY KEY (queue, partition, expires_ms, revision)
-);
+) WITH (vacuum_truncate = false);
 
 CREATE TABLE delayed (
     queue bytea,
@@ -30,4 +30,8 @@ CREATE TABLE delayed (
     key bytea,
     value bytea NOT NULL,
     PRIMARY KEY (queue, partition, key)
-) WITH (autovacuum_vacuum_scale_factor = 0.05, toast.autovacuum_vacuum_scale_factor = 0.05);
+) WITH (autovacuum_vacuum_scale_factor = 0.05, toast.autovacuum_vacuum_scale_factor = 0.05,
+        vacuum_truncate = false, toast.vacuum_truncate = true);
+
+-- See reserve.rs, also for vacuum_truncate.
+CREATE TABLE ballast (n integer) WITH (fillfactor = 10);

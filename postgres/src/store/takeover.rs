@@ -6,7 +6,6 @@
 
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::atomic::Ordering::Relaxed;
 
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::dedup::Receipt;
@@ -104,7 +103,7 @@ fn recover(queue: &Queue, name: &str, row: &Row, replaced: i64) -> Result<Acquir
     } else if tail.max(summary.gone.floor()) < summary.last && summary.disordered_to.is_none() {
         queue.witness.lost(name, partition);
     }
-    queue.ordinal.fetch_max(row.get::<_, Option<i64>>("ordinal").unwrap_or(0), Relaxed);
+    queue.inserts.raise_ordinal(row.get::<_, Option<i64>>("ordinal").unwrap_or(0));
     let end = Position { number: summary.next_number, bytes: summary.bytes };
     let (position, arrival_ms) = row.get::<_, Option<i64>>("oldest_ms").map_or((end, 0), |oldest_ms| {
         (Position { number: unsigned(row, "number"), bytes: unsigned(row, "byte_offset") }, oldest_ms)

@@ -48,12 +48,15 @@ pub(super) async fn watch(shared: Arc<Shared>, marks: Arc<dyn Marks>, outage: Ar
     }
 }
 
-/// Runs retention, and looks for lost commits.
-pub(super) async fn sweep(engine: Arc<Engine<PostgresBackend>>, marks: Arc<dyn Marks>) {
+/// Runs retention, keeps the reserve, and looks for lost commits.
+pub(super) async fn sweep(shared: Arc<Shared>, engine: Arc<Engine<PostgresBackend>>, marks: Arc<dyn Marks>) {
     let (mut has_more, mut logged_at) = (false, None::<Instant>);
     loop {
         if !std::mem::take(&mut has_more) {
             sleep(SWEEP_INTERVAL).await;
+        }
+        if marks.current().is_some() {
+            shared.reserve.replenish(&shared.pool).await;
         }
         for (backend, owned) in engine.open_queues() {
             if marks.current().is_none() || owned.is_closed() {
