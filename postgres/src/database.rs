@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::config::PostgresUrl;
-use crate::connection::{Connection, Listener};
+use crate::connection::Listener;
 use crate::error::Error;
 use crate::server::Server;
 use crate::slot::Slot;
@@ -43,10 +43,5 @@ impl Database {
     /// Like [`slot`](Self::slot), and passes notifications to `listener`.
     pub(crate) fn listening_slot(&self, listener: Listener) -> Slot {
         Slot::new(Arc::clone(&self.0), Some(listener))
-    }
-
-    /// A connection for one job, such as a transaction of several round trips.
-    pub(crate) async fn connect(&self) -> Result<Connection, Error> {
-        self.0.connect(None).await
     }
 }

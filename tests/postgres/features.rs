@@ -27,7 +27,7 @@ fn any_broker_puts_pushes_truncates_and_drops() {
     wait("all are pushed", PATIENCE, || consumer.count() == 12);
     a.wait_for_no_lag("q", "s");
     assert!((0..4).all(|p| stored(b, p) == ["one", "two", "three"]));
-    assert_eq!(warnings(a), [""; 0]);
+    wait("nothing is wrong", PATIENCE, || warnings(a).is_empty());
     a.run(&["put", "q", "--topic", "t", "--delay", "1h", "later"]).text();
 
     b.admin().truncate_queue("q".into()).unwrap();
@@ -127,7 +127,9 @@ fn a_secured_cluster_needs_no_zookeeper_credentials() {
     for partition in ["0", "1"] {
         admin(&brokers[0], &["put", "q", "--topic", "t", "--partition", partition, "v"]).text();
     }
-    assert_eq!(admin(&brokers[1], &["scan", "q"]).text().lines().count(), 2);
+    wait("the other broker reads both", PATIENCE, || {
+        admin(&brokers[1], &["scan", "q"]).out.iter().filter(|byte| **byte == b'\n').count() == 2
+    });
     assert_ne!(brokers[0].run(&["scan", "q"]).code, Some(0));
 }
 

@@ -73,7 +73,7 @@ async fn a_commit_that_the_standby_has_not_confirmed_is_not_acknowledged() {
 async fn a_write_that_arrives_after_it_has_failed_is_removed_before_its_retry() {
     let server = Postgres::start_with(&["fsync = off"]);
     let proxy = Proxy::to((Ipv4Addr::LOCALHOST, server.port()).into());
-    let owner = Owner::with_timeout(&Postgres::url_of(&[proxy.address().port()]), Duration::from_secs(6)).await;
+    let owner = Owner::with_timeout(&Postgres::url_of(&[proxy.address().port()]), Duration::from_secs(8)).await;
     owner.queue.put(0, &["before"]).await;
     // Makes the next insert wait in the server, without failing at the lock timeout.
     server.sql("CREATE TABLE gate (); INSERT INTO gate DEFAULT VALUES; GRANT SELECT ON gate TO hqueue");

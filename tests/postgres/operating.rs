@@ -76,11 +76,14 @@ fn retention_reuses_its_space_unless_a_snapshot_prevents_it() {
         (0..mebibytes).for_each(|n| drop(broker.put("q", n % 2, &[&value])));
         server.wait_until(&format!("SELECT count(*) FROM {table}"), "0");
     };
-    for _ in 0..4 {
+    let size = || server.sql(&format!("SELECT pg_total_relation_size('{table}')")).parse::<u64>().unwrap();
+    // A round may start before the vacuum of the one before, or that vacuum may meet a running statement.
+    let is_flat = (0..10).any(|_| {
+        let before = size();
         fill_and_expire(4);
-    }
-    let size: u64 = server.sql(&format!("SELECT pg_total_relation_size('{table}')")).parse().unwrap();
-    assert!(size < 14 << 20, "{size} bytes after four rounds of 4 MiB");
+        size() < before + (1 << 20)
+    });
+    assert!(is_flat, "the table has grown to {} bytes", size());
     assert!(!warnings(&broker).iter().any(|warning| warning.contains("bloated")));
 
     server.sql("BEGIN; SELECT txid_current(); PREPARE TRANSACTION 'forgotten'");

@@ -24,8 +24,8 @@ const MISSING: &str = "SELECT name FROM unnest($1::text[]) AS name WHERE to_regc
 const BLOATED: &str = "
     SELECT coalesce('queue ' || q.name, 'table ' || relname), pg_size_pretty(pg_total_relation_size(t.oid)) FROM (
         SELECT oid, relname, pg_stat_get_dead_tuples(oid) + pg_stat_get_dead_tuples(reltoastrelid) AS dead,
-               pg_stat_get_live_tuples(oid) + pg_stat_get_live_tuples(reltoastrelid) AS live
-        FROM pg_class WHERE relkind = 'r' AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema())) t
+               reltuples + coalesce((SELECT reltuples FROM pg_class WHERE oid = c.reltoastrelid), 0) AS live
+        FROM pg_class c WHERE relkind = 'r' AND relnamespace = (SELECT oid FROM pg_namespace WHERE nspname = current_schema())) t
     LEFT JOIN queues q ON relname = 'blocks_' || encode(uid, 'hex')
     WHERE CASE WHEN dead >= $1 AND dead > 2 * live THEN pg_total_relation_size(t.oid) >= CASE WHEN uid IS NULL THEN $3::int8 ELSE $2::int8 END END
     ORDER BY dead DESC LIMIT 10";
