@@ -226,7 +226,7 @@ impl Connection {
             self.input.release();
             return Ok(false);
         }
-        if self.allowance.is_waiting() {
+        if self.allowance.was_held_back() {
             // The delay is not the peer's fault. The deadlines of the connections ahead of it ensure progress.
             self.arriving = Some(Pace::begin(now));
         }
@@ -242,7 +242,9 @@ impl Connection {
             return Ok(false);
         }
         self.shared.counters.read(read);
-        self.arriving.get_or_insert(Pace::begin(now)).advance(now, read);
+        let pace = self.arriving.get_or_insert(Pace::begin(now));
+        pace.advance(now, read);
+        self.allowance.note_arrival_time(pace.duration());
         if !self.share.hold(self.input.buffer.len() + self.output.len()) {
             self.shared.log_over_budget(self.peer);
             let limit = self.shared.budget.limit();
@@ -418,7 +420,7 @@ impl Connection {
             (_, Some(pace)) => (pace, &throttle.for_requests, "its request has stalled, and others need the memory"),
             (None, None) => return Ok(NEVER),
         };
-        let due = pace.progress() + CONTENDED_STALL_MS;
+        let due = pace.last_step() + CONTENDED_STALL_MS;
         if due <= now && waiters.any() { Err(End::Late(why)) } else { Ok(due) }
     }
 

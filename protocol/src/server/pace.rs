@@ -19,28 +19,44 @@ impl PaceLimits {
     }
 }
 
+/// A transfer that takes longer for this many bytes than `CONTENDED_STALL_MS` has stalled.
+const STEP_BYTES: u64 = 64 << 10;
+
 /// A transfer under way: one byte every now and then does not keep it alive.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
     began: u64,
     progress: u64,
+    first_byte: u64,
+    step: u64,
     bytes: u64,
 }
 
 impl Pace {
     /// It begins at `now`, in milliseconds.
     pub(super) fn begin(now: u64) -> Self {
-        Self { began: now, progress: now, bytes: 0 }
+        Self { began: now, progress: now, first_byte: now, step: now, bytes: 0 }
     }
 
     pub(super) fn advance(&mut self, now: u64, bytes: usize) {
         self.progress = now;
-        self.bytes = self.bytes.saturating_add(bytes as u64);
+        if self.bytes == 0 {
+            (self.first_byte, self.step) = (now, now);
+        }
+        let total = self.bytes.saturating_add(bytes as u64);
+        if total / STEP_BYTES > std::mem::replace(&mut self.bytes, total) / STEP_BYTES {
+            self.step = now;
+        }
     }
 
-    /// When the last byte was transferred, in milliseconds.
-    pub(super) fn progress(&self) -> u64 {
-        self.progress
+    /// When it began or last completed another 64 KiB, in milliseconds.
+    pub(super) fn last_step(&self) -> u64 {
+        self.step
+    }
+
+    /// The time from the first byte to the latest one, in milliseconds.
+    pub(super) fn duration(&self) -> u64 {
+        self.progress - self.first_byte
     }
 
     /// When it is given up unless it gets on, in milliseconds.
@@ -78,6 +94,16 @@ mod tests {
             assert!(pace.deadline(LIMITS) > second * 1000);
             pace.advance(second * 1000, 1000);
         }
+    }
+
+    #[test]
+    fn a_trickle_makes_no_step() {
+        let mut pace = Pace::begin(0);
+        pace.advance(10, 1 << 20);
+        (1..64).for_each(|second| pace.advance(second * 1000, 1024));
+        assert_eq!(pace.last_step(), 10);
+        pace.advance(64_000, 1024);
+        assert_eq!(pace.last_step(), 64_000);
     }
 
     #[test]

@@ -2,6 +2,9 @@
 //!
 //! Partly received requests can use up the limit by themselves, so one connection at a time, in arrival order, may exceed it to
 //! complete one request. Every connection may always hold [`FREE_BYTES`], which keeps small calls flowing.
+//!
+//! A request that takes over a second to arrive moves to a second lane, which has half the limit and an overdraft of its own. So slow
+//! uploads wait for each other, and quick ones do not wait for them.
 
 use std::fmt;
 use std::sync::Arc;
@@ -16,34 +19,48 @@ use super::contention::{Contention, Waiters};
 
 /// Bytes per read on the overdraft. Small, so that little of the following request is read with it.
 const OVERDRAFT_READ_BYTES: usize = 64 << 10;
+/// A request that has been arriving for this long without being held back is slow.
+const SLOW_REQUEST_MS: u64 = 1000;
+
+#[derive(Debug)]
+struct Lane {
+    /// Compared with the usage of both lanes.
+    limit: usize,
+    below_limit: Notify,
+    overdraft: Arc<Semaphore>,
+}
+
+impl Lane {
+    fn new(limit: usize) -> Self {
+        Self { limit, below_limit: Notify::new(), overdraft: Arc::new(Semaphore::new(1)) }
+    }
+}
 
 /// Limits the bytes of requests that a server has read and not yet answered, over all connections.
 #[derive(Debug)]
 pub struct RequestThrottle {
-    limit: usize,
     used: AtomicUsize,
-    below_limit: Notify,
-    overdraft: Arc<Semaphore>,
+    quick: Lane,
+    slow: Lane,
     pub(super) for_requests: Waiters,
     pub(super) for_replies: Waiters,
 }
 
 impl RequestThrottle {
-    /// The limit can be exceeded by about one request, and by requests that other brokers forward.
+    /// The limit can be exceeded by about two requests, and by requests that other brokers forward.
     #[must_use]
     pub fn new(limit: usize) -> Arc<Self> {
         Arc::new(Self {
-            limit,
             used: AtomicUsize::new(0),
-            below_limit: Notify::new(),
-            overdraft: Arc::new(Semaphore::new(1)),
+            quick: Lane::new(limit),
+            slow: Lane::new(limit / 2),
             for_requests: Waiters::default(),
             for_replies: Waiters::default(),
         })
     }
 
     /// Reports that the service is waiting for memory that unread replies hold. Meanwhile, the server closes connections that have read
-    /// nothing of a large reply for 4 seconds.
+    /// less than 64 KiB of a large reply in 4 seconds.
     #[must_use]
     pub fn contend_for_replies(&self) -> Contention {
         self.for_replies.join()
@@ -57,20 +74,31 @@ impl RequestThrottle {
 
     fn release(&self, bytes: usize) {
         let before = self.used.fetch_sub(bytes, Ordering::SeqCst);
-        if before >= self.limit && before - bytes < self.limit {
-            self.below_limit.notify_waiters();
+        for lane in [&self.quick, &self.slow] {
+            if before >= lane.limit && before - bytes < lane.limit {
+                lane.below_limit.notify_waiters();
+            }
         }
     }
 
+    const fn lane(&self, is_slow: bool) -> &Lane {
+        if is_slow { &self.slow } else { &self.quick }
+    }
+
+    fn room(&self, is_slow: bool) -> usize {
+        self.lane(is_slow).limit.saturating_sub(self.used())
+    }
+
     /// Waits for the overdraft, or returns `None` once usage has been below the limit.
-    async fn wait(self: Arc<Self>) -> Option<OwnedSemaphorePermit> {
-        let below_limit = self.below_limit.notified();
-        if self.used() < self.limit {
+    async fn wait(self: Arc<Self>, is_slow: bool) -> Option<OwnedSemaphorePermit> {
+        let lane = self.lane(is_slow);
+        let below_limit = lane.below_limit.notified();
+        if self.room(is_slow) > 0 {
             return None;
         }
         let _contention = self.for_requests.join();
         tokio::select! {
-            permit = Arc::clone(&self.overdraft).acquire_owned() => permit.ok(),
+            permit = Arc::clone(&lane.overdraft).acquire_owned() => permit.ok(),
             () = below_limit => None,
         }
     }
@@ -81,6 +109,9 @@ pub(super) struct Allowance {
     throttle: Arc<RequestThrottle>,
     held: usize,
     state: State,
+    /// The request that is arriving is in the slow lane.
+    is_slow: bool,
+    was_held_back: bool,
 }
 
 enum State {
@@ -95,19 +126,43 @@ enum State {
 
 impl Allowance {
     pub(super) fn new(throttle: Arc<RequestThrottle>) -> Self {
-        Self { throttle, held: 0, state: State::Normal }
+        Self { throttle, held: 0, state: State::Normal, is_slow: false, was_held_back: false }
     }
 
     /// How many bytes the connection may read now.
     pub(super) fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<usize> {
+        let room = self.poll_lane(cx);
+        self.was_held_back = room.is_pending();
+        room
+    }
+
+    /// Whether the last [`poll_room`](Self::poll_room) allowed no read.
+    pub(super) const fn was_held_back(&self) -> bool {
+        self.was_held_back
+    }
+
+    /// Records for how long the current request has been arriving without being held back.
+    pub(super) fn note_arrival_time(&mut self, ms: u64) {
+        self.was_held_back = false;
+        if self.is_slow || ms < SLOW_REQUEST_MS {
+            return;
+        }
+        // Its bytes stay in memory when it passes the overdraft on, so that cannot be repeated without end.
+        let is_overdrawn = matches!(self.state, State::Overdrawn { .. });
+        if !is_overdrawn || self.throttle.used() / 2 < self.throttle.quick.limit {
+            (self.is_slow, self.state) = (true, State::Normal);
+        }
+    }
+
+    fn poll_lane(&mut self, cx: &mut Context<'_>) -> Poll<usize> {
         loop {
-            let room = self.throttle.limit.saturating_sub(self.throttle.used());
+            let room = self.throttle.room(self.is_slow);
             if room > 0 || self.held < FREE_BYTES {
                 self.stop_waiting();
                 return Poll::Ready(room.saturating_add(FREE_BYTES.saturating_sub(self.held)));
             }
             self.state = match &mut self.state {
-                State::Normal => State::Waiting(Box::pin(Arc::clone(&self.throttle).wait())),
+                State::Normal => State::Waiting(Box::pin(Arc::clone(&self.throttle).wait(self.is_slow))),
                 State::Waiting(wait) => {
                     ready!(wait.as_mut().poll(cx)).map_or(State::Normal, |_permit| State::Overdrawn { _permit, complete: false })
                 }
@@ -130,6 +185,7 @@ impl Allowance {
     }
 
     pub(super) fn request_complete(&mut self) {
+        self.is_slow = false;
         if let State::Overdrawn { complete, .. } = &mut self.state {
             *complete = true;
         }
@@ -147,7 +203,7 @@ impl Allowance {
         }
         let was_throttled = !matches!(self.state, State::Normal);
         if let State::Overdrawn { complete, .. } = self.state
-            && (held < FREE_BYTES || (complete && (unanswered < FREE_BYTES || self.throttle.used() < self.throttle.limit)))
+            && (held < FREE_BYTES || (complete && (unanswered < FREE_BYTES || self.throttle.room(false) > 0)))
         {
             self.state = State::Normal;
             return true;
@@ -200,5 +256,29 @@ mod tests {
         assert!(room(&mut third).is_ready());
         drop(third);
         assert_eq!(throttle.used(), 0);
+    }
+
+    #[test]
+    fn slow_requests_wait_for_each_other_and_leave_room_for_quick_ones() {
+        let throttle = RequestThrottle::new(4 * MIB);
+        let [mut first, mut second, mut late, mut quick] = [(); 4].map(|()| Allowance::new(Arc::clone(&throttle)));
+        for slow in [&mut first, &mut second] {
+            slow.update(MIB + FREE_BYTES, 0);
+            slow.note_arrival_time(SLOW_REQUEST_MS);
+        }
+        quick.update(FREE_BYTES, 0);
+        assert!(room(&mut first).is_ready() && room(&mut second).is_pending());
+        assert_eq!(room(&mut quick), Poll::Ready(2 * MIB));
+
+        // The slow overdraft fills the rest, and another upload takes the quick one before it is known to be slow.
+        first.update(4 * MIB, 0);
+        late.update(MIB, 0);
+        assert!(room(&mut late).is_ready() && room(&mut quick).is_pending());
+        late.note_arrival_time(SLOW_REQUEST_MS);
+        assert!(room(&mut late).is_pending() && room(&mut quick).is_ready());
+
+        quick.update(4 * MIB, 0);
+        quick.note_arrival_time(SLOW_REQUEST_MS);
+        assert!(room(&mut quick).is_ready(), "at twice the limit, it keeps the overdraft");
     }
 }
