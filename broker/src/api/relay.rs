@@ -1,5 +1,6 @@
-//! A fetch from a partition that another broker owns.
+//! Reads from a partition that another broker owns.
 
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -7,10 +8,10 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{self, FetchArgs, Method};
 use hqueue_protocol::server::Hurry;
 use hqueue_protocol::wire::Protocol;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::limit::Limit;
-use crate::memory::{ReplyBudget, Tenant};
+use crate::memory::{ReplyBudget, Reservation, Tenant};
 use crate::refusal::Refusal;
 use crate::routing::Peer;
 use crate::wire::{read_id, to_i64};
@@ -19,6 +20,8 @@ use crate::wire::{read_id, to_i64};
 const FORWARD_MARGIN: Duration = Duration::from_secs(15);
 /// How often a long poll asks the owner while it cannot have a connection of its own.
 const ASK_INTERVAL: Duration = Duration::from_millis(500);
+/// A call gives up its reservation after this long, so that a silent owner does not stop reads from the others.
+const SLOW_OWNER: Duration = Duration::from_secs(2);
 /// An encoded result without messages is smaller than this.
 const EMPTY_RESULT_BYTES: usize = 128;
 
@@ -39,11 +42,32 @@ impl Relay<'_> {
         // Reserving before every call would let a slow owner hold the memory. So the reply is dropped, and read again once it fits.
         let reservation = tokio::select! {
             biased;
-            reservation = tokio::task::unconstrained(self.budget.reserve(self.tenant)) => reservation?,
+            reservation = tokio::task::unconstrained(self.budget.reserve_relayed(self.tenant)) => reservation?,
             () = self.interrupt.told() => return Err(Limit::Replies.busy(self.tenant.peer, "later replies are using the memory: retry")),
         };
         args.what.wait_ms = Some(0);
-        Ok(reservation.hold(self.owner.relay::<rpc::Fetch>(&args).await?))
+        self.call::<rpc::Fetch>(&args, reservation).await
+    }
+
+    /// For a read that cannot be repeated, and so needs its memory first.
+    pub(super) async fn read_once<M: Method>(&self, args: &M::Args) -> Result<Bytes, Refusal> {
+        self.call::<M>(args, self.budget.reserve_relayed(self.tenant).await?).await
+    }
+
+    async fn call<M: Method>(&self, args: &M::Args, reservation: Reservation) -> Result<Bytes, Refusal> {
+        let mut call = pin!(self.owner.relay::<M>(args));
+        let in_time = timeout(SLOW_OWNER, &mut call).await;
+        let reservation = in_time.is_ok().then_some(reservation);
+        let reply = match in_time {
+            Ok(reply) => reply?,
+            Err(_) => call.await?,
+        };
+        Ok(match (self.budget.try_hold(self.tenant, reply.clone()), reservation) {
+            (Some(held), _) => held,
+            (None, Some(reservation)) => reservation.hold(reply),
+            // The server's limit on unread replies still applies.
+            (None, None) => reply,
+        })
     }
 
     /// Asks for what is available over the shared connection, and long-polls over a dedicated one only if that is nothing.

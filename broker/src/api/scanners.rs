@@ -6,10 +6,12 @@ use std::time::Duration;
 use hqueue_protocol::generated::TScanReport;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc;
+use hqueue_protocol::server::Hurry;
 use hqueue_protocol::stored::StoredSlice;
 
 use super::access::{AccessControl, Holder};
 use super::leases::Leases;
+use super::relay::Relay;
 use super::{Messages, RequestContext};
 use crate::catalog::QueueRegistry;
 use crate::limit;
@@ -27,7 +29,7 @@ const MIN_READ_BYTES: usize = 64 << 10;
 enum Scanner {
     Local(Arc<tokio::sync::Mutex<LocalScanner>>),
     /// A scanner on another broker, with its id there.
-    Remote(Peer, i32),
+    Remote(Peer, i32, Tenant),
 }
 
 type Entry = (Scanner, Arc<(Holder, Grant)>);
@@ -61,7 +63,7 @@ impl Scanners {
         let memory = self.retained.scanner(tenant, args.scan.topics.as_deref().unwrap_or_default())?;
         let scanner = if let Some(owner) = self.router.owner(context.origin, &queue, args.partition, Access::Read).await? {
             let id = owner.call::<rpc::MessageScannerOpen>(&args).await?;
-            Scanner::Remote(owner, id)
+            Scanner::Remote(owner, id, tenant)
         } else {
             let filter = queue.filter(args.scan.topics.unwrap_or_default());
             let from = args.scan.start_i_d.map_or(Ok(MessageId::MIN), |id| read_id(&id))?;
@@ -84,8 +86,8 @@ impl Scanners {
     pub async fn next(&self, context: RequestContext, args: rpc::MessageScannerGetArgs) -> Result<Messages, Refusal> {
         Ok(match self.get(context, args.id)? {
             Scanner::Local(scanner) => Messages::Local(scanner.lock().await.read(&self.budget, 1).await?),
-            Scanner::Remote(owner, id) => {
-                Messages::Relayed(owner.relay::<rpc::MessageScannerGet>(&rpc::MessageScannerGetArgs { id }).await?)
+            Scanner::Remote(owner, id, tenant) => {
+                self.relay::<rpc::MessageScannerGet>(&owner, tenant, &rpc::MessageScannerGetArgs { id }).await?
             }
         })
     }
@@ -98,9 +100,9 @@ impl Scanners {
     ) -> Result<Messages, Refusal> {
         Ok(match self.get(context, args.id)? {
             Scanner::Local(scanner) => Messages::Local(scanner.lock().await.read(&self.budget, args.nb_messages).await?),
-            Scanner::Remote(owner, id) => {
+            Scanner::Remote(owner, id, tenant) => {
                 args.id = id;
-                Messages::Relayed(owner.relay::<rpc::MessageScannerGetList>(&args).await?)
+                self.relay::<rpc::MessageScannerGetList>(&owner, tenant, &args).await?
             }
         })
     }
@@ -113,17 +115,24 @@ impl Scanners {
                 let damaged: u64 = scanner.damage_before(*position).map(|(_, messages)| messages).sum();
                 TScanReport { expired: Some(to_i64(scanner.missing().expired)), damaged: Some(to_i64(damaged)) }
             }
-            Scanner::Remote(owner, id) => owner.call::<rpc::MessageScannerReport>(&rpc::MessageScannerReportArgs { id }).await?,
+            Scanner::Remote(owner, id, _) => {
+                owner.call::<rpc::MessageScannerReport>(&rpc::MessageScannerReportArgs { id }).await?
+            }
         })
     }
 
     pub async fn close(&self, context: RequestContext, args: rpc::MessageScannerCloseArgs) -> Result<(), Refusal> {
         self.get(context, args.id)?;
-        if let Some((Scanner::Remote(owner, id), _)) = self.open.remove(args.id) {
+        if let Some((Scanner::Remote(owner, id, _), _)) = self.open.remove(args.id) {
             // If this fails, the remote scanner times out.
             let _ = owner.call::<rpc::MessageScannerClose>(&rpc::MessageScannerCloseArgs { id }).await;
         }
         Ok(())
+    }
+
+    async fn relay<M: rpc::Method>(&self, owner: &Peer, tenant: Tenant, args: &M::Args) -> Result<Messages, Refusal> {
+        let relay = Relay { owner, budget: &self.budget, tenant, interrupt: &Hurry::default() };
+        relay.read_once::<M>(args).await.map(Messages::Relayed)
     }
 
     fn get(&self, context: RequestContext, id: i32) -> Result<Scanner, Refusal> {

@@ -13,6 +13,8 @@ use super::{Lines, Members};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a broker that has left the cluster may be silent before its calls fail.
 const DEPARTED_SILENCE: Duration = Duration::from_secs(1);
+/// A reply is counted only once it has arrived, so few large ones may be arriving from one broker, on all connections together.
+const LARGE_REPLIES: usize = 2;
 
 /// The clients for each broker. A client connects on its first call and keeps the connection.
 #[derive(Debug)]
@@ -53,7 +55,7 @@ impl Peers {
             return clients.clone();
         }
         let options = ClientOptions { connect_timeout: CONNECT_TIMEOUT, ..ClientOptions::new(vec![address.to_owned()]) };
-        let common = RpcClient::new(options).with_credentials(credentials(tls));
+        let common = RpcClient::new(options).with_large_replies(LARGE_REPLIES).with_credentials(credentials(tls));
         let clients = Clients { lines: Arc::new(Lines::new(common.clone(), credentials(tls))), common, uses_tls: tls.is_some() };
         known.insert(address.to_owned(), clients.clone());
         clients

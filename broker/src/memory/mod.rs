@@ -11,7 +11,7 @@ use hqueue_protocol::server::RequestThrottle;
 use hqueue_storage::dedup;
 
 pub use self::plan::{MIN_MEMORY_LIMIT, MemoryPlan};
-pub use self::replies::{ReadAhead, ReplyBudget};
+pub use self::replies::{ReadAhead, ReplyBudget, Reservation};
 pub use self::retained::Retained;
 use crate::options::{Options, ProcessOptions};
 pub use crate::pool::{Grant, Pool, Tenant};
@@ -56,7 +56,7 @@ impl MemoryBudgets {
     pub fn usage(&self) -> [(&'static str, usize, usize); 4] {
         [
             ("requests", self.requests.used(), self.plan.requests),
-            ("replies", self.replies.used(), self.plan.replies + self.plan.read_ahead),
+            ("replies", self.replies.used(), self.plan.replies + self.plan.relayed_replies() + self.plan.read_ahead),
             ("deliveries", self.deliveries.used(), self.plan.deliveries),
             ("deduplication", dedup::memory_used(), self.plan.idempotency_keys() / 4 * 5),
         ]

@@ -50,6 +50,11 @@ impl MemoryPlan {
         }
     }
 
+    /// For replies that are asked of other brokers, in addition to `replies`.
+    pub const fn relayed_replies(&self) -> usize {
+        self.replies / 2
+    }
+
     /// For HTTP request bodies, and again for response bodies.
     pub const fn http_bodies(&self) -> usize {
         self.limit / 32

@@ -19,6 +19,8 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(8);
 #[derive(Debug)]
 pub struct ReplyBudget {
     replies: Pool,
+    /// Reserved before another broker is asked for a reply. If that came out of `replies`, two brokers could wait for each other.
+    relayed: Pool,
     polls: Pool,
     poll_connections: Pool,
     server: Arc<RequestThrottle>,
@@ -42,6 +44,7 @@ impl ReplyBudget {
         let per_read = reply_bytes + max_message_bytes;
         Arc::new(Self {
             replies: Pool::new(plan.replies, per_read.max(plan.replies / 2)),
+            relayed: Pool::new(plan.relayed_replies().max(2 * per_read), per_read.max(plan.relayed_replies() / 2)),
             polls: Pool::new(plan.polls(), plan.polls() / 4 * 3),
             poll_connections: Pool::new(plan.poll_connections(), plan.poll_connections() / 2),
             server,
@@ -58,12 +61,21 @@ impl ReplyBudget {
     }
 
     pub fn used(&self) -> usize {
-        self.replies.used() + self.read_ahead_capacity - self.read_ahead.available_permits()
+        self.replies.used() + self.relayed.used() + self.read_ahead_capacity - self.read_ahead.available_permits()
     }
 
     /// Waits for the memory to read one reply.
     pub async fn reserve(&self, tenant: Tenant) -> Result<Reservation, Refusal> {
-        let take = self.replies.take(tenant, self.per_read, || self.server.contend_for_replies());
+        self.reserve_from(&self.replies, tenant).await
+    }
+
+    /// Waits for the memory to get one reply from another broker.
+    pub async fn reserve_relayed(&self, tenant: Tenant) -> Result<Reservation, Refusal> {
+        self.reserve_from(&self.relayed, tenant).await
+    }
+
+    async fn reserve_from(&self, pool: &Pool, tenant: Tenant) -> Result<Reservation, Refusal> {
+        let take = pool.take(tenant, self.per_read, || self.server.contend_for_replies());
         let message = "unread replies and other reads are using the memory for replies: retry, or raise --memory-limit";
         let grant = tokio::time::timeout(WAIT_TIMEOUT, take).await.ok().flatten();
         grant.map(Reservation).ok_or_else(|| Limit::Replies.busy(tenant.peer, message))

@@ -27,6 +27,15 @@ const READ_ROOM_LOW: usize = 4 * 1024;
 const READ_ROOM: usize = 32 * 1024;
 /// Room is made for at most so many bytes of a frame before they have arrived.
 const READ_ROOM_MAX: usize = 1024 * 1024;
+/// A longer reply needs one of the [`ReplyLimits::large`] permits.
+const LARGE_REPLY: usize = 64 * 1024;
+
+#[derive(Clone, Debug)]
+pub(super) struct ReplyLimits {
+    pub(super) max_bytes: usize,
+    /// One permit for each large reply that is arriving, shared with other connections.
+    pub(super) large: Option<Arc<Semaphore>>,
+}
 
 type ReplySender = oneshot::Sender<Result<Bytes, ClientError>>;
 pub(super) type ReplyReceiver = oneshot::Receiver<Result<Bytes, ClientError>>;
@@ -71,13 +80,13 @@ impl Connection {
         dialer: &Dialer,
         token: Option<&str>,
         timeout: Duration,
-        max_reply: usize,
+        limits: ReplyLimits,
     ) -> Result<Self, ClientError> {
         if token.is_some() && !dialer.is_tls() {
             return Err(ClientError::unauthenticated("a token requires TLS and is never sent in plaintext".to_owned()));
         }
         let failed = |reason| ClientError::Connect { address: address.to_owned(), reason };
-        let connection = Self::connect(address, dialer, timeout, max_reply).await.map_err(|error| failed(error.to_string()))?;
+        let connection = Self::connect(address, dialer, timeout, limits).await.map_err(|error| failed(error.to_string()))?;
         let Some(token) = token else { return Ok(connection) };
         let error = match tokio::time::timeout(timeout, connection.authenticate(token)).await {
             Ok(Ok(())) => return Ok(connection),
@@ -98,12 +107,12 @@ impl Connection {
         Ok(result?)
     }
 
-    async fn connect(address: &str, dialer: &Dialer, timeout: Duration, max_reply: usize) -> io::Result<Self> {
+    async fn connect(address: &str, dialer: &Dialer, timeout: Duration, limits: ReplyLimits) -> io::Result<Self> {
         let (stream, lease) = dialer.connect_stream(timeout).await?;
         let local = stream.local_addr()?;
         let (requests, receiver) = mpsc::channel(MAX_OUTSTANDING);
         let given_up = Arc::new(Notify::new());
-        let task = Task { address: address.to_owned(), max_reply, outstanding: Mutex::default() };
+        let task = Task { address: address.to_owned(), limits, outstanding: Mutex::default() };
         let task = tokio::spawn(task.run(stream, receiver, Arc::clone(&given_up)));
         let permits = Arc::new(Semaphore::new(MAX_OUTSTANDING));
         Ok(Self {
@@ -183,7 +192,7 @@ impl Drop for Connection {
 
 struct Task {
     address: String,
-    max_reply: usize,
+    limits: ReplyLimits,
     /// In the order in which they were written, which is the order of the replies. Never locked across an await.
     outstanding: Mutex<VecDeque<Outstanding>>,
 }
@@ -261,18 +270,28 @@ impl Task {
     }
 
     async fn read_replies(&self, mut reader: ReadHalf<Stream>) -> End {
-        let mut arrived = BytesMut::new();
+        let (mut arrived, mut permit) = (BytesMut::new(), None);
         loop {
-            match frame::take_frame(&mut arrived, self.max_reply) {
+            match frame::take_frame(&mut arrived, self.limits.max_bytes) {
                 Arrived::Frame(frame) => {
                     if let Err(reason) = self.hand_over(&frame) {
                         return End::Bad(reason);
                     }
+                    drop(frame);
+                    if let Some(_permit) = permit.take() {
+                        // Keep nothing of its memory, and let the caller take the reply before the next one is read.
+                        arrived = BytesMut::from(&*arrived);
+                        tokio::task::yield_now().await;
+                    }
                 }
                 Arrived::TooLong(length) => return End::Bad(self.too_long(length, &arrived)),
                 Arrived::Needs(more) => {
-                    // A length that was announced takes no memory before the bytes are there.
-                    if arrived.capacity() - arrived.len() < more.clamp(READ_ROOM_LOW, READ_ROOM_MAX) {
+                    if let Some(large) = self.limits.large.as_ref().filter(|_| more > LARGE_REPLY && permit.is_none()) {
+                        permit = large.acquire().await.ok();
+                        arrived.reserve(more);
+                    }
+                    // Without a permit, a length that was announced takes no memory before the bytes are there.
+                    if arrived.capacity() - arrived.len() < more.clamp(READ_ROOM_LOW, READ_ROOM_MAX) && permit.is_none() {
                         arrived.reserve(more.clamp(READ_ROOM, READ_ROOM_MAX));
                     }
                     match reader.read_buf(&mut arrived).await {
@@ -290,7 +309,7 @@ impl Task {
         match begin.get(..4).and_then(|b| std::str::from_utf8(b).ok()).filter(|t| t.bytes().all(|b| b.is_ascii_graphic())) {
             Some(text) => format!("the peer is not a broker: its reply begins with {text:?}"),
             None if tls::is_alert(begin) => "the peer requires TLS, but the connection is plaintext".to_owned(),
-            None => format!("a reply of {length} bytes is above the limit of {}", self.max_reply),
+            None => format!("a reply of {length} bytes is above the limit of {}", self.limits.max_bytes),
         }
     }
 

@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::ClientError;
 use super::addresses::{Addresses, ChangingAddresses};
-use super::connection::{Connection, ReplyReceiver};
+use super::connection::{Connection, ReplyLimits, ReplyReceiver};
 use super::credentials::Credentials;
 use super::health::{self, CHECK_INTERVAL, Health};
 use crate::dial::{DialOptions, Dialer};
@@ -104,7 +104,7 @@ impl Shared {
             if let Some(&patience) = self.health.patience.get().filter(|_| !is_the_only_one) {
                 let open = async {
                     let dialer = self.credentials.dialer(address, &self.dial);
-                    Connection::open(address, &dialer, self.credentials.token(), patience * 2, self.max_reply_bytes).await
+                    Connection::open(address, &dialer, self.credentials.token(), patience * 2, self.reply_limits.clone()).await
                 };
                 if self.health.check(connection, open).await {
                     return patience;
@@ -133,7 +133,7 @@ struct Shared {
     dial: DialOptions,
     credentials: Credentials,
     connect_timeout: Duration,
-    max_reply_bytes: usize,
+    reply_limits: ReplyLimits,
     slot: Mutex<Slot>,
     health: Arc<Health>,
     /// Attempts to connect that failed. Whoever waited for one that fails shares its error in place of a further attempt.
@@ -177,17 +177,31 @@ impl RpcClient {
         let ClientOptions { connect_timeout, call_timeout, max_reply_bytes, .. } = *options;
         let (slot, failures) = (Mutex::default(), AtomicU64::new(0));
         let (credentials, health) = (Credentials::default(), Arc::default());
-        let shared = Shared { addresses, dial, credentials, connect_timeout, max_reply_bytes, slot, health, failures };
+        let reply_limits = ReplyLimits { max_bytes: max_reply_bytes, large: None };
+        let shared = Shared { addresses, dial, credentials, connect_timeout, reply_limits, slot, health, failures };
         Self { shared: Arc::new(shared), call_timeout }
     }
 
     /// A client with the same options and its own connection, which uses `credentials`.
     #[must_use]
     pub fn with_credentials(&self, credentials: Credentials) -> Self {
+        self.derive(credentials, self.shared.reply_limits.clone())
+    }
+
+    /// A client with its own connection. Together with the clients that are made from it, it receives at most `count` replies of more
+    /// than 64 KiB at a time. The others wait in their sockets.
+    #[must_use]
+    pub fn with_large_replies(&self, count: usize) -> Self {
+        let large = Some(Arc::new(Semaphore::new(count.clamp(1, Semaphore::MAX_PERMITS))));
+        self.derive(self.shared.credentials.clone(), ReplyLimits { large, ..self.shared.reply_limits })
+    }
+
+    fn derive(&self, credentials: Credentials, reply_limits: ReplyLimits) -> Self {
         let shared = Shared {
             addresses: self.shared.addresses.clone(),
             dial: self.shared.dial.clone(),
             credentials,
+            reply_limits,
             slot: Mutex::default(),
             health: Arc::clone(&self.shared.health),
             failures: AtomicU64::new(0),
@@ -335,7 +349,7 @@ impl RpcClient {
 
     /// Tries the addresses in turn, from the preferred one on, or from the one behind it. Each may use its share of the time that is left.
     async fn connect(&self, slot: &mut Slot) -> Result<Connection, ClientError> {
-        let Shared { addresses, dial, credentials, connect_timeout, max_reply_bytes, health, .. } = &*self.shared;
+        let Shared { addresses, dial, credentials, connect_timeout, reply_limits, health, .. } = &*self.shared;
         let deadline = Instant::now() + *connect_timeout;
         let (mut reasons, mut refused, mut fallback) = (Vec::new(), None, None);
         let mut list = addresses.to_try(deadline).await;
@@ -351,7 +365,7 @@ impl RpcClient {
             // With a fallback, time is left over for the caller to use it.
             let share = deadline.saturating_duration_since(Instant::now()) / left.saturating_add(fallback.is_some().into());
             let dialer = slot.dialers.entry(address.clone()).or_insert_with(|| credentials.dialer(address, dial));
-            match Connection::open(address, dialer, credentials.token(), share, *max_reply_bytes).await {
+            match Connection::open(address, dialer, credentials.token(), share, reply_limits.clone()).await {
                 Ok(connection) if !self.shared.can_fail_over() || (left == 1 && fallback.is_none()) => return Ok(connection),
                 // The operating system accepts connections for a frozen broker too.
                 Ok(connection) => match timeout(share, health::ping(&connection)).await {

@@ -347,3 +347,36 @@ async fn a_reply_with_the_wrong_method_name_is_not_a_result() {
     let (result, ()) = tokio::join!(client.call::<Renew>(&args), server);
     assert!(result.unwrap_err().to_string().contains(r#"wrong method name "ping""#));
 }
+
+#[tokio::test]
+async fn large_replies_arrive_one_at_a_time_and_small_ones_pass() {
+    let (listener, address) = listen().await;
+    let template = client(&[&address]).with_large_replies(1);
+    let clients = [(); 3].map(|()| template.with_credentials(Credentials::default()));
+    let (mut calls, mut servers) = (Vec::new(), Vec::new());
+    for client in &clients {
+        let call = client.start(Renew::NAME, Renew::encode_args(Protocol::Binary, &renew(1)).into()).await.unwrap();
+        calls.push(tokio::spawn(call.reply()));
+        servers.push(Server::accept(&listener).await);
+    }
+    let [mut first, mut second, mut small] = servers.try_into().ok().unwrap();
+    let body = |length: u32| [&[11, 0, 9][..], &length.to_be_bytes(), &vec![7; length as usize], &[0]].concat();
+
+    // More than the sockets buffer, so the client has begun to read it when this write ends.
+    first.0.write_u32(30_000_000).await.unwrap();
+    first.0.write_all(&vec![0; 29_000_000]).await.unwrap();
+    let answer = tokio::spawn(async move {
+        let (sequence, _) = second.read_renew().await;
+        second.answer(sequence, 2, &body(200_000)).await;
+        second
+    });
+    let (sequence, _) = small.read_renew().await;
+    small.answer(sequence, 2, &body(10)).await;
+    assert_eq!(calls.pop().unwrap().await.unwrap().unwrap(), body(10));
+    let mut waiting = calls.pop().unwrap();
+    assert!(tokio::time::timeout(Duration::from_millis(200), &mut waiting).await.is_err());
+
+    drop(first);
+    assert!(waiting.await.unwrap().unwrap() == body(200_000));
+    answer.await.unwrap();
+}
