@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::checkpoint::{CheckpointUpdater, Unread};
 use super::endpoint::{Dispatcher, EndpointGroup, SenderContext};
-use super::flow::{CacheAccount, DeliveryBudget, Limits, TransitTurn};
+use super::flow::{CacheAccount, DeliveryBudget, Limits, LookaheadShare, TransitTurn};
 use super::gate::Gate;
 use super::letter::SharedDeadLetterBox;
 use super::report::{CallLog, Reporter};
@@ -73,6 +73,7 @@ pub(super) fn assemble(
         reporter,
         budget: Arc::clone(&broker.budget),
         cache: CacheAccount::new(Arc::clone(&broker.budget)),
+        lookahead: LookaheadShare::new(Arc::clone(&broker.budget)),
         checkpoints: Arc::clone(&broker.checkpoints),
         unread: Arc::clone(&queue.unread),
         letters: Arc::clone(&broker.letters),

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use hqueue_protocol::dial::{Dialer, Lease};
+use hqueue_protocol::tls::WriteProgress;
 use http::header::RETRY_AFTER;
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Full};
@@ -46,6 +47,7 @@ pub struct HttpClient {
     dialer: Dialer,
     timeout: Duration,
     idle: Option<Connection>,
+    progress: WriteProgress,
 }
 
 #[derive(Debug)]
@@ -58,8 +60,12 @@ struct Connection {
 
 impl HttpClient {
     /// `timeout` applies to each request.
-    pub const fn new(dialer: Dialer, timeout: Duration) -> Self {
-        Self { dialer, timeout, idle: None }
+    pub fn new(dialer: Dialer, timeout: Duration) -> Self {
+        Self { dialer, timeout, idle: None, progress: WriteProgress::default() }
+    }
+
+    pub fn write_progress(&self) -> WriteProgress {
+        self.progress.clone()
     }
 
     /// Opens the connection for the next request.
@@ -122,7 +128,8 @@ impl HttpClient {
         if let Some(connection) = self.idle.take().filter(|idle| !idle.sender.is_closed() && !idle.lease.is_expired()) {
             return Ok(connection);
         }
-        let (stream, lease) = Box::pin(self.dialer.connect_stream(CONNECT_TIMEOUT)).await.map_err(PostError::Connect)?;
+        let (mut stream, lease) = Box::pin(self.dialer.connect_stream(CONNECT_TIMEOUT)).await.map_err(PostError::Connect)?;
+        stream.report_writes(self.write_progress());
         // The status is what matters. A sloppy header must not turn an acknowledgement into a failure.
         let handshake = http1::Builder::new()
             .allow_obsolete_multiline_headers_in_responses(true)

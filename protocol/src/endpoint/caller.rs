@@ -17,6 +17,7 @@ use super::reply::Answer;
 use crate::dial::{Lease, split_tls};
 use crate::pieces::Pieces;
 use crate::stored::{StoredSlice, consume_call};
+use crate::tls::WriteProgress;
 use crate::wire::{Dialect, Protocol, Transport, WireError};
 
 /// A connection that was idle for so long and ends without a byte of a reply was closed for being idle, as far as anybody can tell.
@@ -35,13 +36,21 @@ pub struct EndpointCaller {
     connections: u64,
     last_call_was_empty: bool,
     mismatch: Option<Mismatch>,
+    progress: WriteProgress,
 }
 
 impl EndpointCaller {
     /// Connects with the first call. The memory is shared by all callers of one endpoint.
     #[must_use]
     pub fn new(options: EndpointOptions, memory: Arc<EndpointMemory>) -> Self {
-        Self { options, memory, idle: None, sequence: 0, connections: 0, last_call_was_empty: false, mismatch: None }
+        let progress = WriteProgress::default();
+        Self { options, memory, idle: None, sequence: 0, connections: 0, last_call_was_empty: false, mismatch: None, progress }
+    }
+
+    /// Counts the bytes that its connections have written. It can be read during a call.
+    #[must_use]
+    pub fn write_progress(&self) -> WriteProgress {
+        self.progress.clone()
     }
 
     /// How many connections were made so far.
@@ -246,9 +255,10 @@ impl EndpointCaller {
             Some(lease) => lease.redial(self.options.connect_timeout).await,
             None => self.memory.dialer(address).connect_stream(self.options.connect_timeout).await,
         };
-        let (stream, lease) =
+        let (mut stream, lease) =
             connected.map_err(|error| CallError::Connect { address: address.clone(), reason: error.to_string() })?;
         self.connections = self.connections.saturating_add(1);
+        stream.report_writes(self.progress.clone());
         Ok(Connection::new(stream, lease, dialect))
     }
 

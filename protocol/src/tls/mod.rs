@@ -13,6 +13,7 @@ mod provider;
 mod read_ahead;
 mod stream;
 mod verify;
+mod write_progress;
 
 pub(crate) use acceptor::reject_plaintext;
 pub use acceptor::{ClientAuth, TlsAcceptor, starts_with_handshake};
@@ -23,3 +24,4 @@ pub(crate) use error::{is_alert, is_rejection};
 pub(crate) use offer::OfferHistory;
 pub use pem::{Identity, Roots};
 pub use stream::Stream;
+pub use write_progress::WriteProgress;

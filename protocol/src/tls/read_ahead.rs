@@ -8,6 +8,8 @@ use bytes::{Buf, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
+use super::write_progress::WatchedWrites;
+
 const READ_BYTES: usize = 64 << 10;
 
 /// Unlike a `BufReader`, holds no memory while it waits for the socket.
@@ -15,11 +17,12 @@ const READ_BYTES: usize = 64 << 10;
 pub(super) struct ReadAhead {
     socket: TcpStream,
     buffer: BytesMut,
+    pub(super) watched: Option<WatchedWrites>,
 }
 
 impl ReadAhead {
     pub(super) fn new(socket: TcpStream) -> Self {
-        Self { socket, buffer: BytesMut::new() }
+        Self { socket, buffer: BytesMut::new(), watched: None }
     }
 
     pub(super) const fn socket(&self) -> &TcpStream {
@@ -51,12 +54,16 @@ impl AsyncRead for ReadAhead {
 }
 
 impl AsyncWrite for ReadAhead {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.socket).poll_write(cx, bytes)
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(mut self: Pin<&mut Self>, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.socket).poll_write_vectored(cx, slices)
+        let Self { socket, watched, .. } = &mut *self;
+        match watched {
+            Some(watched) => watched.poll_write(socket, cx, slices),
+            None => Pin::new(socket).poll_write_vectored(cx, slices),
+        }
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -15,6 +15,7 @@ use super::certificate::{Certificate, Chain};
 use super::error::{Rejection, explain};
 use super::offer::Offer;
 use super::read_ahead::ReadAhead;
+use super::write_progress::{WatchedWrites, WriteProgress};
 
 /// Bytes that are encrypted for one write to the socket.
 const WRITE_BYTES: usize = 256 << 10;
@@ -29,7 +30,7 @@ pub struct Stream {
 
 #[derive(Debug)]
 enum Inner {
-    Plain(TcpStream),
+    Plain(TcpStream, Option<WatchedWrites>),
     Tls(Box<TlsStream<ReadAhead>>),
 }
 
@@ -45,6 +46,15 @@ impl Stream {
     pub(super) fn reporting_to(mut self, offer: Arc<Offer>) -> Self {
         self.offer = Some(offer);
         self
+    }
+
+    /// From now on, adds the bytes that the socket accepts to `progress`. A blocked write is retried ten times a second.
+    pub fn report_writes(&mut self, progress: WriteProgress) {
+        let watched = match &mut self.inner {
+            Inner::Plain(_, watched) => watched,
+            Inner::Tls(stream) => &mut stream.get_mut().0.watched,
+        };
+        *watched = Some(WatchedWrites::new(progress));
     }
 
     /// Most Thrift libraries close without `close_notify`. Messages delimit themselves, so truncation is detected anyway.
@@ -84,14 +94,14 @@ impl Stream {
 
     fn peer_certificates(&self) -> &[CertificateDer<'static>] {
         match &self.inner {
-            Inner::Plain(_) => &[],
+            Inner::Plain(..) => &[],
             Inner::Tls(stream) => stream.get_ref().1.peer_certificates().unwrap_or_default(),
         }
     }
 
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         match &self.inner {
-            Inner::Plain(socket) => socket.local_addr(),
+            Inner::Plain(socket, _) => socket.local_addr(),
             Inner::Tls(stream) => stream.get_ref().0.socket().local_addr(),
         }
     }
@@ -99,7 +109,7 @@ impl Stream {
     /// Ready when a read is likely to return data or the end of the stream.
     pub(crate) fn poll_read_ready(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &self.inner {
-            Inner::Plain(socket) => socket.poll_read_ready(cx),
+            Inner::Plain(socket, _) => socket.poll_read_ready(cx),
             Inner::Tls(_) => self.poll_peek(cx).map_ok(|_| ()),
         }
     }
@@ -107,7 +117,7 @@ impl Stream {
     /// Waits for data (true) or the end of the stream (false). TLS's own messages, such as session tickets, are not data.
     pub(crate) fn poll_peek(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<bool>> {
         match &mut self.inner {
-            Inner::Plain(socket) => socket.poll_peek(cx, &mut ReadBuf::new(&mut [0])).map_ok(|read| read > 0),
+            Inner::Plain(socket, _) => socket.poll_peek(cx, &mut ReadBuf::new(&mut [0])).map_ok(|read| read > 0),
             Inner::Tls(stream) => {
                 Pin::new(stream).poll_fill_buf(cx).map_ok(|data| !data.is_empty()).map(|read| self.finish_read(read))
             }
@@ -117,7 +127,9 @@ impl Stream {
     /// Whether the peer has neither sent data nor closed. If false, a byte may have been consumed.
     pub(crate) fn is_quiet(&mut self) -> bool {
         match &self.inner {
-            Inner::Plain(socket) => matches!(socket.try_read(&mut [0]), Err(error) if error.kind() == io::ErrorKind::WouldBlock),
+            Inner::Plain(socket, _) => {
+                matches!(socket.try_read(&mut [0]), Err(error) if error.kind() == io::ErrorKind::WouldBlock)
+            }
             Inner::Tls(_) => self.poll_peek(&mut Context::from_waker(Waker::noop())).is_pending(),
         }
     }
@@ -125,7 +137,7 @@ impl Stream {
 
 impl From<TcpStream> for Stream {
     fn from(socket: TcpStream) -> Self {
-        Self { inner: Inner::Plain(socket), offer: None }
+        Self { inner: Inner::Plain(socket, None), offer: None }
     }
 }
 
@@ -141,7 +153,7 @@ impl Drop for Stream {
 impl AsyncRead for Stream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, out: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match &mut self.inner {
-            Inner::Plain(socket) => Pin::new(socket).poll_read(cx, out),
+            Inner::Plain(socket, _) => Pin::new(socket).poll_read(cx, out),
             Inner::Tls(stream) => Pin::new(stream).poll_read(cx, out).map(|read| self.finish_read(read)),
         }
     }
@@ -150,14 +162,16 @@ impl AsyncRead for Stream {
 impl AsyncWrite for Stream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         match &mut self.inner {
-            Inner::Plain(socket) => Pin::new(socket).poll_write(cx, bytes),
+            Inner::Plain(socket, None) => Pin::new(socket).poll_write(cx, bytes),
+            Inner::Plain(socket, Some(watched)) => watched.poll_write(socket, cx, &[IoSlice::new(bytes)]),
             Inner::Tls(stream) => Pin::new(stream).poll_write(cx, bytes).map(|written| self.finish_write(written)),
         }
     }
 
     fn poll_write_vectored(mut self: Pin<&mut Self>, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
         match &mut self.inner {
-            Inner::Plain(socket) => Pin::new(socket).poll_write_vectored(cx, slices),
+            Inner::Plain(socket, None) => Pin::new(socket).poll_write_vectored(cx, slices),
+            Inner::Plain(socket, Some(watched)) => watched.poll_write(socket, cx, slices),
             Inner::Tls(stream) => Pin::new(stream).poll_write_vectored(cx, slices).map(|written| self.finish_write(written)),
         }
     }
@@ -168,14 +182,14 @@ impl AsyncWrite for Stream {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut self.inner {
-            Inner::Plain(socket) => Pin::new(socket).poll_flush(cx),
+            Inner::Plain(socket, _) => Pin::new(socket).poll_flush(cx),
             Inner::Tls(stream) => Pin::new(stream).poll_flush(cx).map(|written| self.finish_write(written)),
         }
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut self.inner {
-            Inner::Plain(socket) => Pin::new(socket).poll_shutdown(cx),
+            Inner::Plain(socket, _) => Pin::new(socket).poll_shutdown(cx),
             Inner::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
         }
     }

@@ -116,7 +116,16 @@ impl Delivery {
         } else if let Some(threshold) = self.policy.park_threshold() {
             self.pending.park(threshold);
         }
+        self.pending.shrink();
         effect
+    }
+
+    /// Reading stops at this many runs, which must not be 0. Runs beyond a lower limit stay until they are finished.
+    pub fn limit_runs(&mut self, max_runs: u32) {
+        self.policy = self.policy.with_max_runs(max_runs);
+        if let Some(threshold) = self.policy.park_threshold().filter(|_| self.calls == 0 && self.room() == 0) {
+            self.pending.park(threshold);
+        }
     }
 
     /// The next step toward a call. `can_read`: the partition may have unread messages.

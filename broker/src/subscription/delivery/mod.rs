@@ -19,5 +19,5 @@ mod view;
 pub use event::{Action, CallId, Capacity, Chunk, Effect, Event, Failure, Position, Reply, Request, Suspicion};
 pub use key_set::key_of;
 pub use machine::{Delivery, Letter};
-pub use run::MessageState;
+pub use run::{MessageState, RUN_BYTES};
 pub use view::Obstacle;

@@ -28,7 +28,9 @@ pub struct OrderingPolicy {
     max_calls: u32,
     max_span: u32,
     /// Under key ordering, the most messages that are tracked individually.
-    lookahead: u32,
+    max_lookahead: u32,
+    /// How many runs the broker has memory for.
+    max_runs: u32,
 }
 
 impl OrderingPolicy {
@@ -38,8 +40,17 @@ impl OrderingPolicy {
             Ordering::Key => (u32::MAX, options.max_span),
             Ordering::None => (options.calls, options.max_span),
         };
-        let lookahead = MAX_WAITING.max(options.batch_messages.saturating_mul(2)).min(max_span);
-        Self { ordering: options.ordering, max_calls, max_span, lookahead }
+        let max_lookahead = MAX_WAITING.max(options.batch_messages.saturating_mul(2)).min(max_span);
+        Self { ordering: options.ordering, max_calls, max_span, max_lookahead, max_runs: u32::MAX }
+    }
+
+    pub const fn with_max_runs(self, max_runs: u32) -> Self {
+        Self { max_runs, ..self }
+    }
+
+    /// Each message may be a run of its own.
+    fn lookahead(self) -> u32 {
+        self.max_lookahead.min(self.max_runs)
     }
 
     /// Whether another call may start beside `calls` others. `untracked`: the keys of one of them are unknown.
@@ -65,21 +76,21 @@ impl OrderingPolicy {
         let aside = pending.aside().len();
         let waiting = || aside + pending.runs().iter().filter(|run| run.history != History::Clean).count();
         let room = match self.ordering {
-            Ordering::Key => left(self.lookahead, pending.messages() + aside as u64),
+            Ordering::Key => left(self.lookahead(), pending.messages() + aside as u64),
             _ if aside + pending.runs().len() >= MAX_WAITING as usize && waiting() >= MAX_WAITING as usize => 0,
-            _ => u32::MAX,
+            _ => left(self.max_runs, (aside + pending.runs().len()) as u64).saturating_mul(pending.messages_per_run()),
         };
         room.min(self.span_left(pending))
     }
 
     /// How many messages have to wait for failed ones before their keys are parked. `None` if parking would gain nothing.
     pub fn park_threshold(self) -> Option<u32> {
-        (self.ordering == Ordering::Key && self.max_span > self.lookahead).then_some(self.lookahead / 2)
+        (self.ordering == Ordering::Key && self.max_span > self.lookahead()).then_some(self.lookahead() / 2)
     }
 
     /// How many messages of parked keys are read back at a time.
-    pub const fn unpark_limit(self) -> u32 {
-        self.lookahead.div_ceil(4)
+    pub fn unpark_limit(self) -> u32 {
+        self.lookahead().div_ceil(4)
     }
 
     /// Splits slices wherever the key changes.
@@ -119,7 +130,7 @@ impl OrderingPolicy {
     pub fn wanted(self, pending: &Pending, head: Option<&Run>, capacity: Capacity) -> u32 {
         // Each read costs another pass over the lookahead, so key ordering refills it in large steps while it has something to send.
         let room = self.room(pending);
-        if self.ordering == Ordering::Key && head.is_some() && room < self.lookahead / 8 {
+        if self.ordering == Ordering::Key && head.is_some() && room < self.lookahead() / 8 {
             return 0;
         }
         let ready = pending.runs().iter().filter(|run| run.state == MessageState::Ready);
@@ -140,7 +151,7 @@ impl OrderingPolicy {
     /// The last id worth loading for a call of this many messages that starts with `head`.
     pub fn reach(self, runs: &[Run], head: &Run, messages: u32) -> MessageId {
         // The messages of a key are scattered over the lookahead.
-        let distance = if self.ordering == Ordering::Key && messages > 1 { self.lookahead } else { messages };
+        let distance = if self.ordering == Ordering::Key && messages > 1 { self.max_lookahead } else { messages };
         let within = runs.partition_point(|run| run.offset < head.offset + u64::from(distance));
         runs.get(within.saturating_sub(1)).map_or(head.last, |run| run.last.max(head.last))
     }
@@ -154,7 +165,9 @@ impl OrderingPolicy {
             // A call locks its keys, so leave enough keys and enough of the lookahead for the other connections.
             let shares = connections + connections / 4 + 1;
             keys_left = self.heads(pending.runs()).count().div_ceil(shares as usize);
-            messages = messages.min(self.lookahead.div_ceil(shares));
+            // Runs beyond a lookahead that has shrunk are finished in batches as large as before.
+            let held = u32::try_from(pending.messages()).unwrap_or(u32::MAX);
+            messages = messages.min(held.clamp(self.lookahead(), self.max_lookahead).div_ceil(shares));
         }
         let mut selected = Vec::new();
         let mut overflow = None;

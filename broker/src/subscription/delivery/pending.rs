@@ -23,6 +23,8 @@ pub struct Pending {
     runs: Vec<Run>,
     /// The number of messages in `runs`.
     messages: u64,
+    /// The average in the last chunk. Small puts, keys and a filter all make runs short.
+    messages_per_run: u32,
     parked: ParkedKeys,
     /// Single messages that hold back only the checkpoint, until their dead letters are stored.
     aside: Vec<Run>,
@@ -33,8 +35,8 @@ pub struct Pending {
 
 impl Pending {
     pub fn new(start: Position) -> Self {
-        let parked = ParkedKeys::default();
-        Self { runs: Vec::new(), messages: 0, parked, aside: Vec::new(), end: start, end_offset: 0, is_filtered: false }
+        let (runs, parked, aside) = (Vec::new(), ParkedKeys::default(), Vec::new());
+        Self { runs, messages: 0, messages_per_run: 1, parked, aside, end: start, end_offset: 0, is_filtered: false }
     }
 
     pub fn runs(&self) -> &[Run] {
@@ -47,6 +49,24 @@ impl Pending {
 
     pub const fn messages(&self) -> u64 {
         self.messages
+    }
+
+    pub const fn messages_per_run(&self) -> u32 {
+        self.messages_per_run
+    }
+
+    /// How many runs the allocated memory holds.
+    pub const fn allocated_runs(&self) -> usize {
+        self.runs.capacity() + self.aside.capacity()
+    }
+
+    /// Frees the memory of finished runs once they are the majority.
+    pub fn shrink(&mut self) {
+        for runs in [&mut self.runs, &mut self.aside] {
+            if runs.capacity() > 2 * runs.len() + 1 {
+                runs.shrink_to(runs.len().max(1));
+            }
+        }
     }
 
     pub const fn parked(&self) -> &ParkedKeys {
@@ -124,10 +144,14 @@ impl Pending {
     /// Adds a chunk whose slices each have a single key. `admit` returns the key, or `None` for a slice that is already finished.
     pub fn append(&mut self, chunk: Chunk, mut admit: impl FnMut(&StoredSlice) -> Option<u64>) {
         self.is_filtered = chunk.is_filtered;
+        let messages: u32 = chunk.slices.iter().map(|slice| slice.count).sum();
+        if let Ok(runs @ 1..) = u32::try_from(chunk.slices.len()) {
+            self.messages_per_run = (messages / runs).max(1);
+        }
         self.end.number = if chunk.is_filtered {
             chunk.expired_to.or(self.end.number)
         } else {
-            chunk.end.number.and_then(|end| end.checked_sub(chunk.slices.iter().map(|slice| u64::from(slice.count)).sum()))
+            chunk.end.number.and_then(|end| end.checked_sub(messages.into()))
         };
         let known = self.runs.len();
         self.runs.reserve_exact(chunk.slices.len());
@@ -164,9 +188,6 @@ impl Pending {
             }
             is_kept
         });
-        if self.runs.is_empty() {
-            self.runs.shrink_to(1);
-        }
         self.messages -= messages;
         messages
     }
@@ -205,7 +226,9 @@ impl Pending {
         if self.parked.oldest(&keys).is_none_or(|tail| tail.start.id.successor() < from || tail.start.id > chunk.end.id) {
             return 0;
         }
-        self.runs.extend(self.parked.release(&keys, chunk.slices.clone(), chunk.end.id, limit));
+        let released = self.parked.release(&keys, chunk.slices.clone(), chunk.end.id, limit);
+        self.runs.reserve_exact(released.len());
+        self.runs.extend(released);
         self.runs.sort_by_key(|run| run.first);
         self.reindex();
         self.parked.unpark(self.end.id)
@@ -245,6 +268,7 @@ impl Pending {
         rest.start.number.take_if(|_| self.is_filtered);
         rest.body = front.body.as_mut().map(|body| body.split_off(bytes));
         (front.count, front.last) = (count, last);
+        self.runs.reserve_exact(1);
         self.runs.insert(index + 1, rest);
     }
 
@@ -253,7 +277,8 @@ impl Pending {
         let mut slices = chunk.slices;
         slices.reverse();
         let mut lost = 0;
-        for mut run in std::mem::take(&mut self.runs) {
+        let reloaded = Vec::with_capacity(self.runs.len());
+        for mut run in std::mem::replace(&mut self.runs, reloaded) {
             let is_evicted = run.body.is_none() && matches!(run.state, MessageState::Ready | MessageState::Backoff { .. });
             if !is_evicted || !(from..=chunk.end.id).contains(&run.first) {
                 self.runs.push(run);

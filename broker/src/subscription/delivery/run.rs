@@ -7,6 +7,9 @@ use tokio::time::Instant;
 
 use super::event::{CallId, Position, Suspicion};
 
+/// The memory of a run without its body. The addition is for its [`Trouble`], or its id and gap in a call.
+pub const RUN_BYTES: usize = size_of::<Run>() + 64;
+
 /// The delivery state of an unfinished message.
 ///
 /// ```text

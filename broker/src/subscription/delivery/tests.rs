@@ -268,3 +268,38 @@ fn expiry_finishes_cached_and_waiting_messages_at_once() {
     assert_eq!(fixture.delivery.handle(Event::Expired(id(491)), fixture.now), Some(Effect::Lost(490)));
     assert_eq!(fixture.delivery.checkpoint().id, id(490));
 }
+
+#[test]
+fn a_limit_on_runs_bounds_the_memory_and_stops_nothing() {
+    for (ordering, seed) in ORDERINGS.into_iter().flat_map(|ordering| (0..5).map(move |seed| (ordering, seed))) {
+        let (mut fixture, mut random) = (Fixture::new(ordering, 1500, 30), fastrand::Rng::with_seed(seed));
+        let (mut delivered, mut highest) = (Vec::new(), 0);
+        loop {
+            let max_runs = random.u32(1..50);
+            highest = highest.max(max_runs as usize);
+            fixture.delivery.limit_runs(max_runs);
+            let Some((call, ids)) = fixture.next_call() else { break };
+            assert!(fixture.delivery.view().allocated_runs() <= highest + 1, "{ordering:?}, seed {seed}");
+            fixture.delivery.handle(Event::Completed { call, reply: Reply::All, ids: &[], error: "" }, fixture.now);
+            delivered.extend(ids);
+        }
+        delivered.sort_by_key(|id| id.timestamp % 30);
+        let mut expected: Vec<_> = (1..=1500).map(id).collect();
+        expected.sort_by_key(|id| id.timestamp % 30);
+        assert!(delivered == expected, "{ordering:?}, seed {seed}");
+    }
+}
+
+#[test]
+fn a_failing_key_does_not_fill_a_small_lookahead() {
+    let mut fixture =
+        Fixture::with(SubscriptionOptions { ordering: Ordering::Key, max_span: 1000, ..Default::default() }, 300, 3);
+    fixture.delivery.limit_runs(8);
+    fixture.drain(|ids| if ids.contains(&id(1)) { FAILED } else { Reply::All });
+    assert_eq!(fixture.delivery.view().finished(), 200);
+    while fixture.delivery.checkpoint().id < id(300) {
+        fixture.now = fixture.delivery.next_deadline(fixture.now).unwrap();
+        fixture.drain(|_| Reply::All);
+    }
+    assert_eq!(fixture.lost, 0);
+}

@@ -68,6 +68,16 @@ impl<'a> View<'a> {
         self.pending.run_of(id).is_none() && self.aside(id).is_none() && !self.pending.parked().holds(id, key)
     }
 
+    /// How many runs the allocated memory holds.
+    pub const fn allocated_runs(self) -> usize {
+        self.pending.allocated_runs()
+    }
+
+    /// Whether only the limit on runs keeps more messages from being read.
+    pub fn is_short_of_memory(self) -> bool {
+        self.policy.room(self.pending) == 0 && self.policy.with_max_runs(u32::MAX).room(self.pending) > 0
+    }
+
     /// Whether the last message read is `--max-span` ahead of the checkpoint.
     pub fn is_span_full(self) -> bool {
         self.policy.span_left(self.pending) == 0

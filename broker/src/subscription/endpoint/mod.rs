@@ -1,6 +1,7 @@
 //! Sends the batches of ready partitions to a subscription's endpoints. It knows a partition only as a [`Source`].
 
 mod batch;
+mod blocked_write;
 mod dispatcher;
 mod group;
 mod pause;

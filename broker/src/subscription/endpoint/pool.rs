@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use super::source::Source;
 use crate::subscription::delivery::Capacity;
-use crate::subscription::flow::{BatchSizer, Burst, ConcurrencyLimit, Sample};
+use crate::subscription::flow::{BatchSizer, Burst, ConcurrencyLimit, ConnectionAccount, Sample};
 use crate::subscription::health::{Guard, Health, State, Trial};
 use crate::subscription::outcome::Outcome;
 use crate::subscription::transport::{Multiplexing, Transport};
@@ -20,7 +20,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 const LAST_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A call is overdue after this long, or after four times as long as the last successful one.
 const MIN_OVERDUE: Duration = Duration::from_millis(500);
-const INITIAL_WRITE_GRACE: Duration = Duration::from_millis(200);
+/// A receiver reopens its TCP window in steps of 64 KiB or more, so even a steady one pauses.
+const INITIAL_WRITE_GRACE: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 pub struct Connection {
@@ -92,13 +93,19 @@ pub struct Pool {
     has_idle_timer: bool,
     is_closed: bool,
     concurrency: ConcurrencyLimit,
+    memory: ConnectionAccount,
     sizer: BatchSizer,
     last_call_time: Option<Duration>,
     write_grace: Duration,
 }
 
 impl Pool {
-    pub fn new(options: &SubscriptionOptions, concurrency: ConcurrencyLimit, multiplexing: Multiplexing) -> Self {
+    pub fn new(
+        options: &SubscriptionOptions,
+        concurrency: ConcurrencyLimit,
+        multiplexing: Multiplexing,
+        memory: ConnectionAccount,
+    ) -> Self {
         let is_stream = multiplexing == Multiplexing::Stream;
         Self {
             health: Health::new(options).expecting_ping(is_stream),
@@ -124,6 +131,7 @@ impl Pool {
                 Multiplexing::Sequential => concurrency.for_round_trips(),
                 Multiplexing::Stream => concurrency.for_stream(),
             },
+            memory,
             sizer: BatchSizer::new(options.call_timeout),
             last_call_time: None,
             write_grace: INITIAL_WRITE_GRACE,
@@ -164,10 +172,18 @@ impl Pool {
     pub fn close(&mut self) -> VecDeque<Arc<dyn Source>> {
         self.is_closed = true;
         self.idle.clear();
+        self.account();
         std::mem::take(&mut self.ready)
     }
 
+    /// Has to follow every job and probe, since it also counts the connections.
     pub fn dispatch(&mut self) -> Option<Start> {
+        let start = self.start();
+        self.account();
+        start
+    }
+
+    fn start(&mut self) -> Option<Start> {
         if self.is_closed || !(self.is_work_waiting() || self.is_greeting()) || self.senders >= self.allowed() {
             return None;
         }
@@ -188,7 +204,7 @@ impl Pool {
                 return Some((job, Connection { is_new: false, ..connection }));
             }
             let now = Instant::now();
-            if self.open() <= self.concurrency.ceiling(now) {
+            if self.open() <= self.ceiling(now) {
                 self.idle.push((connection, now));
             }
         }
@@ -246,13 +262,14 @@ impl Pool {
         }
     }
 
-    /// Whether to abandon a blocked write. The grace period doubles each time, so that a slow network still gets through.
-    pub fn should_abandon_write(&mut self, ticket: &Ticket) -> bool {
-        let is_late = ticket.trial.started.elapsed() >= self.write_grace;
-        if is_late {
-            self.write_grace *= 2;
-        }
-        is_late
+    /// How long a write may make no progress while others need its memory.
+    pub const fn write_grace(&self) -> Duration {
+        self.write_grace
+    }
+
+    /// The grace period doubles each time, so that a receiver that pauses for longer still gets through.
+    pub fn on_write_stalled(&mut self) {
+        self.write_grace = self.write_grace.saturating_mul(2);
     }
 
     /// Adapts the batch size and the number of connections.
@@ -319,6 +336,7 @@ impl Pool {
     pub fn close_idle(&mut self) -> bool {
         let unused = self.idle.partition_point(|(_, since)| since.elapsed() >= IDLE_TIMEOUT);
         self.idle.drain(..unused.min(self.open().saturating_sub(1) as usize));
+        self.account();
         self.is_reviewed = self.open() > 1;
         self.is_reviewed
     }
@@ -331,6 +349,7 @@ impl Pool {
     /// Closes all connections if the endpoint has been unused for long enough. Otherwise returns when to check again.
     pub fn close_last(&mut self) -> Option<Instant> {
         self.idle.retain(|(_, since)| since.elapsed() < LAST_IDLE_TIMEOUT);
+        self.account();
         let last_used = if self.senders > 0 { Some(Instant::now()) } else { self.idle.last().map(|(_, since)| *since) };
         self.has_idle_timer = last_used.is_some();
         last_used.map(|at| at + LAST_IDLE_TIMEOUT)
@@ -362,7 +381,17 @@ impl Pool {
         if self.concurrency.is_auto() {
             limit = limit.max(self.hosts).max(burst) + self.overdue.min(limit);
         }
-        if limit == 1 || self.health.is_serial(Instant::now()) { 1 } else { limit.min(self.concurrency.ceiling(Instant::now())) }
+        if limit == 1 || self.health.is_serial(Instant::now()) { 1 } else { limit.min(self.ceiling(Instant::now())) }
+    }
+
+    /// The most connections that both the server and the broker's memory allow.
+    fn ceiling(&self, now: Instant) -> u32 {
+        self.concurrency.ceiling(now).min(self.memory.limit())
+    }
+
+    /// On a stream, only the calls in flight take memory.
+    fn account(&mut self) {
+        self.memory.set_open(self.open().max(self.senders));
     }
 
     /// Only an endpoint's sole connection may reconnect without a probe.

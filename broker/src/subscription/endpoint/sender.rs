@@ -5,9 +5,11 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use hqueue_metadata::MetadataStore;
+use hqueue_protocol::tls::WriteProgress;
 use tokio::time::{Instant, sleep};
 
 use super::batch::Batch;
+use super::blocked_write::{Abandon, BlockedWrite, Demand};
 use super::group::EndpointGroup;
 use super::pause::pause;
 use super::pool::Ticket;
@@ -18,7 +20,7 @@ use crate::subscription::flow::{DeliveryBudget, Limits, Room, TransitTurn};
 use crate::subscription::gate::Gate;
 use crate::subscription::outcome::Outcome;
 use crate::subscription::report::Reporter;
-use crate::subscription::transport::{Call, Multiplexing, Transport};
+use crate::subscription::transport::{Bodies, Call, Multiplexing, Transport};
 use crate::tasks::TaskScope;
 use crate::trace;
 
@@ -123,8 +125,9 @@ impl MessageSender<'_> {
             acknowledged: 0.into(),
         };
         ticket.is_unprobed = self.transport.is_unproven();
+        let progress = self.transport.write_progress();
         let mut sending = self.transport.send(&call);
-        let (mut interval, mut is_freed) = (SLOW_CALL, false);
+        let (mut interval, mut is_freed, mut blocked, mut is_stalled) = (SLOW_CALL, false, None, false);
         let outcome = loop {
             tokio::select! {
                 biased;
@@ -142,21 +145,33 @@ impl MessageSender<'_> {
                 if is_freed {
                     batch.free_bodies();
                 }
-            } else if budget.is_contended()
-                && call.bodies.upgrade().is_some_and(|bodies| !bodies.is_framed.load(Ordering::Relaxed))
-                && endpoint.pool().should_abandon_write(ticket)
-            {
-                // The handler cannot have seen an incomplete request.
-                break Outcome::Unsent(format!(
-                    "{} is not reading its request, and the broker needs the memory",
-                    endpoint.address
-                ));
+            } else if let Some(bodies) = call.bodies.upgrade().filter(|bodies| !bodies.is_framed.load(Ordering::Relaxed)) {
+                let (written, now) = (progress.as_ref().map_or(0, WriteProgress::bytes), Instant::now());
+                let (write, grace) = (blocked.get_or_insert(BlockedWrite::new(written, now)), endpoint.pool().write_grace());
+                if let Some(why) = write.check(written, demand(budget, &bodies), grace, now) {
+                    is_stalled = why == Abandon::Stalled;
+                    let problem = if is_stalled { "is not reading its request" } else { "reads its request slowly" };
+                    // The handler cannot have seen an incomplete request.
+                    break Outcome::Unsent(format!("{} {problem}, and the broker needs the memory", endpoint.address));
+                }
             }
             endpoint.pool().check_overdue(ticket);
             (self.dispatch)();
         };
         turn.set_slow(ticket.trial.started.elapsed() >= SLOW_CALL);
+        if is_stalled {
+            endpoint.pool().on_write_stalled();
+        }
+        turn.set_gradual(!is_stalled && blocked.as_ref().is_some_and(BlockedWrite::is_gradual));
         (outcome, call.acknowledged.load(Ordering::Acquire))
+    }
+}
+
+fn demand(budget: &DeliveryBudget, bodies: &Bodies) -> Demand {
+    match bodies.memory.is_contended() {
+        true if budget.is_wanted_promptly() && !bodies.memory.is_gradual() => Demand::Prompt,
+        true => Demand::Any,
+        false => Demand::None,
     }
 }
 

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::pool::{Connection, Pool};
-use crate::subscription::flow::{ConcurrencyLimit, Window};
+use crate::subscription::flow::{ConcurrencyLimit, ConnectionAccount, DeliveryBudget, Window};
 use crate::subscription::health::State;
 use crate::subscription::transport::{Connector, EndpointSpec};
 
@@ -34,12 +34,14 @@ impl Endpoint {
         spec: EndpointSpec,
         connector: Arc<dyn Connector>,
         options: &SubscriptionConfig,
+        budget: Arc<DeliveryBudget>,
         closed: CancellationToken,
     ) -> Self {
+        let memory = ConnectionAccount::new(budget, connector.connection_bytes());
         let batch = (options.batch_messages, options.batch_bytes as usize);
         Self {
             window: Window::slowly(batch, (options.window_messages, options.window_bytes as usize)),
-            pool: Mutex::new(Pool::new(options, concurrency(&spec, options), connector.multiplexing())),
+            pool: Mutex::new(Pool::new(options, concurrency(&spec, options), connector.multiplexing(), memory)),
             address: spec.address.as_str().into(),
             retry_now: Notify::new(),
             sender_exited: Notify::new(),

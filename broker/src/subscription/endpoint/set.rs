@@ -30,7 +30,7 @@ impl EndpointSet {
         let retired = if specs.is_empty() { Vec::new() } else { std::mem::take(&mut *self.retired.lock()) };
         let create = |spec| {
             let connector = self.transports.connector(&spec, options, &context.reporter.queue, &context.reporter.name);
-            let endpoint = Endpoint::new(spec, connector, options, context.scope.stop.child_token());
+            let endpoint = Endpoint::new(spec, connector, options, Arc::clone(&context.budget), context.scope.stop.child_token());
             if let Some(former) = retired.iter().find(|former| former.spec == endpoint.spec) {
                 let (mut pool, former) = (endpoint.pool(), former.pool());
                 pool.health.inherit(&former.health);

@@ -4,8 +4,9 @@
 //!
 //! * **Transit** covers a batch from the read until it is written to the socket. Senders hold it only briefly: a slow handler's
 //!   batch is freed, and a blocked write is abandoned when others are waiting. Subscriptions take turns for it, and all those with
-//!   slow calls share one turn.
-//! * **Cache** covers messages that were read ahead. Nobody waits for it: what does not fit is dropped and read again.
+//!   slow calls share one turn. Those whose endpoints read slowly but steadily get two thirds of it together.
+//! * **Cache** covers messages that were read ahead. Nobody waits for it: what does not fit is dropped and read again. The state of
+//!   unfinished messages takes up to half of it, and extra connections up to a quarter.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,6 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 
+use super::quota::Quota;
 use crate::pool::Pool;
 
 /// Bytes per semaphore permit.
@@ -26,9 +28,17 @@ const MIN_LETTER_BYTES: usize = 4 << 20;
 pub struct DeliveryBudget {
     half: usize,
     transit: Arc<Semaphore>,
+    /// The part of `transit` for subscriptions whose endpoints read gradually.
+    gradual: Arc<Semaphore>,
     slow_turn: Mutex<()>,
+    /// The senders of other subscriptions that are waiting for `transit`.
+    prompt_waiters: AtomicUsize,
     overshoot: AtomicUsize,
     cached: AtomicUsize,
+    pub(super) lookahead: Quota,
+    pub(super) connections: Quota,
+    /// Each endpoint's first connection is always allowed, but leaves less for the cache.
+    pub(super) first_connections: Quota,
     /// Dead letters that are being stored, in addition to the two halves. Never wait for it while holding transit memory.
     pub(crate) letters: Pool,
 }
@@ -42,9 +52,14 @@ impl DeliveryBudget {
         Arc::new(Self {
             half: units * UNIT,
             transit,
+            gradual: Arc::new(Semaphore::new(gradual_units(units))),
             slow_turn: Mutex::default(),
+            prompt_waiters: 0.into(),
             overshoot: READ_OVERSHOOT.into(),
             cached: 0.into(),
+            lookahead: Quota::new(bytes / 4),
+            connections: Quota::new(bytes / 8),
+            first_connections: Quota::new(usize::MAX),
             letters: Pool::new(letters, letters / 2),
         })
     }
@@ -52,27 +67,43 @@ impl DeliveryBudget {
     /// Bytes currently reserved.
     #[must_use]
     pub fn used(&self) -> usize {
-        self.half - self.transit.available_permits() * UNIT + self.cached.load(Relaxed)
+        let cache = self.cached.load(Relaxed) + self.lookahead.used() + self.connections.used();
+        self.half - self.transit.available_permits() * UNIT + cache
+    }
+
+    /// What the cache half has for messages: at least an eighth of it.
+    fn cache_capacity(&self) -> usize {
+        let state = self.lookahead.used() + self.connections.used() + self.first_connections.used();
+        self.half.saturating_sub(state).max(self.half / 8)
     }
 
     /// Waits for enough memory to read `bytes`. Cancel-safe.
     pub async fn reserve(&self, bytes: usize) -> TransitPermit {
-        TransitPermit(Arc::clone(&self.transit).acquire_many_owned(self.units(bytes)).await.ok())
+        TransitPermit { transit: Arc::clone(&self.transit).acquire_many_owned(self.units(bytes)).await.ok(), gradual: None }
     }
 
     /// Like [`reserve`](Self::reserve), but only if nobody has to wait for it.
     pub fn try_reserve(&self, bytes: usize) -> Option<TransitPermit> {
-        Arc::clone(&self.transit).try_acquire_many_owned(self.units(bytes)).ok().map(|permit| TransitPermit(Some(permit)))
+        let permit = Arc::clone(&self.transit).try_acquire_many_owned(self.units(bytes)).ok()?;
+        Some(TransitPermit { transit: Some(permit), gradual: None })
     }
 
     /// Like [`reserve`](Self::reserve), for one of the many senders of a subscription.
     pub async fn reserve_in_turn(&self, turn: &TransitTurn, bytes: usize) -> TransitPermit {
-        if let Some(permit) = self.try_reserve(bytes) {
+        if !turn.is_gradual.load(Relaxed)
+            && let Some(permit) = self.try_reserve(bytes)
+        {
             return permit;
         }
         let _own = turn.lock.lock().await;
+        let mut gradual = None;
+        if turn.is_gradual.load(Relaxed) {
+            let units = self.units(bytes).min(gradual_units(self.half / UNIT).try_into().unwrap_or(u32::MAX));
+            gradual = Arc::clone(&self.gradual).acquire_many_owned(units).await.ok();
+        }
+        let _waiting = gradual.is_none().then(|| Waiting::among(&self.prompt_waiters));
         let _slow = if turn.is_slow.load(Relaxed) { Some(self.slow_turn.lock().await) } else { None };
-        self.reserve(bytes).await
+        TransitPermit { gradual, ..self.reserve(bytes).await }
     }
 
     fn units(&self, bytes: usize) -> u32 {
@@ -90,6 +121,30 @@ impl DeliveryBudget {
     pub fn is_contended(&self) -> bool {
         self.transit.available_permits() == 0
     }
+
+    /// Whether a sender is waiting whose endpoint is not known to read gradually.
+    pub fn is_wanted_promptly(&self) -> bool {
+        self.prompt_waiters.load(Relaxed) > 0
+    }
+}
+
+const fn gradual_units(transit_units: usize) -> usize {
+    transit_units - transit_units / 3
+}
+
+struct Waiting<'a>(&'a AtomicUsize);
+
+impl<'a> Waiting<'a> {
+    fn among(waiters: &'a AtomicUsize) -> Self {
+        waiters.fetch_add(1, Relaxed);
+        Self(waiters)
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Relaxed);
+    }
 }
 
 /// A subscription's place in the queue for transit memory.
@@ -97,6 +152,7 @@ impl DeliveryBudget {
 pub struct TransitTurn {
     lock: Mutex<()>,
     is_slow: AtomicBool,
+    is_gradual: AtomicBool,
 }
 
 impl TransitTurn {
@@ -104,19 +160,32 @@ impl TransitTurn {
     pub fn set_slow(&self, is_slow: bool) {
         self.is_slow.store(is_slow, Relaxed);
     }
+
+    /// Records whether its latest request was read steadily, but so slowly that it held its memory for a second or more.
+    pub fn set_gradual(&self, is_gradual: bool) {
+        self.is_gradual.store(is_gradual, Relaxed);
+    }
 }
 
 #[derive(Debug)]
-pub struct TransitPermit(Option<OwnedSemaphorePermit>);
+pub struct TransitPermit {
+    transit: Option<OwnedSemaphorePermit>,
+    gradual: Option<OwnedSemaphorePermit>,
+}
 
 impl TransitPermit {
-    /// See [`DeliveryBudget::is_contended`].
+    /// Whether other senders are waiting for this memory.
     pub fn is_contended(&self) -> bool {
-        self.0.as_ref().is_some_and(|permit| permit.semaphore().available_permits() == 0)
+        self.transit.iter().chain(&self.gradual).any(|permit| permit.semaphore().available_permits() == 0)
+    }
+
+    /// Whether it is within the share for gradual writes, and so leaves room for others.
+    pub const fn is_gradual(&self) -> bool {
+        self.gradual.is_some()
     }
 
     pub fn shrink_to(&mut self, bytes: usize) {
-        if let Some(permit) = &mut self.0 {
+        for permit in self.transit.iter_mut().chain(&mut self.gradual) {
             drop(permit.split(permit.num_permits().saturating_sub(bytes.div_ceil(UNIT))));
         }
     }
@@ -136,7 +205,7 @@ impl CacheAccount {
 
     /// A subscription may hold no more than it leaves free for the others.
     pub fn has_room(&self, bytes: usize) -> bool {
-        let free = self.budget.half.saturating_sub(self.budget.cached.load(Relaxed) + bytes);
+        let free = self.budget.cache_capacity().saturating_sub(self.budget.cached.load(Relaxed) + bytes);
         self.used.load(Relaxed) + bytes <= free.min(MAX_CACHE_PER_SUBSCRIPTION)
     }
 
@@ -193,6 +262,22 @@ mod tests {
         drop(held);
         let served: Vec<_> = (0..senders.len()).filter(|n| (&mut senders[*n]).now_or_never().is_some()).collect();
         assert_eq!(served, [0, 80]);
+    }
+
+    #[test]
+    fn endpoints_that_read_slowly_leave_room_for_a_prompt_one() {
+        let budget = DeliveryBudget::new(32 * MIB);
+        let (gradual, prompt) = ([(); 6].map(|()| TransitTurn::default()), TransitTurn::default());
+        gradual.iter().for_each(|turn| turn.set_gradual(true));
+        let mut senders = gradual.each_ref().map(|turn| Box::pin(budget.reserve_in_turn(turn, MIB)));
+        let held: Vec<_> = senders.iter_mut().filter_map(FutureExt::now_or_never).collect();
+        assert!(held.len() == 2 && held.iter().all(|permit| permit.is_gradual() && permit.is_contended()));
+        let _first = budget.reserve_in_turn(&prompt, MIB).now_or_never().unwrap();
+        assert!(!budget.is_wanted_promptly());
+        let mut second = Box::pin(budget.reserve_in_turn(&prompt, MIB));
+        assert!((&mut second).now_or_never().is_none() && budget.is_wanted_promptly());
+        drop(second);
+        assert!(!budget.is_wanted_promptly());
     }
 
     #[test]

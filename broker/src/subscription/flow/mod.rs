@@ -4,7 +4,10 @@ mod batch_size;
 mod budget;
 mod burst;
 mod concurrency;
+mod connections;
 mod limits;
+mod lookahead;
+mod quota;
 mod rate;
 mod window;
 
@@ -12,5 +15,7 @@ pub use batch_size::BatchSizer;
 pub use budget::{CacheAccount, DeliveryBudget, TransitPermit, TransitTurn};
 pub use burst::Burst;
 pub use concurrency::{ConcurrencyLimit, Sample};
+pub use connections::ConnectionAccount;
 pub use limits::Limits;
+pub use lookahead::{Lookahead, LookaheadShare};
 pub use window::{Room, Window};

@@ -65,3 +65,28 @@ fn auto_makes_room_for_other_clients_of_a_fixed_pool() {
         concurrency(&simulation).await;
     });
 }
+
+#[test]
+fn a_small_budget_limits_connections_and_runs_but_delivers_everything() {
+    // No budget at all, and one for four extra connections.
+    for (bytes, most) in [(2048, 1), (512 << 10, 5)] {
+        on_own_clock(async {
+            let options = SubscriptionOptions { ordering: MessageOrder::Key, ..SubscriptionOptions::default() };
+            let budget = DeliveryBudget::new(bytes);
+            let mut simulation = Simulation { partitions: 8, keys: 100, budget, ..Simulation::new(1, options, true) };
+            simulation.world.lock().time_per_message = Some(Duration::from_millis(50));
+            simulation.restart().await;
+            (0..8).for_each(|partition| simulation.put(partition, &[Fate::Good; 300]));
+            let (started, mut connections) = (Instant::now(), 0);
+            while simulation.world.lock().accepted.len() < 2400 {
+                assert!(started.elapsed() < Duration::from_secs(600));
+                assert!(simulation.budget.used() <= bytes.max(8192), "{} of {bytes} bytes", simulation.budget.used());
+                connections = connections.max(simulation.broker().subscription.connections());
+                sleep(Duration::from_millis(100)).await;
+            }
+            assert_eq!((connections, &simulation.world.lock().violations), (most, &Vec::new()));
+            sleep(Duration::from_secs(40)).await;
+            assert_eq!(simulation.budget.used(), 0);
+        });
+    }
+}

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
 use hqueue_metadata::SubscriptionConfig;
+use hqueue_protocol::tls::WriteProgress;
 
 use super::bodies::Bodies;
 use super::spec::EndpointSpec;
@@ -14,6 +15,11 @@ use crate::subscription::outcome::Outcome;
 
 /// How long an empty call may take when detecting the dialect or testing an extra connection.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The memory of a sender's task and a plain socket.
+pub const CONNECTION_BYTES: usize = 8 << 10;
+/// What TLS adds to that.
+pub const TLS_BYTES: usize = 24 << 10;
 
 /// One batch on its way to an endpoint.
 pub struct Call<'a> {
@@ -54,6 +60,11 @@ pub trait Transport: Debug + Send {
     /// Whether the next call can do without another probe.
     fn is_connected(&mut self) -> bool;
 
+    /// Counts the bytes that its socket accepts, if it has one of its own.
+    fn write_progress(&self) -> Option<WriteProgress> {
+        None
+    }
+
     /// For a transport without probes: the next call is on a connection that the server has never served.
     fn is_unproven(&self) -> bool {
         false
@@ -80,6 +91,11 @@ pub trait Connector: Debug + Send + Sync {
 
     fn multiplexing(&self) -> Multiplexing {
         Multiplexing::None
+    }
+
+    /// The approximate memory of one connection with a call in flight, without the messages.
+    fn connection_bytes(&self) -> usize {
+        CONNECTION_BYTES
     }
 
     /// The number of addresses behind the host name, if connections should be spread over them.

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
 use hqueue_metadata::SubscriptionOptions;
-use hqueue_protocol::dial::Dialer;
+use hqueue_protocol::dial::{Dialer, split_tls};
 use hqueue_protocol::endpoint::{CallError, EndpointCaller, EndpointMemory, EndpointOptions};
+use hqueue_protocol::tls::WriteProgress;
 
-use super::contract::{Call, Connector, PROBE_TIMEOUT, PingError, Transport};
+use super::contract::{CONNECTION_BYTES, Call, Connector, PROBE_TIMEOUT, PingError, TLS_BYTES, Transport};
 use super::spec::EndpointSpec;
 use crate::subscription::outcome::{Doubt, Outcome};
 
@@ -39,6 +40,10 @@ impl Connector for ThriftServer {
         Box::new(EndpointCaller::new(self.options.clone(), Arc::clone(&self.memory)))
     }
 
+    fn connection_bytes(&self) -> usize {
+        CONNECTION_BYTES + if split_tls(&self.options.address).0 { TLS_BYTES } else { 0 }
+    }
+
     fn hosts(&self) -> u32 {
         u32::try_from(self.memory.hosts()).unwrap_or(u32::MAX)
     }
@@ -67,6 +72,10 @@ impl Transport for EndpointCaller {
 
     fn is_connected(&mut self) -> bool {
         Self::is_connected(self)
+    }
+
+    fn write_progress(&self) -> Option<WriteProgress> {
+        Some(Self::write_progress(self))
     }
 }
 

@@ -8,13 +8,16 @@ use hqueue_coordination::BoxFuture;
 use hqueue_metadata::{SubscriptionConfig, WebhookFormat};
 use hqueue_protocol::dial::Dialer;
 use hqueue_protocol::stored::StoredSlice;
+use hqueue_protocol::tls::WriteProgress;
 use http::StatusCode;
 
-use super::contract::{Call, Connector, Multiplexing, PingError, Transport};
+use super::contract::{CONNECTION_BYTES, Call, Connector, Multiplexing, PingError, TLS_BYTES, Transport};
 use crate::subscription::outcome::{Doubt, Outcome};
 use crate::webhook::{Encoder, HttpClient, Post, PostError, Response, WebhookTarget, excerpt};
 
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
+/// The task and the buffers of hyper's connection.
+const HTTP_BYTES: usize = 24 << 10;
 
 #[derive(Debug)]
 pub struct Webhook {
@@ -103,6 +106,10 @@ impl Connector for Webhook {
         Box::new(WebhookConnection { client: HttpClient::new(self.dialer.clone(), self.timeout), webhook: self })
     }
 
+    fn connection_bytes(&self) -> usize {
+        CONNECTION_BYTES + HTTP_BYTES + if self.dialer.is_tls() { TLS_BYTES } else { 0 }
+    }
+
     fn multiplexing(&self) -> Multiplexing {
         if self.is_raw { Multiplexing::Sequential } else { Multiplexing::None }
     }
@@ -153,6 +160,10 @@ impl Transport for WebhookConnection {
 
     fn is_connected(&mut self) -> bool {
         true
+    }
+
+    fn write_progress(&self) -> Option<WriteProgress> {
+        Some(self.client.write_progress())
     }
 
     fn is_unproven(&self) -> bool {

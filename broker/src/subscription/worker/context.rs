@@ -13,7 +13,7 @@ use super::letter_gate::LetterGate;
 use crate::partition::TopicFilter;
 use crate::subscription::checkpoint::{CheckpointUpdater, Unread};
 use crate::subscription::endpoint::Dispatcher;
-use crate::subscription::flow::{CacheAccount, DeliveryBudget};
+use crate::subscription::flow::{CacheAccount, DeliveryBudget, LookaheadShare};
 use crate::subscription::gate::Gate;
 use crate::subscription::letter::SharedDeadLetterBox;
 use crate::subscription::report::{Reporter, What};
@@ -36,6 +36,7 @@ pub struct WorkerContext {
     pub reporter: Arc<Reporter>,
     pub budget: Arc<DeliveryBudget>,
     pub cache: CacheAccount,
+    pub lookahead: Arc<LookaheadShare>,
     pub checkpoints: Arc<CheckpointUpdater>,
     pub unread: Arc<Unread>,
     pub letters: SharedDeadLetterBox,

@@ -49,6 +49,7 @@ impl<'a> BatchReader<'a> {
                 } else if state.redelivery.is_some() {
                     return state.start_redelivery(self.capacity, endpoint, memory);
                 }
+                state.account_runs();
                 let can_read = !has_read && state.can_read(now);
                 match state.delivery.poll(self.capacity, can_read, now)? {
                     Action::Send(request) => return state.start_call(request, endpoint, memory, None),

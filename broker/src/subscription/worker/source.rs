@@ -79,6 +79,7 @@ impl Source for SubscriptionWorker {
             if let Some(ended) = state.end_call(call) {
                 self.context.note(partition, What::Call(Call::ended(ended, outcome, is_attempt, ids)));
             }
+            state.lookahead.on_call(if let Outcome::Consumed(count) = outcome { *count } else { 0 });
             let effect = state.handle(Event::Completed { call, reply, ids, error });
             state.dead_in_a_row = dead_in_a_row + u32::from(effect == Some(Effect::Poison));
             if state.are_letters_delayed && !state.delivery.letters().is_empty() {

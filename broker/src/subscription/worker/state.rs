@@ -1,6 +1,7 @@
 //! The mutable part of a worker, and the rule that schedules it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use hqueue_metadata::{Checkpoint, Progress};
 use hqueue_protocol::id::MessageId;
@@ -14,10 +15,13 @@ use crate::partition::TopicFilter;
 use crate::subscription::checkpoint::{CheckpointState, Urgency};
 use crate::subscription::delivery::{CallId, Capacity, Delivery, Effect, Event, Obstacle, Request};
 use crate::subscription::endpoint::Batch;
-use crate::subscription::flow::{CacheAccount, TransitPermit};
+use crate::subscription::flow::{CacheAccount, Lookahead, TransitPermit};
 use crate::subscription::outcome::Redelivered;
 use crate::subscription::report::InFlightCall;
 use crate::time::Moment;
+
+/// How often a worker that is stuck for lack of memory checks whether others have freed some.
+const MEMORY_CHECK: Duration = Duration::from_secs(5);
 
 /// Access to a worker's state.
 pub(super) trait Update {
@@ -88,11 +92,18 @@ pub(super) struct WorkerState {
     pub(super) is_closed: bool,
     /// Set if the watchdog found the worker stalled.
     pub(super) was_stalled: bool,
+    pub(super) lookahead: Lookahead,
     cached_bytes: usize,
 }
 
 impl WorkerState {
-    pub(super) fn new(delivery: Delivery, checkpoint: Checkpoint, filter: TopicFilter, dead_in_a_row: u32) -> Self {
+    pub(super) fn new(
+        delivery: Delivery,
+        checkpoint: Checkpoint,
+        filter: TopicFilter,
+        dead_in_a_row: u32,
+        lookahead: Lookahead,
+    ) -> Self {
         Self {
             checkpoint: CheckpointState::new(checkpoint, (delivery.view().finished(), dead_in_a_row)),
             delivery,
@@ -119,6 +130,7 @@ impl WorkerState {
             timer: None,
             is_closed: false,
             was_stalled: false,
+            lookahead,
             cached_bytes: 0,
         }
     }
@@ -192,9 +204,17 @@ impl WorkerState {
 
     /// Returns a deadline for which the caller has to start a timer.
     pub(super) fn arm_timer(&mut self, expiry: Option<Instant>, now: Instant) -> Option<Instant> {
-        let deadlines = [expiry, self.linger_until, self.suspended_until, self.delivery.next_deadline(now)];
+        let is_stuck = self.has_unread && self.calls.is_empty() && self.delivery.view().is_short_of_memory();
+        let memory = is_stuck.then(|| now + MEMORY_CHECK);
+        let deadlines = [expiry, memory, self.linger_until, self.suspended_until, self.delivery.next_deadline(now)];
         let next = deadlines.into_iter().flatten().filter(|at| *at > now).min()?;
         self.timer.is_none_or(|armed| next < armed).then(|| *self.timer.insert(next))
+    }
+
+    /// Counts the runs, and limits further reads to what the budget allows now.
+    pub(super) fn account_runs(&mut self) {
+        self.lookahead.set_runs(self.delivery.view().allocated_runs());
+        self.delivery.limit_runs(self.lookahead.max_runs());
     }
 
     /// Keeps message bodies only while the worker is making progress and the budget has room for them.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use hqueue_metadata::{Checkpoint, Progress, paths};
+use hqueue_metadata::{Checkpoint, Ordering, Progress, paths};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{StoredMessage, StoredSlice};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
@@ -17,6 +17,7 @@ use super::{dead_letter, expiry};
 use crate::partition::{MissingCounts, TopicFilter, Wake};
 use crate::subscription::checkpoint::{CheckpointState, Checkpointed, Commit, Write};
 use crate::subscription::delivery::{Delivery, Event, key_of};
+use crate::subscription::flow::Lookahead;
 use crate::subscription::outcome::{Redelivered, Unaccepted};
 use crate::subscription::report::{Mover, Standing, What};
 
@@ -120,7 +121,8 @@ impl SubscriptionWorker {
             progress = Progress::default();
         }
         let delivery = Delivery::new(&context.options, context.can_dead_letter(), checkpoint, progress, fastrand::u64(..));
-        let state = Mutex::new(WorkerState::new(delivery, checkpoint, filter, dead_in_a_row));
+        let lookahead = Lookahead::new(Arc::clone(&context.lookahead));
+        let state = Mutex::new(WorkerState::new(delivery, checkpoint, filter, dead_in_a_row, lookahead));
         Self { partition, context, state, writing: tokio::sync::Mutex::default() }
     }
 
@@ -138,6 +140,7 @@ impl SubscriptionWorker {
 
     fn schedule(self: &Arc<Self>, mut state: MutexGuard<'_, WorkerState>) {
         let (mut endpoint, mut deadline) = (None, None);
+        state.account_runs();
         if matches!(state.turn, Turn::Idle | Turn::Parked) && !state.is_closed {
             let now = Instant::now();
             if state.has_work(now) {
@@ -355,7 +358,9 @@ impl SubscriptionWorker {
             is_finished: state.delivery.view().is_finished(id, key),
             began: state.checkpoint.current().began,
             obstacle: state.delivery.view().obstacle_for(id, key, now),
-            span_is_full: state.delivery.room() == 0 && id > state.delivery.read_position().id,
+            span_is_full: self.context.options.ordering != Ordering::Partition
+                && state.delivery.room() == 0
+                && id > state.delivery.read_position().id,
             calls_are_full: !state.delivery.can_call(),
             pace: state.rate_limited_until.filter(|until| *until > now).map(|until| until - now),
             is_lingering: state.has_unread && !state.can_read(now),

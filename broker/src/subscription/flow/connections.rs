@@ -1,0 +1,58 @@
+//! Limits an endpoint's connections by their memory.
+
+use std::sync::Arc;
+
+use super::budget::DeliveryBudget;
+
+/// The first connection is always allowed. The others together may take no more than they leave free.
+#[derive(Debug)]
+pub struct ConnectionAccount {
+    budget: Arc<DeliveryBudget>,
+    connection_bytes: usize,
+    /// The bytes of the first connection, and of the others.
+    first: usize,
+    held: usize,
+}
+
+impl ConnectionAccount {
+    pub const fn new(budget: Arc<DeliveryBudget>, connection_bytes: usize) -> Self {
+        Self { budget, connection_bytes, first: 0, held: 0 }
+    }
+
+    /// How many connections may be open. It falls below their number when other endpoints open some.
+    pub fn limit(&self) -> u32 {
+        let quota = &self.budget.connections;
+        u32::try_from(1 + quota.left_of(quota.capacity, self.held) / 2 / self.connection_bytes).unwrap_or(u32::MAX)
+    }
+
+    pub fn set_open(&mut self, connections: u32) {
+        self.budget.first_connections.resize(&mut self.first, connections.min(1) as usize * self.connection_bytes);
+        self.budget.connections.resize(&mut self.held, connections.saturating_sub(1) as usize * self.connection_bytes);
+    }
+}
+
+impl Drop for ConnectionAccount {
+    fn drop(&mut self) {
+        self.set_open(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn endpoints_converge_on_equal_shares_and_keep_one_connection() {
+        for (endpoints, expected) in [(1, 65..=65), (3, 32..=34), (500, 1..=2)] {
+            let budget = DeliveryBudget::new(32 << 20);
+            let mut accounts: Vec<_> = (0..endpoints).map(|_| ConnectionAccount::new(Arc::clone(&budget), 32 << 10)).collect();
+            for _ in 0..100 {
+                accounts.iter_mut().for_each(|account| account.set_open(account.limit()));
+                assert!(budget.used() <= 4 << 20);
+            }
+            assert!(accounts.iter().all(|account| expected.contains(&account.limit())), "{endpoints} endpoints");
+            drop(accounts);
+            assert_eq!((budget.used(), budget.first_connections.used()), (0, 0));
+        }
+    }
+}
