@@ -1,6 +1,7 @@
 //! The in-memory index of a dead-letter queue: which letters exist, and which messages readers must not see.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::ops::Range;
 use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
@@ -140,6 +141,15 @@ impl LetterIndex {
         let state = self.state.lock();
         let letters = state.subscribers.get(subscriber).into_iter().flat_map(|letters| &letters.by_origin);
         letters.filter(|((_, id), at)| **at >= start && ids.contains(id)).map(|(origin, _)| *origin).collect()
+    }
+
+    /// The first `count` of a subscriber's letters with these ids in the dead-letter queue.
+    pub fn page(&self, subscriber: &str, ids: Range<MessageId>, count: usize) -> Vec<(MessageId, Key)> {
+        let state = self.state.lock();
+        let letters =
+            state.subscribers.get(subscriber.as_bytes()).into_iter().flat_map(|letters| letters.by_id.range(ids.start..));
+        let page = letters.take_while(|(at, _)| **at < ids.end).take(count);
+        page.map(|(at, &(partition, id))| (*at, Key { subscriber: subscriber.into(), partition, id })).collect()
     }
 
     pub fn oldest(&self, subscriber: &str) -> Option<MessageId> {

@@ -15,6 +15,7 @@ use crate::refusal::Refusal;
 use crate::wire::to_i32;
 
 const READ_MESSAGES: u32 = 5_000;
+const REMOVE_LETTERS: usize = 2_000;
 const READ_BYTES: usize = 2 << 20;
 /// Named letters are often neighbors, so a read takes this much extra for each one that is left, up to `MAX_READ_AHEAD`.
 const READ_AHEAD: usize = 1 << 10;
@@ -40,6 +41,7 @@ pub struct Selection<'a> {
     resumed_at: Option<MessageId>,
     /// No selected letter is stored before this id.
     pub(super) start: MessageId,
+    end: MessageId,
     scanner: MessageScanner,
 }
 
@@ -63,17 +65,26 @@ impl<'a> Selection<'a> {
         let scanner = MessageScanner::new(Arc::clone(&letters.store), 0, filter, start, end);
         let place = |&(partition, id)| letters.letters.as_ref()?.id_of(&Key { subscriber: subscriber.into(), partition, id });
         let places = wanted.iter().filter_map(place).filter(|at| (start..end).contains(at)).collect();
-        Ok(Self { letters, subscriber, wanted, places, resumed_at, start, scanner })
+        Ok(Self { letters, subscriber, wanted, places, resumed_at, start, end, scanner })
     }
 
-    /// Removes the selected dead letters, and returns how many there were.
-    pub async fn remove(mut self) -> Result<i32, Refusal> {
-        let mut removed = 0;
+    /// Removes the selected dead letters, and returns how many there were. The index has their keys, so none is read.
+    pub async fn remove(self) -> Result<i32, Refusal> {
+        // The index still lists an expired letter for a while.
+        let (Some(index), Some(first)) = (&self.letters.letters, self.letters.store.statistics(0).await?.first) else {
+            return Ok(0);
+        };
+        let (mut from, mut removed) = (first.max(self.start), 0);
         loop {
-            let keys: Vec<Key> = self.next().await?.into_iter().map(|letter| letter.key).collect();
-            if keys.is_empty() {
-                return Ok(to_i32(removed));
-            }
+            let page: Vec<_> = if self.wanted.is_empty() {
+                index.page(self.subscriber, from..self.end, REMOVE_LETTERS)
+            } else {
+                let places = self.places.range(from..);
+                places.flat_map(|at| index.page(self.subscriber, *at..at.successor(), 1)).take(REMOVE_LETTERS).collect()
+            };
+            let Some((last, _)) = page.last() else { return Ok(to_i32(removed)) };
+            from = last.successor();
+            let keys: Vec<Key> = page.into_iter().map(|(_, key)| key).filter(|key| index.id_of(key).is_some()).collect();
             store::remove(self.letters, &keys).await?;
             removed += keys.len();
         }
