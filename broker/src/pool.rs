@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::SocketAddr;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -25,6 +26,11 @@ impl Tenant {
     /// Clients behind one proxy or forwarding broker have the same address, so the queue tells them apart.
     pub fn anonymous(peer: Option<SocketAddr>, queue: &[u8]) -> Self {
         Self { key: hash((peer.map(|peer| peer.ip()), queue)), peer }
+    }
+
+    /// A short id, for records that outlive the request. Two tenants with the same one share a limit.
+    pub fn short_id(self) -> Option<NonZeroU32> {
+        NonZeroU32::new(u32::try_from(self.key >> 32).ok()?)
     }
 }
 

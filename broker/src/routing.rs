@@ -15,6 +15,7 @@ use crate::catalog::{Queue, QueueRegistry};
 use crate::cluster::{Lease, Lines};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
+use crate::time::Moment;
 
 /// How long a request waits for a partition that is about to be claimed.
 pub const CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
@@ -72,11 +73,17 @@ pub struct Router {
     registry: Arc<QueueRegistry>,
     placement: Placement,
     lease: Lease,
+    started: Moment,
 }
 
 impl Router {
-    pub const fn new(registry: Arc<QueueRegistry>, placement: Placement, lease: Lease) -> Self {
-        Self { registry, placement, lease }
+    pub fn new(registry: Arc<QueueRegistry>, placement: Placement, lease: Lease) -> Self {
+        Self { registry, placement, lease, started: Moment::now() }
+    }
+
+    /// No broker of 0.1.0 has routed a put since. What ran before this broker started is unknown.
+    pub fn upgraded_at(&self) -> Moment {
+        self.placement.cluster().map_or(self.started, |cluster| self.started.max(cluster.versions.last_old_broker()))
     }
 
     pub const fn placement(&self) -> &Placement {

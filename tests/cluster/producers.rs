@@ -2,7 +2,8 @@
 
 use hqueue::{HQueue, NewMessage, ProducerOptions, Target};
 use hqueue_protocol::client::{ClientOptions, RpcClient};
-use hqueue_protocol::generated::{THQueueServiceSyncClient, TPublishRequest};
+use hqueue_protocol::generated::{THQueueServiceSyncClient, TMessage, TPublishRequest};
+use hqueue_protocol::key::partition_of_key;
 use hqueue_protocol::rpc::{Method, Publish, PublishArgs, PublishMany, PublishManyArgs};
 use hqueue_protocol::wire::Protocol;
 use hqueue_tests::cluster::SESSION;
@@ -41,6 +42,29 @@ fn any_broker_recognizes_a_repeat_even_after_partitions_are_added() {
         cluster.brokers[0].run(&["alter", "q", "--partitions", partitions, "--yes"]).text();
         assert_eq!(put_keys(&cluster, broker, true), original);
     }
+}
+
+#[test]
+fn a_put_with_a_key_header_needs_only_the_partition_of_that_key() {
+    let mut cluster = cluster();
+    cluster.brokers[0].create("short", 2);
+    cluster.brokers[0].run(&["alter", "short", "--dedup-window", "1s", "--yes"]).text();
+    cluster.wait_until_even("short", 2, &[0, 1]);
+    let online = ["q", "short"].map(|queue| cluster.partition_of(queue, 0));
+    cluster.brokers[1].stop();
+    let put = |broker: &Broker, queue: &str, online: i16| {
+        let key_of = |partition| (0..=u8::MAX).map(|n| vec![n]).find(|key| partition_of_key(key, 2) == partition).unwrap();
+        let message = TMessage { headers: Some([("hq-key".into(), key_of(online))].into()), ..to_put("t", "v") };
+        let (messages, idempotency_key) = (Some(vec![message]), Some(key_of(1 - online)));
+        let request = TPublishRequest { messages, idempotency_key, partition_i_d: None, ..Default::default() };
+        broker.gateway().publish(queue.into(), request).map(|result| result.partition_i_d)
+    };
+    assert_eq!(put(&cluster.brokers[0], "q", online[0]).unwrap(), Some(online[0]));
+
+    // The broker cannot tell a restart from an upgrade, so it looks for keys of 0.1.0 for one more window.
+    cluster.brokers[0].stop();
+    cluster.brokers[0].restart();
+    wait("the window has passed", PATIENCE, || put(&cluster.brokers[0], "short", online[1]).is_ok());
 }
 
 #[test]

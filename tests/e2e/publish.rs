@@ -129,13 +129,16 @@ fn an_older_broker_gets_plain_puts_and_no_idempotent_ones() {
 
 #[test]
 fn a_put_that_was_stored_by_its_idempotency_key_is_found_despite_its_key_header() {
-    let broker = Broker::start();
+    let mut broker = Broker::start();
     broker.create("q", 32);
     let message = TMessage { headers: Some([("hq-key".into(), "customer-42".into())].into()), ..to_put("t", "v") };
     let put = TPublishRequest { messages: Some(vec![message]), idempotency_key: Some("i".into()), ..request("") };
     let earlier = Some(hqueue_protocol::key::partition_of_key(b"i", 32));
     assert_ne!(earlier, Some(30));
     broker.gateway().publish("q".into(), TPublishRequest { partition_i_d: earlier, ..put.clone() }).unwrap();
+    // As in an upgrade from 0.1.0, which stored it there.
+    broker.stop();
+    broker.restart();
     let repeat = broker.gateway().publish("q".into(), put).unwrap();
     assert_eq!((repeat.partition_i_d, repeat.duplicate), (earlier, Some(true)));
 }

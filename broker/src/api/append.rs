@@ -12,6 +12,7 @@ use hqueue_storage::dedup::{Identity, MAX_KEYS, Skipped, Tag};
 use hqueue_storage::delayed::PutKey;
 use hqueue_storage::store::{IdRuns, StoreError};
 
+use super::RequestContext;
 use crate::catalog::Queue;
 use crate::cluster::Stay;
 use crate::limit::{self, Limit};
@@ -51,6 +52,7 @@ pub(super) type PutResult = Result<PutReceipt, Refusal>;
 
 /// Hands the batch to the store before returning. The future waits until it is durable.
 pub(super) fn store(
+    context: RequestContext,
     queue: Arc<Queue>,
     partition: i16,
     guard: Stay,
@@ -58,7 +60,7 @@ pub(super) fn store(
     options: &PublishOptions,
 ) -> impl Future<Output = PutResult> + Send + use<> {
     queue.ownership.add_traffic(partition, batch.count() as u64, batch.byte_len() as u64);
-    match tag(&queue, &batch, options) {
+    match tag(context, &queue, &batch, options) {
         Err(refusal) => ready(Err(rejected(&queue, refusal))).boxed().right_future(),
         Ok((tag, traced)) if options.is_delayed() && batch.count() > 0 => {
             schedule(queue, partition, guard, batch, options, tag, traced).right_future()
@@ -71,7 +73,12 @@ pub(super) fn store(
 ///
 /// A retry is usually a new span, so the trace context is not part of a put's content. The second result is the hash that includes it,
 /// which is what 0.1.0 stored.
-fn tag(queue: &Queue, batch: &PutBatch, options: &PublishOptions) -> Result<(Option<Tag>, Option<u64>), Refusal> {
+fn tag(
+    context: RequestContext,
+    queue: &Queue,
+    batch: &PutBatch,
+    options: &PublishOptions,
+) -> Result<(Option<Tag>, Option<u64>), Refusal> {
     limit::check_headers(batch.most_headers())?;
     let Some(hash) = options.identity() else { return Ok((None, None)) };
     if options.producer_id.is_some() {
@@ -85,6 +92,7 @@ fn tag(queue: &Queue, batch: &PutBatch, options: &PublishOptions) -> Result<(Opt
     };
     let mut tag = Tag::key(hash, options.content_hash_of(batch, is_content).map_err(Refusal::failed)?, queue.dedup_window_ms());
     tag.lookup_only = options.lookup_only;
+    tag.client = context.principal().and_then(|_| context.tenant(b"").short_id());
     Ok((Some(tag), is_traced.then(|| options.content_hash(batch)).transpose().map_err(Refusal::failed)?))
 }
 
@@ -187,7 +195,7 @@ fn original_ids(queue: &Queue, skipped: Skipped) -> Result<IdRuns, Refusal> {
             .because(TErrorReason::EARLIER_FAILED)),
         Skipped::Stale => Err(Refusal::invalid("the producer has already stored a higher sequence number")),
         Skipped::TooManyKeys => {
-            let limit = format!("its part of --memory-limit, at most {MAX_KEYS}");
+            let limit = format!("its or the client's part of --memory-limit, at most {MAX_KEYS}");
             let advice = "retry when some have expired, or shorten --dedup-window";
             let message =
                 format!("queue {} has reached the limit of idempotency keys on this broker ({limit}); {advice}", queue.name);

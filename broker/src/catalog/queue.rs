@@ -165,6 +165,12 @@ impl Queue {
         record.former_partitions.iter().filter(|former| is_current(former.until_ms)).map(|former| former.count).collect()
     }
 
+    /// Whether an idempotency key that was stored before this moment may be unexpired.
+    pub fn may_have_keys_from_before(&self, Moment(ms): Moment) -> bool {
+        let record = &self.record.lock().0;
+        record.created <= ms && ms.saturating_add(record.dedup_window_ms()) > self.store.now().earliest_ms
+    }
+
     /// The record and the version of its znode.
     pub fn record(&self) -> (QueueRecord, i32) {
         self.record.lock().clone()

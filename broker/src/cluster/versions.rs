@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -20,6 +21,7 @@ use super::members::{BrokerInfo, Brokers, Members};
 use super::pace::Pace;
 use super::peers::Peers;
 use crate::refusal::Refusal;
+use crate::time::Moment;
 
 /// The release of a broker that could not be identified. Assuming the first one would suspend features that the cluster already uses.
 const ASSUMED: Release = Release::Second;
@@ -36,11 +38,18 @@ pub struct Versions {
     is_pinned: bool,
     /// The results of probes, by the broker's session.
     probed: watch::Sender<BTreeMap<Option<i64>, Release>>,
+    /// When the last broker of 0.1.0 was seen to leave, or `i64::MAX` while one is running.
+    old_until_ms: AtomicI64,
 }
 
 impl Versions {
     pub fn new(metadata: MetadataStore, members: Arc<Members>, is_pinned: bool) -> Self {
-        Self { metadata, members, is_pinned, probed: watch::Sender::default() }
+        Self { metadata, members, is_pinned, probed: watch::Sender::default(), old_until_ms: 0.into() }
+    }
+
+    /// The latest moment at which this broker knew of a running one of 0.1.0. It is in the future while there is one.
+    pub fn last_old_broker(&self) -> Moment {
+        Moment(self.old_until_ms.load(Ordering::Relaxed))
     }
 
     /// Fails if a running broker lacks the feature. Does no I/O.
@@ -92,6 +101,11 @@ impl Versions {
         let mut stored = BTreeSet::new();
         loop {
             let brokers = Arc::clone(&changes.borrow_and_update());
+            if brokers.values().any(|broker| Release::of_version(&broker.version).is_none()) {
+                self.old_until_ms.store(i64::MAX, Ordering::Relaxed);
+            } else {
+                self.old_until_ms.fetch_min(Moment::now().0, Ordering::Relaxed);
+            }
             let is_running = |session: &Option<i64>| brokers.values().any(|broker| broker.session == *session);
             stored.retain(is_running);
             self.probed.send_modify(|probed| probed.retain(|session, _| is_running(session)));

@@ -1,7 +1,11 @@
 //! Bounds the memory of all receipt tables of the process together.
 
+use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+
+use parking_lot::Mutex;
 
 /// The memory of one entry, including its part of a half-full tree.
 const KEY_BYTES: usize = 160;
@@ -28,11 +32,34 @@ pub fn memory_used() -> usize {
 pub(super) struct Budget {
     limit: AtomicUsize,
     used: AtomicUsize,
+    clients: Mutex<ByClient>,
 }
 
 impl Budget {
     const fn new() -> Self {
-        Self { limit: AtomicUsize::new(usize::MAX), used: AtomicUsize::new(0) }
+        Self { limit: AtomicUsize::new(usize::MAX), used: AtomicUsize::new(0), clients: Mutex::new(ByClient(BTreeMap::new())) }
+    }
+
+    /// A table or a client may hold three times what it leaves free, so it cannot take the room of the others.
+    fn has_room(&self, held: usize) -> bool {
+        held / 3 < self.limit.load(Relaxed).saturating_sub(self.used.load(Relaxed))
+    }
+}
+
+/// The entries of each client that has any.
+#[derive(Debug)]
+struct ByClient(BTreeMap<NonZeroU32, usize>);
+
+impl ByClient {
+    fn add(&mut self, client: NonZeroU32) {
+        *self.0.entry(client).or_default() += 1;
+    }
+
+    fn remove(&mut self, client: NonZeroU32, entries: usize) {
+        match self.0.get_mut(&client) {
+            Some(held) if *held > entries => *held -= entries,
+            _ => _ = self.0.remove(&client),
+        }
     }
 }
 
@@ -41,11 +68,12 @@ impl Budget {
 pub(super) struct Account {
     budget: &'static Budget,
     entries: usize,
+    clients: ByClient,
 }
 
 impl Account {
     pub(super) const fn new(budget: &'static Budget) -> Self {
-        Self { budget, entries: 0 }
+        Self { budget, entries: 0, clients: ByClient(BTreeMap::new()) }
     }
 
     pub(super) fn set(&mut self, entries: usize) {
@@ -54,15 +82,30 @@ impl Account {
         }
     }
 
-    /// A table may hold three times what it leaves free, so a busy queue cannot take the room of the others.
+    /// Records that one of the entries now belongs to another client. `None` is also used for an entry that comes or goes.
+    pub(super) fn transfer(&mut self, from: Option<NonZeroU32>, to: Option<NonZeroU32>) {
+        if from != to {
+            for clients in [&mut self.clients, &mut *self.budget.clients.lock()] {
+                from.into_iter().for_each(|client| clients.remove(client, 1));
+                to.into_iter().for_each(|client| clients.add(client));
+            }
+        }
+    }
+
     pub(super) fn has_room(&self) -> bool {
-        self.entries / 3 < self.budget.limit.load(Relaxed).saturating_sub(self.budget.used.load(Relaxed))
+        self.budget.has_room(self.entries)
+    }
+
+    /// Counts the client's entries in all tables.
+    pub(super) fn has_room_for(&self, client: NonZeroU32) -> bool {
+        self.budget.has_room(self.budget.clients.lock().0.get(&client).copied().unwrap_or(0))
     }
 }
 
 impl Drop for Account {
     fn drop(&mut self) {
         self.set(0);
+        self.clients.0.iter().for_each(|(client, entries)| self.budget.clients.lock().remove(*client, *entries));
     }
 }
 
@@ -72,7 +115,8 @@ mod tests {
 
     #[test]
     fn each_table_leaves_room_for_the_next() {
-        static BUDGET: Budget = Budget { limit: AtomicUsize::new(1600), used: AtomicUsize::new(0) };
+        static BUDGET: Budget = Budget::new();
+        BUDGET.limit.store(1600, Relaxed);
         let accounts = [(); 3].map(|()| {
             let mut account = Account::new(&BUDGET);
             while account.has_room() {
@@ -83,5 +127,25 @@ mod tests {
         assert_eq!(accounts.each_ref().map(|account| account.entries), [1200, 300, 75]);
         drop(accounts);
         assert_eq!(BUDGET.used.load(Relaxed), 0);
+    }
+
+    #[test]
+    fn a_client_with_many_tables_leaves_room_for_the_next() {
+        static BUDGET: Budget = Budget::new();
+        BUDGET.limit.store(1600, Relaxed);
+        let fill = |client| {
+            let (mut account, client) = (Account::new(&BUDGET), NonZeroU32::new(client).unwrap());
+            while account.has_room() && account.has_room_for(client) {
+                account.set(account.entries + 1);
+                account.transfer(None, Some(client));
+            }
+            account
+        };
+        let mut accounts = [1, 1, 1, 2].map(fill);
+        assert_eq!(accounts.each_ref().map(|account| account.entries), [1200, 0, 0, 300]);
+        (0..1200).for_each(|_| accounts[0].transfer(NonZeroU32::new(1), None));
+        assert!(accounts[1].has_room_for(NonZeroU32::MIN));
+        drop(accounts);
+        assert!(BUDGET.clients.lock().0.is_empty());
     }
 }

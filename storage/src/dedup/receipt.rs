@@ -11,6 +11,8 @@
 //!     45     4  messages
 //! ```
 
+use std::num::NonZeroU32;
+
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::limits::PRODUCER_EXPIRY_MS;
 
@@ -34,23 +36,32 @@ pub struct Tag {
     pub pipelined: bool,
     /// Report an earlier put, but never store.
     pub lookup_only: bool,
+    /// Whom an idempotency key is charged to, in addition to its queue.
+    pub client: Option<NonZeroU32>,
 }
 
 impl Tag {
     #[must_use]
     pub const fn key(hash: u128, content: u64, window_ms: i64) -> Self {
-        Self { identity: Identity::Key { hash: hash.to_be_bytes(), content }, window_ms, pipelined: false, lookup_only: false }
+        Self {
+            identity: Identity::Key { hash: hash.to_be_bytes(), content },
+            window_ms,
+            pipelined: false,
+            lookup_only: false,
+            client: None,
+        }
     }
 
     #[must_use]
     pub const fn producer(hash: u128, sequence: u64, pipelined: bool) -> Self {
         let identity = Identity::Producer { hash: hash.to_be_bytes(), sequence };
-        Self { identity, window_ms: PRODUCER_EXPIRY_MS, pipelined, lookup_only: false }
+        Self { identity, window_ms: PRODUCER_EXPIRY_MS, pipelined, lookup_only: false, client: None }
     }
 
     #[must_use]
     pub const fn receipt(&self, partition: i16, first: MessageId, count: u32, now_ms: i64) -> Receipt {
-        Receipt { identity: self.identity, expires_ms: now_ms.saturating_add(self.window_ms), partition, first, count, epoch: 0 }
+        let expires_ms = now_ms.saturating_add(self.window_ms);
+        Receipt { identity: self.identity, expires_ms, partition, first, count, epoch: 0, client: self.client }
     }
 }
 
@@ -64,6 +75,8 @@ pub struct Receipt {
     pub count: u32,
     /// The log segment that holds the messages, or 0 before they are committed. Not encoded.
     pub(crate) epoch: u64,
+    /// See [`Tag::client`]. Not encoded.
+    pub(crate) client: Option<NonZeroU32>,
 }
 
 impl Receipt {
@@ -124,6 +137,7 @@ impl Receipt {
             first: MessageId::new(i64::from_be_bytes(at(bytes, 35)?), i16::from_be_bytes(at(bytes, 43)?)),
             count: u32::from_be_bytes(at(bytes, 45)?),
             epoch: 0,
+            client: None,
         })
     }
 }

@@ -64,7 +64,9 @@ impl ReceiptTable {
             Identity::Key { hash, .. } => match self.keys.get(&(partition, hash)) {
                 Some(earlier) if earlier.expires_ms > now_ms => repeats(earlier),
                 _ if tag.lookup_only => Err(Skipped::Unknown),
-                None if self.is_full() => Err(Skipped::TooManyKeys),
+                None if self.is_full() || tag.client.is_some_and(|client| !self.key_memory.has_room_for(client)) => {
+                    Err(Skipped::TooManyKeys)
+                }
                 _ => Ok(()),
             },
             Identity::Producer { hash, sequence } => {
@@ -86,7 +88,8 @@ impl ReceiptTable {
     pub fn insert(&mut self, receipt: Receipt) {
         match receipt.identity {
             Identity::Key { hash, .. } => {
-                self.keys.insert((receipt.partition, hash), receipt);
+                let replaced = self.keys.insert((receipt.partition, hash), receipt);
+                self.key_memory.transfer(replaced.and_then(|replaced| replaced.client), receipt.client);
             }
             Identity::Producer { hash, .. } => {
                 let batches = self.producers.entry((receipt.partition, hash)).or_default();
@@ -113,7 +116,8 @@ impl ReceiptTable {
         match receipt.identity {
             Identity::Key { hash, .. } => {
                 if self.keys.get(&(receipt.partition, hash)).is_some_and(|known| known.first == receipt.first) {
-                    self.keys.remove(&(receipt.partition, hash));
+                    let removed = self.keys.remove(&(receipt.partition, hash));
+                    self.key_memory.transfer(removed.and_then(|removed| removed.client), None);
                 }
             }
             Identity::Producer { hash, .. } => {
@@ -127,13 +131,14 @@ impl ReceiptTable {
 
     /// Replaces the receipts of a partition.
     pub fn reset(&mut self, partition: i16, receipts: impl IntoIterator<Item = Receipt>) {
-        fn clear<T>(map: &mut BTreeMap<Slot, T>, partition: i16) {
-            while let Some((&slot, _)) = map.range((partition, [0; 16])..=(partition, [u8::MAX; 16])).next() {
-                map.remove(&slot);
-            }
+        fn pop<T>(map: &mut BTreeMap<Slot, T>, partition: i16) -> Option<T> {
+            let slot = *map.range((partition, [0; 16])..=(partition, [u8::MAX; 16])).next()?.0;
+            map.remove(&slot)
         }
-        clear(&mut self.keys, partition);
-        clear(&mut self.producers, partition);
+        while let Some(removed) = pop(&mut self.keys, partition) {
+            self.key_memory.transfer(removed.client, None);
+        }
+        while pop(&mut self.producers, partition).is_some() {}
         self.account();
         receipts.into_iter().for_each(|receipt| self.insert(receipt));
     }
@@ -146,7 +151,11 @@ impl ReceiptTable {
     pub fn sweep(&mut self, now_ms: i64) {
         if now_ms.abs_diff(self.swept_ms) >= if self.is_full() { FULL_SWEEP_MS } else { SWEEP_MS } {
             self.swept_ms = now_ms;
-            self.keys.retain(|_, receipt| receipt.expires_ms > now_ms);
+            self.keys.retain(|_, receipt| {
+                let is_live = receipt.expires_ms > now_ms;
+                self.key_memory.transfer(receipt.client.filter(|_| !is_live), None);
+                is_live
+            });
             self.producers.retain(|_, batches| batches.last().is_some_and(|last| last.expires_ms > now_ms));
             self.account();
         }

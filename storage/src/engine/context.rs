@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use super::ids::Reservations;
+use super::receipts::ReceiptTables;
 use crate::clock::Clock;
 use crate::expiry::{GuardedTime, SharedExpiryClock};
 use crate::marks::Marks;
@@ -32,6 +33,7 @@ pub(super) struct Context {
     expiry: SharedExpiryClock,
     pub(super) reservations: Arc<Reservations>,
     pub(super) counters: Counters,
+    pub(super) receipts: ReceiptTables,
     pub(super) waiting_bytes: AtomicUsize,
     /// Runs the writes, because `append` is not async.
     pub(super) runtime: tokio::runtime::Handle,
@@ -45,6 +47,7 @@ impl Context {
             clock,
             reservations: Arc::new(Reservations::new(marks)),
             counters: Counters::default(),
+            receipts: ReceiptTables::default(),
             waiting_bytes: AtomicUsize::new(0),
             runtime: tokio::runtime::Handle::current(),
         }

@@ -17,6 +17,7 @@ mod partitions;
 mod pending;
 mod queue;
 mod reader;
+mod receipts;
 mod searches;
 mod size_limit;
 mod tail;

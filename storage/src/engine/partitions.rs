@@ -22,7 +22,7 @@ pub struct Partitions<S> {
     pub(super) context: Arc<Context>,
     slots: PerPartition<Mutex<Option<Box<Partition<S>>>>>,
     /// Includes those of pending appends.
-    pub(super) receipts: Mutex<ReceiptTable>,
+    pub(super) receipts: Arc<Mutex<ReceiptTable>>,
     pub(super) is_closed: AtomicBool,
     pub limit: LimitInputs,
     /// This queue's part of the engine's waiting bytes.
@@ -34,9 +34,9 @@ impl<S: PartitionState> Partitions<S> {
         let slots = (0..spec.partitions).map(|_| Mutex::default()).collect();
         Self {
             spec: LiveSpec::new(spec),
+            receipts: context.receipts.add(),
             context,
             slots,
-            receipts: Mutex::default(),
             is_closed: AtomicBool::new(false),
             limit: LimitInputs::default(),
             waiting_bytes: AtomicUsize::new(0),

@@ -65,6 +65,9 @@ pub(super) fn append<B: Backend>(
         Ok((append, None))
     })?;
     new_writer.into_iter().for_each(|lane| start(queue, lane));
+    if matches!(appended, Ok((_, Some(Skipped::TooManyKeys)))) {
+        context.receipts.sweep(context.now().earliest_ms);
+    }
     appended
 }
 

@@ -78,8 +78,9 @@ impl Producer {
         parts: Vec<PublishPart>,
     ) -> impl Future<Output = Vec<PublishOutcome>> + Send + use<> {
         let (count, outbox) = (parts.len(), Arc::new(Outbox::new(Arc::clone(queue))));
-        let select_for =
-            |part: &PublishPart| select(queue, context.origin, part.partition, &part.options, part.batch.as_ref().ok());
+        let select_for = |part: &PublishPart| {
+            select(&self.router, queue, context.origin, part.partition, &part.options, part.batch.as_ref().ok())
+        };
         let selections: Vec<_> = parts.iter().map(select_for).collect();
         // Requests for any partition join a lane now if there are others whose order they could disturb.
         let has = |selected: bool| selections.iter().any(|(partition, _)| partition.is_some() == selected);
@@ -94,7 +95,7 @@ impl Producer {
                 let added = batch.map_err(Refusal::from).and_then(|batch| {
                     options.check(partition).map_err(Refusal::invalid)?;
                     self.check_supported(&options)?;
-                    lane.add(DeferredPut { origin: context.origin, requested, former, batch, options, transport, ticket: None })
+                    lane.add(DeferredPut { context, requested, former, batch, options, transport, ticket: None })
                 });
                 lane.invalid = added.err();
             }

@@ -91,11 +91,10 @@ impl Producer {
     ) -> impl Future<Output = PutResult> + Send + use<> {
         let PutRequest { queue: name, partition: requested, batch } = request;
         self.with_queue(context, name, move |producer, queue| {
-            let (selected, former) = select(&queue, context.origin, requested, &options, Some(&batch));
+            let (selected, former) = select(&producer.router, &queue, context.origin, requested, &options, Some(&batch));
             // The owner is told a key's partition, because it may know another partition count.
             let transport = Transport::Alone(encoded.filter(|_| selected == requested));
-            let put =
-                DeferredPut { origin: context.origin, requested: selected, former, batch, options, transport, ticket: None };
+            let put = DeferredPut { context, requested: selected, former, batch, options, transport, ticket: None };
             producer.start(context, queue, put)
         })
     }
@@ -143,7 +142,7 @@ impl Producer {
                 Err(refusal) => return ready(Err(rejected(&queue, refusal))).boxed().right_future(),
             };
             if let Some(guard) = self.enter(&queue, partition, &put.batch) {
-                return store(queue, partition, guard, put.batch, &put.options).left_future();
+                return store(context, queue, partition, guard, put.batch, &put.options).left_future();
             }
             put.ticket = Some(self.order.join(context.peer, name, stage));
             return self.clone().deliver(queue, put, Some(partition)).boxed().right_future();

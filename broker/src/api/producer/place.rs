@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use super::Producer;
 use super::outbox::Outbox;
 use super::patience::{Obstacle, Patience, patience};
+use crate::api::RequestContext;
 use crate::api::append::{PutReceipt, PutResult, rejected, store};
 use crate::api::forward::EncodedPut;
 use crate::api::put_order::Ticket;
@@ -25,7 +26,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 const RETURN_AFTER: Duration = Duration::from_millis(200);
 
 pub(super) struct DeferredPut {
-    pub(super) origin: Origin,
+    pub(super) context: RequestContext,
     pub(super) requested: Option<i16>,
     /// The other partitions that may have an earlier attempt.
     pub(super) former: Vec<i16>,
@@ -48,7 +49,7 @@ impl DeferredPut {
     fn lookup(&self, partition: i16) -> Self {
         let (batch, mut options, transport) = (self.batch.clone(), self.options.clone(), Transport::Alone(None));
         options.lookup_only = true;
-        Self { origin: self.origin, requested: Some(partition), former: Vec::new(), batch, options, transport, ticket: None }
+        Self { context: self.context, requested: Some(partition), former: Vec::new(), batch, options, transport, ticket: None }
     }
 
     async fn turn(&mut self, address: Option<&str>) {
@@ -107,7 +108,7 @@ impl Producer {
                 ..result
             })),
             Placed::Local(partition, guard) => {
-                let durable = store(queue, partition, guard, put.batch, &put.options);
+                let durable = store(put.context, queue, partition, guard, put.batch, &put.options);
                 drop(put.ticket);
                 durable.await
             }
@@ -121,7 +122,8 @@ impl Producer {
         }
         let (arrived, mut unreachable) = (Instant::now(), Vec::new());
         loop {
-            let partition = picked.take().map_or_else(|| self.pick(put.origin, queue, put.requested, &unreachable), Ok)?;
+            let partition =
+                picked.take().map_or_else(|| self.pick(put.context.origin, queue, put.requested, &unreachable), Ok)?;
             let route = self.router.put_route(queue, partition);
             let (refusal, obstacle) = match self.attempt(queue, put, partition, &route).await {
                 Ok(placed) => return Ok(placed),
@@ -136,7 +138,7 @@ impl Producer {
                 }
             }
             let (moves, timeout) = (self.router.expects_new_owners(queue), self.router.put_timeout(queue));
-            let (refusal, deadline) = match patience(obstacle, put.origin, moves, timeout) {
+            let (refusal, deadline) = match patience(obstacle, put.context.origin, moves, timeout) {
                 Patience::For(timeout) => (refusal, arrived + timeout),
                 // The puts of one pipeline are returned together, so that none overtakes another.
                 Patience::Return => {
@@ -172,7 +174,7 @@ impl Producer {
                     .map(|guard| Placed::Local(partition, guard))
                     .ok_or_else(|| setback(misrouted(queue, put), Obstacle::Unclaimed))
             }
-            Route::Remote(_) if put.origin == Origin::Broker => Err(setback(misrouted(queue, put), Obstacle::Misrouted)),
+            Route::Remote(_) if put.context.origin == Origin::Broker => Err(setback(misrouted(queue, put), Obstacle::Misrouted)),
             Route::Remote(address) => Ok(Placed::Forwarded(self.forward(queue, put, address).await?)),
             Route::Pending(reason) => Err(setback(Refusal::offline(reason), Obstacle::Unclaimed)),
             Route::Offline(reason) => Err(self.router.offline(reason).into()),

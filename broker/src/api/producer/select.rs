@@ -6,10 +6,11 @@ use hqueue_protocol::key::partition_of_key;
 use hqueue_protocol::stored::{PublishOptions, PutBatch};
 
 use crate::catalog::Queue;
-use crate::routing::Origin;
+use crate::routing::{Origin, Router};
 
 /// The partition that a request selects, if any. For an idempotent put, also the other partitions that may have an earlier attempt.
 pub(super) fn select(
+    router: &Router,
     queue: &Queue,
     origin: Origin,
     requested: Option<i16>,
@@ -28,7 +29,8 @@ pub(super) fn select(
     let partition = among(queue.partitions());
     let Some(idempotency_key) = options.idempotency_key.as_deref() else { return (Some(partition), Vec::new()) };
     // Version 0.1.0 ignores the header, and stores such a put by its idempotency key.
-    let unrouted = options.key.is_none().then(|| partition_of_key(idempotency_key, queue.partitions().unsigned_abs()));
+    let may_be_unrouted = options.key.is_none() && queue.may_have_keys_from_before(router.upgraded_at());
+    let unrouted = may_be_unrouted.then(|| partition_of_key(idempotency_key, queue.partitions().unsigned_abs()));
     (
         Some(partition),
         queue.former_partitions().into_iter().map(among).chain(unrouted).filter(|other| *other != partition).collect(),
