@@ -124,8 +124,8 @@ impl Broker {
                 path.display()
             );
         }
-        let gateway = ThriftGateway::new(Arc::clone(&services.api), options.max_message_bytes);
         let limits = ServerOptions { max_buffered_bytes: memory.plan.connection_buffers(), ..ServerOptions::default() };
+        let gateway = ThriftGateway::new(Arc::clone(&services.api), options.max_message_bytes, &limits);
         let server = secure_server(&access, Server::with_throttle(limits, Arc::new(gateway), Arc::clone(&memory.requests))?);
         let source = Arc::new(MetricsSource {
             access: Arc::clone(&access),

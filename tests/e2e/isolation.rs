@@ -4,14 +4,19 @@ use std::collections::BTreeMap;
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpStream};
 
-use hqueue_protocol::generated::{TErrorCode, TFetch, THQueueServiceSyncClient, TMessage, TMessageScan, TPublishRequest};
-use hqueue_protocol::rpc::{Fetch, FetchArgs, Method};
+use hqueue_protocol::generated::{
+    TErrorCode, TFetch, THQueueServiceSyncClient, TMessage, TMessageScan, TPublishRequest, TRegistration,
+};
+use hqueue_protocol::rpc::{Fetch, FetchArgs, Method, PublishMany, PublishManyArgs};
 use hqueue_protocol::wire::Protocol;
 use hqueue_tests::gateway::{everything, put_for_ids, refusal};
 use hqueue_tests::http::Http;
 use hqueue_tests::message::to_put;
 use hqueue_tests::raw::{binary_call, connect, framed};
-use hqueue_tests::{Broker, PATIENCE, wait};
+use hqueue_tests::security::Security;
+use hqueue_tests::{Broker, Consumer, PATIENCE, wait};
+
+use crate::registered::registration;
 
 const LARGE: usize = 4_000_000;
 
@@ -168,4 +173,55 @@ fn the_idempotency_keys_of_one_queue_leave_memory_for_the_next() {
     assert_eq!(gateway.publish(b"q".to_vec(), request(0)).unwrap().duplicate, Some(true));
     gateway.publish(b"other".to_vec(), request(0)).unwrap();
     assert!(used(&broker, "deduplication") < f64::from(4 << 20));
+}
+
+#[test]
+fn the_idempotency_keys_of_one_principal_leave_memory_for_the_next() {
+    let security = Security::init();
+    for name in ["greedy", "modest"] {
+        security.add(name, &["produce:*"]);
+    }
+    let broker = security.broker(&["--memory-limit", "64MiB", "--durability", "async"]);
+    ["a", "b", "c"].iter().for_each(|queue| security.client(&broker, "admin").create(queue, 1));
+    // Returns how many of the puts were accepted.
+    let put = |principal, queue: &str, keys: std::ops::Range<usize>| {
+        let request = |key: usize| TPublishRequest {
+            messages: Some(vec![to_put("t", "v")]),
+            idempotency_key: Some(key.to_string().into_bytes()),
+            ..TPublishRequest::default()
+        };
+        let args = PublishManyArgs { queue_name: queue.into(), requests: keys.map(request).collect() };
+        let outcomes = security.client(&broker, principal).call::<PublishMany>(args).unwrap();
+        outcomes.iter().filter(|outcome| outcome.error.is_none()).count()
+    };
+    // 4 MiB hold 26,214 keys.
+    let mut accepted = 0;
+    for queue in ["a", "b"] {
+        accepted += (0..11).map(|n| put("greedy", queue, n * 1000..(n + 1) * 1000)).sum::<usize>();
+    }
+    assert_eq!(accepted, 19_661);
+    assert_eq!((put("greedy", "c", 0..1), put("greedy", "a", 0..1)), (0, 1), "only a repeat needs no memory");
+    assert_eq!(put("modest", "c", 0..1000), 1000);
+}
+
+#[test]
+fn the_registrations_of_one_client_leave_memory_for_the_next() {
+    let broker = Broker::with_flags(&["--memory-limit", "64MiB", "--durability", "async"]);
+    ["q", "other"].iter().for_each(|queue| broker.create(queue, 32));
+    let consumer = Consumer::start();
+    // Each takes 32 x 119 of the 16,384 slots.
+    let register = |queue: &str, name: &str| {
+        let request = TRegistration {
+            topics: Some((0..1100).map(|n| format!("{n:07}").into_bytes()).collect()),
+            ..registration(name, &consumer.address())
+        };
+        broker.gateway().subscribe(queue.into(), request)
+    };
+    let ids = ["a", "b", "c"].map(|name| register("q", name).unwrap().registration_i_d.unwrap());
+    let refused = refusal(register("q", "d"));
+    assert!(refused.code == TErrorCode::TOO_LARGE && refused.message.contains("registered consumers"), "{refused:?}");
+    assert_eq!(rejections(&broker, "registrations"), 1.0);
+    register("other", "a").unwrap();
+    broker.gateway().unsubscribe(ids[0]).unwrap();
+    wait("the memory is returned", PATIENCE, || register("q", "d").is_ok());
 }

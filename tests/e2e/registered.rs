@@ -11,7 +11,7 @@ use hqueue_tests::message::to_put;
 use hqueue_tests::order::check_order;
 use hqueue_tests::{Answer, Broker, Consumer, Gateway, PATIENCE, refusal, wait};
 
-fn registration(name: &str, address: &str) -> TRegistration {
+pub(crate) fn registration(name: &str, address: &str) -> TRegistration {
     TRegistration {
         subscriber: Some(name.into()),
         address: Some(address.to_owned()),

@@ -44,9 +44,8 @@ pub struct ThriftGateway {
 }
 
 impl ThriftGateway {
-    pub fn new(api: Arc<Api>, max_message_bytes: usize) -> Self {
-        let most = ServerOptions::default().max_connections;
-        Self { api, max_message_bytes, connections: Pool::new(most, most / 4 * 3) }
+    pub fn new(api: Arc<Api>, max_message_bytes: usize, server: &ServerOptions) -> Self {
+        Self { api, max_message_bytes, connections: Pool::new(server.max_connections, server.max_connections / 4 * 3) }
     }
 
     fn dispatch(&self, caller: &Caller, method: &[u8], call: &Call) -> ReplyFuture {

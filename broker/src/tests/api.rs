@@ -13,7 +13,7 @@ use hqueue_storage::disk::RealDisk;
 use hqueue_storage::log::{SegmentStore, StoreOptions};
 use serde_json::{Value, json};
 
-use crate::api::{Api, BrokerIdentity, Messages, RequestContext};
+use crate::api::{AccessControl, Api, BrokerIdentity, Messages, RequestContext};
 use crate::memory::MemoryBudgets;
 use crate::placement::Placement;
 use crate::services::Services;
@@ -24,16 +24,21 @@ fn client() -> RequestContext {
     RequestContext::for_tests()
 }
 
-/// Starts a broker's services and creates queue `q`.
 async fn start() -> (tempfile::TempDir, Arc<Api>, MetadataStore) {
+    let (dir, services, metadata) = start_with(Arc::default()).await;
+    (dir, services.api, metadata)
+}
+
+/// Starts a broker's services and creates queue `q`.
+pub(super) async fn start_with(access: Arc<AccessControl>) -> (tempfile::TempDir, Services, MetadataStore) {
     let (dir, disk) = (tempfile::tempdir().unwrap(), || Arc::new(RealDisk));
     let metadata = MetadataStore::new(Arc::new(EmbeddedCoordinator::open(disk(), &dir.path().join("metadata")).unwrap()));
     let store = Arc::new(SegmentStore::open(StoreOptions::new(dir.path()), Arc::new(SystemClock::default()), disk()).unwrap());
     let identity = BrokerIdentity { name: "test".to_owned(), address: "localhost:1".to_owned(), data: ".".into() };
     let memory = MemoryBudgets::new(None, &crate::Options::default());
-    let api = Services::start(
+    let services = Services::start(
         identity,
-        Arc::default(),
+        access,
         metadata.clone(),
         store,
         Placement::Standalone,
@@ -42,11 +47,10 @@ async fn start() -> (tempfile::TempDir, Arc<Api>, MetadataStore) {
         &TaskScope::current(),
     )
     .await
-    .unwrap()
-    .api;
+    .unwrap();
     let spec = TQueueSpec { name: Some("q".into()), partitions: Some(2), ttl_seconds: Some(600), ..Default::default() };
-    api.queues().create(client(), rpc::CreateQueueArgs { spec }).await.unwrap();
-    (dir, api, metadata)
+    services.api.queues().create(client(), rpc::CreateQueueArgs { spec }).await.unwrap();
+    (dir, services, metadata)
 }
 
 #[tokio::test]
