@@ -5,7 +5,7 @@ use std::path::Path;
 
 use crate::document::{Document, root};
 
-const CRATES: [&str; 8] = ["broker", "cli", "coordination", "hbase", "metadata", "protocol", "security", "storage"];
+const CRATES: [&str; 9] = ["broker", "cli", "coordination", "hbase", "metadata", "postgres", "protocol", "security", "storage"];
 
 #[test]
 fn every_log_line_to_alert_on_is_in_the_source() {
