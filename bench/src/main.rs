@@ -26,7 +26,7 @@ struct Cli {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Measures; without names, everything
-    Run(RunOptions),
+    Run(Box<RunOptions>),
     /// Makes a page with tables and pictures from what `run --json` has written
     Report {
         /// JSON files of runs, or `rounds.json` of a page; of a scenario in several, the last one counts
@@ -141,7 +141,7 @@ async fn main() -> ExitCode {
     let outcome = match Cli::parse().command {
         // What is dropped here ends the processes that were started.
         Command::Run(options) => tokio::select! {
-            done = run(options) => done,
+            done = run(*options) => done,
             signal = interrupted() => Err(signal),
         },
         Command::Report { json, page } => report(&json, &page),

@@ -44,6 +44,12 @@ impl Harness for Schema {
     }
 }
 
-hqueue_storage::conformance_tests!(cached: Schema::new(256 << 20));
+/// The engine's own tests cover its cache, except for evictions.
+mod cached {
+    use super::Schema;
+
+    hqueue_storage::each_limit_case!(hqueue_storage::__conformance_tests => Schema::new(256 << 20));
+}
+
 hqueue_storage::conformance_tests!(uncached: Schema::new(0));
 hqueue_storage::shared_conformance_tests!(shared: Schema::new(0));
