@@ -7,6 +7,7 @@ mod features;
 mod fencing;
 mod history;
 mod operating;
+mod manual;
 mod pooler;
 mod sessions;
 mod store;
