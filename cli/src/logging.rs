@@ -60,7 +60,11 @@ pub(crate) fn dropped_lines() -> u64 {
 
 /// Installs the log subscriber. `default` applies unless the environment has a filter.
 pub(crate) fn start(default: &str) -> Result<(), Failure> {
-    let filter = filter(&variable(FILTER, default))?;
+    let mut filter = filter(&variable(FILTER, default))?;
+    // The driver logs the parameters of each statement, which include messages and webhook secrets.
+    if let Ok(no_parameters) = "tokio_postgres::query=off".parse() {
+        filter = filter.add_directive(no_parameters);
+    }
     // There is nowhere to report a failed write, and the library would panic.
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(stderr).log_internal_errors(false);
     match variable(FORMAT, "text") {

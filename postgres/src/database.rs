@@ -20,8 +20,8 @@ impl Database {
     /// One attempt is made. [`Error::is_retryable`] says whether another is worthwhile.
     pub async fn open(url: PostgresUrl) -> Result<Self, Error> {
         let server = Server::new(url);
-        pooler::check(&server.dial(None).await?, &server.dial(None).await?).await?;
-        let ensured = schema::ensure(&server.connect(None).await?, &server.url.schema).await;
+        pooler::check(&server.dial().await?, &server.dial().await?).await?;
+        let ensured = schema::ensure(&server.connect(None, None).await?.0, &server.url.schema).await;
         ensured.map_err(|error| error.context(format_args!("cannot use PostgreSQL at {}", server.url)))?;
         Ok(Self(Arc::new(server)))
     }

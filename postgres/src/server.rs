@@ -34,6 +34,13 @@ const SETTINGS: &str = "
         ('tcp_user_timeout', '20s')
     ) AS wanted (name, value) USING (name)";
 
+/// A backend that waits for a standby outlives its connection, so replacing each one would use up `max_connections`. The standby
+/// may also have been promoted while this server kept running.
+const STALLED: &str = "
+    SELECT pg_backend_pid(), EXISTS (
+        SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND usename = session_user
+        AND (pid = $1 OR query_start < now() - interval '10 s'))";
+
 #[derive(Debug)]
 pub(crate) struct Server {
     pub(crate) url: PostgresUrl,
@@ -47,22 +54,38 @@ impl Server {
     }
 
     /// Connects and applies the settings. Tables of the schema can then be named without it.
-    pub(crate) async fn connect(&self, listener: Option<Listener>) -> Result<Connection, Error> {
-        let connection = self.dial(listener).await?;
-        let applied = connection.execute(SETTINGS, &[&quoted(&self.url.schema)]).await;
-        applied.map_err(|error| if error.is_retryable() { error.with_kind(ErrorKind::Unavailable) } else { error })?;
-        Ok(connection)
+    ///
+    /// Also returns the process id of the backend. `former` is that of the connection that is being replaced.
+    pub(crate) async fn connect(&self, listener: Option<&Listener>, former: Option<i32>) -> Result<(Connection, i32), Error> {
+        self.on_primary(|host| async move {
+            let connection = self.dial_host(host, listener.cloned()).await?;
+            connection.execute(SETTINGS, &[&quoted(&self.url.schema)]).await?;
+            let row = connection.query_one(STALLED, &[&former]).await?;
+            if row.get(1) {
+                return Err(Error::new(ErrorKind::Unavailable, "the server is waiting for its synchronous standby"));
+            }
+            Ok((connection, row.get(0)))
+        })
+        .await
     }
 
-    /// Connects to the first host that accepts writes, and changes no setting.
-    pub(crate) async fn dial(&self, listener: Option<Listener>) -> Result<Connection, Error> {
+    /// Connects without changing any setting.
+    pub(crate) async fn dial(&self) -> Result<Connection, Error> {
+        self.on_primary(|host| self.dial_host(host, None)).await
+    }
+
+    /// Tries each host once, starting with the one that worked last.
+    async fn on_primary<'a, T, F>(&'a self, attempt: impl Fn(&'a Host) -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
         let hosts = &self.url.hosts;
         let mut failures = Vec::new();
         for (index, host) in hosts.iter().enumerate().cycle().skip(self.primary.load(Ordering::Relaxed)).take(hosts.len()) {
-            match self.dial_host(host, listener.clone()).await {
-                Ok(connection) => {
+            match attempt(host).await {
+                Ok(connected) => {
                     self.primary.store(index, Ordering::Relaxed);
-                    return Ok(connection);
+                    return Ok(connected);
                 }
                 Err(error) => failures.push(error.context(host)),
             }
@@ -70,10 +93,6 @@ impl Server {
         let kind = if failures.iter().all(Error::is_retryable) { ErrorKind::Unavailable } else { ErrorKind::Configuration };
         let failures: Vec<_> = failures.iter().map(Error::to_string).collect();
         Err(Error::new(kind, format!("cannot connect to PostgreSQL at {}", failures.join("; at "))))
-    }
-
-    pub(crate) fn try_next_host_first(&self) {
-        self.primary.fetch_add(1, Ordering::Relaxed);
     }
 
     async fn dial_host(&self, host: &Host, listener: Option<Listener>) -> Result<Connection, Error> {

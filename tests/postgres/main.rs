@@ -9,6 +9,7 @@ mod history;
 mod operating;
 mod manual;
 mod pooler;
+mod secrets;
 mod sessions;
 mod store;
 mod tls;

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use hqueue_coordination::{CoordinationError, Coordinator, Node, NodeKind, Observed, SessionState};
-use hqueue_postgres::PostgresCoordinator;
+use hqueue_postgres::{ErrorKind, PostgresCoordinator};
 use hqueue_tests::PATIENCE;
 use hqueue_tests::postgres::Postgres;
 use hqueue_tests::zookeeper::{Proxy, Way};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-use crate::connecting::open;
+use crate::connecting::{assert_fails, open};
 
 /// A session that never expires during a test.
 const LONG: Duration = Duration::from_secs(600);
@@ -119,6 +119,8 @@ async fn a_stalled_primary_keeps_one_backend_and_is_left_for_the_promoted_standb
     };
     timeout(PATIENCE, names_the_standby).await.unwrap();
     assert_eq!(primary.sql(&format!("SELECT count(*) {WAITING_FOR_STANDBY} AND usename = 'hqueue'")), "1");
+    primary.wait_until(&format!("SELECT count(*) {WAITING_FOR_STANDBY} AND query_start < now() - interval '10 s'"), "1");
+    assert_fails(open(&primary.url()).await, ErrorKind::Unavailable, "waiting for its synchronous standby");
     // Without its connection settings it does not return to the primary.
     standby.write("data/postgresql.auto.conf", "");
     standby.resume();
@@ -172,6 +174,6 @@ async fn a_missing_tree_is_not_an_empty_one() {
         server.sql(damage);
         open(&server.url()).await.unwrap();
         let error = PostgresCoordinator::connect(&database, LONG).await.unwrap_err();
-        assert_eq!(error.kind(), hqueue_postgres::ErrorKind::Missing, "{error}");
+        assert_eq!(error.kind(), ErrorKind::Missing, "{error}");
     }
 }
