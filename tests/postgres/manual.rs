@@ -4,7 +4,9 @@ use std::path::Path;
 use std::process::Command;
 
 use hqueue_tests::postgres::Postgres;
-use hqueue_tests::{Broker, Consumer, Meeting, PATIENCE, Setup, free_port, hqueue, wait};
+use hqueue_tests::{Broker, Consumer, PATIENCE, free_port, hqueue, wait};
+
+use crate::cluster::setup;
 
 /// The shell block that contains `word`.
 fn block(word: &str) -> &'static str {
@@ -24,10 +26,7 @@ fn run(script: &str, directory: &Path, url: &str) -> String {
 }
 
 fn broker_on(server: &Postgres) -> Broker {
-    Broker::with(Setup {
-        meeting: Some(Meeting { zookeeper: server.url(), session_timeout: "10s".to_owned() }),
-        ..Setup::default()
-    })
+    Broker::with(setup(&server.url(), "10s"))
 }
 
 fn stored(broker: &Broker, partition: i16) -> Vec<String> {

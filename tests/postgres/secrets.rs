@@ -1,13 +1,14 @@
 //! Nothing confidential reaches a broker's log.
 
 use hqueue_tests::postgres::Postgres;
-use hqueue_tests::{Broker, Meeting, Setup};
+use hqueue_tests::{Broker, Setup};
+
+use crate::cluster::setup;
 
 #[test]
 fn a_debug_log_shows_neither_the_password_nor_the_parameters_of_statements() {
     let url = Postgres::shared_url().replace("hqueue@", "hqueue:hunter2@");
-    let meeting = Some(Meeting { zookeeper: url, session_timeout: "10s".to_owned() });
-    let mut broker = Broker::with(Setup { meeting, before: Some("export HQUEUE_LOG=debug".to_owned()), ..Setup::default() });
+    let mut broker = Broker::with(Setup { before: Some("export HQUEUE_LOG=debug".to_owned()), ..setup(&url, "10s") });
     broker.create("q", 1);
     broker.put("q", 0, &["value"]);
     broker.stop();
