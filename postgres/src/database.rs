@@ -21,8 +21,8 @@ impl Database {
     pub async fn open(url: PostgresUrl) -> Result<Self, Error> {
         let server = Server::new(url);
         pooler::check(&server.dial().await?, &server.dial().await?).await?;
-        let ensured = schema::ensure(&server.connect(None, None).await?.0, &server.url.schema).await;
-        ensured.map_err(|error| error.context(format_args!("cannot use PostgreSQL at {}", server.url)))?;
+        let (connection, _) = server.connect(None, None).await?;
+        schema::ensure(&connection, &server.url.schema).await.map_err(|error| error.context(&server.url))?;
         Ok(Self(Arc::new(server)))
     }
 

@@ -1,5 +1,7 @@
 //! Creates a cluster's schema, and checks its format version.
 
+use tokio_postgres::error::SqlState;
+
 use crate::connection::Connection;
 use crate::error::{Error, ErrorKind};
 
@@ -16,6 +18,19 @@ pub(crate) fn quoted(name: &str) -> String {
 
 /// Safe when brokers start together. After an error the connection must be dropped.
 pub(crate) async fn ensure(connection: &Connection, schema: &str) -> Result<(), Error> {
+    create_and_check(connection, schema).await.map_err(|error| {
+        let advice = match error.code() {
+            Some(&SqlState::INSUFFICIENT_PRIVILEGE) => "create the schema, and grant this role USAGE and CREATE on it",
+            Some(&SqlState::DUPLICATE_TABLE | &SqlState::DUPLICATE_FUNCTION) => {
+                "name an unused schema with ?schema=NAME in the URL"
+            }
+            _ => return error,
+        };
+        Error::new(ErrorKind::Configuration, format!("{error}; {advice}"))
+    })
+}
+
+async fn create_and_check(connection: &Connection, schema: &str) -> Result<(), Error> {
     const LOCK: &str = "SELECT pg_advisory_xact_lock(hashtext('hqueue'), hashtext($1))";
     const EXISTING: &str = "
         SELECT EXISTS (SELECT FROM pg_namespace WHERE nspname = $1),

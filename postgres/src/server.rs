@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio_postgres::config::{SslMode as Encryption, TargetSessionAttrs};
+use tokio_postgres::error::SqlState;
 
 use crate::config::{Host, PostgresUrl, SslMode, password};
 use crate::connection::{Connection, Listener};
@@ -99,7 +100,12 @@ impl Server {
         let (config, limit) = (self.config(host)?, self.url.connect_timeout);
         match tokio::time::timeout(limit, config.connect(tls::connector(&self.url.tls)?)).await {
             Ok(Ok((client, socket))) => Ok(Connection::new(client, socket, listener)),
-            Ok(Err(error)) => Err(Error::of_connect(&error)),
+            Ok(Err(error)) => Err(match Error::of_connect(&error) {
+                error if error.code() == Some(&SqlState::INVALID_PASSWORD) && config.get_password() == Some(b"") => {
+                    Error::new(error.kind(), format!("{error}; set PGPASSWORD, or add passfile=FILE to the URL"))
+                }
+                error => error,
+            }),
             Err(_) => Err(Error::new(ErrorKind::Unavailable, format!("no answer within {limit:?}"))),
         }
     }
@@ -121,9 +127,8 @@ impl Server {
         if let Some(options) = &url.options {
             config.options(options);
         }
-        if let Some(password) = password::find(url, host)? {
-            config.password(password);
-        }
+        // If one is needed, the server rejects the empty password with a code. The driver's own error has none.
+        config.password(password::find(url, host)?.unwrap_or_default());
         Ok(config)
     }
 }

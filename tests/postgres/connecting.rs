@@ -30,7 +30,13 @@ async fn a_role_needs_only_a_schema_in_a_known_format() {
     let server = Postgres::start();
     server.sql("CREATE ROLE app LOGIN; CREATE SCHEMA granted; GRANT USAGE, CREATE ON SCHEMA granted TO app");
     let url = format!("{}?user=app", server.url());
-    assert_fails(open(&url).await, ErrorKind::Rejected, "schema hqueue: permission denied for database");
+    assert_fails(
+        open(&url).await,
+        ErrorKind::Configuration,
+        "permission denied for database hqueue; create the schema, and grant",
+    );
+    server.sql("CREATE SCHEMA used AUTHORIZATION app CREATE TABLE nodes ()");
+    assert_fails(open(&format!("{url}&schema=used")).await, ErrorKind::Configuration, "name an unused schema");
     let url = format!("{url}&schema=granted");
     open(&url).await.unwrap();
     server.sql("UPDATE granted.hqueue_format SET version = 2");
@@ -63,5 +69,5 @@ async fn the_password_comes_from_the_url_or_a_file() {
     let wrong = open(&with("mistyped")).await;
     assert!(!format!("{wrong:?}").contains("mistyped"));
     assert_fails(wrong, ErrorKind::Configuration, "password authentication failed");
-    assert_fails(open(&server.url()).await, ErrorKind::Configuration, "password missing");
+    assert_fails(open(&server.url()).await, ErrorKind::Configuration, "PGPASSWORD");
 }

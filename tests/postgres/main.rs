@@ -3,6 +3,7 @@
 mod cluster;
 mod connecting;
 mod coordinator;
+mod disk_full;
 mod features;
 mod fencing;
 mod history;

@@ -67,7 +67,7 @@ fn a_dump_under_load_restores_messages_and_checkpoints_of_one_moment() {
     broker.put("orders", 0, &["0", "1", "2"]);
     assert_eq!(poll(&broker, "audit", "2"), ["0", "1"]);
     broker.run(&["put", "orders", "--topic", "t", "--idempotency-key", "k", "3"]).text();
-    broker.run(&["put", "orders", "--topic", "t", "--delay", "1h", "later"]).text();
+    let delayed = broker.run(&["put", "orders", "--topic", "t", "--delay", "1h", "later", "--format", "json"]).json();
     let consumer = Consumer::start();
     broker.run(&["add_subscriber", "orders", "billing", "--address", &consumer.address(), "--from", "earliest"]).text();
     for name in ["audit", "billing"] {
@@ -85,7 +85,7 @@ fn a_dump_under_load_restores_messages_and_checkpoints_of_one_moment() {
     let server = Postgres::start();
     run(block("pg_restore"), directory.path(), &server.url());
     let broker = broker_on(&server);
-    broker.run(&["put", "orders", "--topic", "t", "after the restore"]).text();
+    broker.run(&["put", "orders", "--topic", "t", "--retry-for", "1m", "after the restore"]).text();
     let mut messages = stored(&broker, 0);
     assert_eq!(poll(&broker, "audit", "2"), ["2", "3"]);
     wait("delivery continues", PATIENCE, || consumer.has("after the restore"));
@@ -94,7 +94,7 @@ fn a_dump_under_load_restores_messages_and_checkpoints_of_one_moment() {
     assert_eq!(messages, (0..messages.len().max(4)).map(|n| n.to_string()).collect::<Vec<_>>());
     let repeated = broker.run(&["put", "orders", "--topic", "t", "--idempotency-key", "k", "3", "--format", "json"]);
     assert_eq!(repeated.json()["duplicate"], true);
-    assert!(broker.run(&["delayed", "list", "orders"]).text().contains("later"));
+    assert!(broker.run(&["delayed", "list", "orders"]).text().contains(delayed["handle"].as_str().unwrap()));
 }
 
 #[test]

@@ -41,6 +41,10 @@ const PARAMETERS: [(&str, Option<&str>); 18] = [
     ("options", None),
 ];
 
+/// Accepted so that a URL can be shared with other applications. HQueue sets its own keepalives, and always uses UTF-8.
+const IGNORED: [&str; 6] =
+    ["keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count", "tcp_user_timeout", "client_encoding"];
+
 type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// Decoded values, none of them empty.
@@ -113,6 +117,7 @@ impl Parameters {
             let (name, value) = match pair.split_once('=') {
                 Some(("ssl", "true")) => ("sslmode", "require"),
                 Some(("currentSchema", schema)) => ("schema", schema),
+                Some((name, _)) if IGNORED.contains(&name) => continue,
                 Some(pair) => pair,
                 None => return Err(invalid(format!("a parameter has no value; {ESCAPE_HINT}"))),
             };

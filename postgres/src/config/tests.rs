@@ -18,7 +18,7 @@ fn urls_of_providers_are_understood() {
         ("postgres://app@db", "app@db:5432/app, schema hqueue"),
         ("postgresql://app:x@a:1,b,[::1]:3/shop?schema=Q%201", "app@a:1,b:5432,[::1]:3/shop, schema Q 1"),
         ("postgresql://app:x@db/shop?sslmode=require&channel_binding=require\n", "app@db:5432/shop, schema hqueue"),
-        ("postgres://app@server:x@db/shop?ssl=true&currentSchema=q", "app@server@db:5432/shop, schema q"),
+        ("postgres://app@server:x@db/shop?ssl=true&keepalives_idle=30&currentSchema=q", "app@server@db:5432/shop, schema q"),
         ("postgres:///shop?host=/run/postgresql&user=app", "app@/run/postgresql:5432/shop, schema hqueue"),
         ("postgres://app@a,b/shop?port=6&target_session_attrs=read-write", "app@a:6,b:6/shop, schema hqueue"),
     ] {

@@ -61,8 +61,14 @@ impl Calls<'_> {
     }
 
     async fn write(&self, writes: Vec<Write>, replies: Vec<Reply<Written>>) {
-        let outcomes = tree::write(self.connection, self.session, &writes).await;
-        let outcomes = outcomes.unwrap_or_else(|error| vec![Err(coordination_error(&error)); writes.len()]);
+        let mut outcomes = self.commit(&writes).await;
+        // One large write must not fail the small ones that would free the disk.
+        if writes.len() > 1 && matches!(outcomes.first(), Some(Err(CoordinationError::NoSpace(_)))) {
+            outcomes.clear();
+            for write in writes.chunks(1) {
+                outcomes.extend(self.commit(write).await);
+            }
+        }
         for ((write, reply), outcome) in writes.into_iter().zip(replies).zip(outcomes) {
             if let (Action::Set, Ok(written)) = (write.action, &outcome) {
                 let node = Node { payload: write.payload, version: written.number, owner_session: written.session };
@@ -70,6 +76,11 @@ impl Calls<'_> {
             }
             let _ = reply.send(outcome);
         }
+    }
+
+    async fn commit(&self, writes: &[Write]) -> Vec<Result<Written, CoordinationError>> {
+        let outcomes = tree::write(self.connection, self.session, writes).await;
+        outcomes.unwrap_or_else(|error| vec![Err(coordination_error(&error)); writes.len()])
     }
 
     async fn refresh(&self) -> Result<(), Error> {
