@@ -1,6 +1,7 @@
 //! Messages and metadata in PostgreSQL, for clusters that need nothing else.
 //!
 //! A [`PostgresUrl`] says where the database is. [`Database::open`] checks the server and creates the schema.
+//! A [`PostgresStore`] keeps the messages there, and a [`PostgresCoordinator`] the metadata.
 
 mod config;
 mod connection;
