@@ -139,12 +139,8 @@ fn large_dead_letters_are_stored_and_redriven_within_the_limit() {
     thread::scope(|scope| {
         for (name, consumer) in &consumers {
             scope.spawn(move || {
-                // A redrive stops if its consumer is slow to read while others wait for memory.
-                wait("the letters are redriven", 4 * PATIENCE, || {
-                    let done = broker.run(&["dlq", "redrive", "q", name, "--yes"]);
-                    assert!(done.code == Some(0) || done.err.contains("the broker needs the memory"), "{done}");
-                    done.code == Some(0)
-                });
+                let done = broker.run(&["dlq", "redrive", "q", name, "--yes"]);
+                assert_eq!(done.code, Some(0), "{done}");
                 assert_eq!(consumer.count(), 2);
                 consumer.forget();
             });

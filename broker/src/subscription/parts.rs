@@ -57,7 +57,7 @@ pub(super) fn assemble(
         group: EndpointGroup::new(&options, Arc::clone(&reporter)),
         limits: Limits::new(&options, Instant::now()),
         budget: Arc::clone(&broker.budget),
-        turn: TransitTurn::default(),
+        turn: TransitTurn::new(reporter.queue.clone()),
         gate: Arc::clone(&gate),
         reporter: Arc::clone(&reporter),
         metadata: broker.metadata.clone(),

@@ -20,14 +20,14 @@ use crate::subscription::flow::{DeliveryBudget, Limits, Room, TransitTurn};
 use crate::subscription::gate::Gate;
 use crate::subscription::outcome::Outcome;
 use crate::subscription::report::Reporter;
-use crate::subscription::transport::{Bodies, Call, Multiplexing, Transport};
+use crate::subscription::transport::{Bodies, Call, Transport};
 use crate::tasks::TaskScope;
 use crate::trace;
 
-/// A call that takes longer than this gives up its memory.
+/// A call that takes longer than this gives up its memory if others need it.
 const SLOW_CALL: Duration = Duration::from_millis(100);
-/// A sequential call needs its batch until the last request, and may keep it this long unless memory is short.
-const SLOW_SEQUENTIAL_CALL: Duration = Duration::from_secs(1);
+/// Otherwise it may keep its batch this long: for the next request of a sequential call, or to replace a connection that was closed.
+const KEEP_BODIES: Duration = Duration::from_secs(1);
 
 /// What the senders of one subscription share.
 #[derive(Debug)]
@@ -127,7 +127,7 @@ impl MessageSender<'_> {
         ticket.is_unprobed = self.transport.is_unproven();
         let progress = self.transport.write_progress();
         let mut sending = self.transport.send(&call);
-        let (mut interval, mut is_freed, mut blocked, mut is_stalled) = (SLOW_CALL, false, None, false);
+        let (mut interval, mut is_freed, mut blocked, mut abandoned) = (SLOW_CALL, false, None, None);
         let outcome = loop {
             tokio::select! {
                 biased;
@@ -139,9 +139,7 @@ impl MessageSender<'_> {
             if call.bodies.strong_count() == 0 {
                 interval *= 2;
             } else if !is_freed && call.may_free.load(Ordering::Acquire) {
-                is_freed = endpoint.connector.multiplexing() != Multiplexing::Sequential
-                    || ticket.trial.started.elapsed() >= SLOW_SEQUENTIAL_CALL
-                    || budget.is_contended();
+                is_freed = ticket.trial.started.elapsed() >= KEEP_BODIES || budget.is_contended();
                 if is_freed {
                     batch.free_bodies();
                 }
@@ -149,8 +147,8 @@ impl MessageSender<'_> {
                 let (written, now) = (progress.as_ref().map_or(0, WriteProgress::bytes), Instant::now());
                 let (write, grace) = (blocked.get_or_insert(BlockedWrite::new(written, now)), endpoint.pool().write_grace());
                 if let Some(why) = write.check(written, demand(budget, &bodies), grace, now) {
-                    is_stalled = why == Abandon::Stalled;
-                    let problem = if is_stalled { "is not reading its request" } else { "reads its request slowly" };
+                    abandoned = Some(why);
+                    let problem = if why == Abandon::Stalled { "is not reading its request" } else { "reads its request slowly" };
                     // The handler cannot have seen an incomplete request.
                     break Outcome::Unsent(format!("{} {problem}, and the broker needs the memory", endpoint.address));
                 }
@@ -159,6 +157,8 @@ impl MessageSender<'_> {
             (self.dispatch)();
         };
         turn.set_slow(ticket.trial.started.elapsed() >= SLOW_CALL);
+        turn.set_proven(abandoned.is_none());
+        let is_stalled = abandoned == Some(Abandon::Stalled);
         if is_stalled {
             endpoint.pool().on_write_stalled();
         }

@@ -4,7 +4,8 @@
 //!
 //! * **Transit** covers a batch from the read until it is written to the socket. Senders hold it only briefly: a slow handler's
 //!   batch is freed, and a blocked write is abandoned when others are waiting. Subscriptions take turns for it, and all those with
-//!   slow calls share one turn. Those whose endpoints read slowly but steadily get two thirds of it together.
+//!   slow calls share one turn, as do those whose endpoints are not known to read. Those whose endpoints read slowly but steadily get
+//!   two thirds of it together.
 //! * **Cache** covers messages that were read ahead. Nobody waits for it: what does not fit is dropped and read again. The state of
 //!   unfinished messages takes up to half of it, and extra connections up to a quarter.
 
@@ -15,7 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 
 use super::quota::Quota;
-use crate::pool::Pool;
+use crate::pool::{Pool, Tenant};
 
 /// Bytes per semaphore permit.
 const UNIT: usize = 1024;
@@ -30,7 +31,9 @@ pub struct DeliveryBudget {
     transit: Arc<Semaphore>,
     /// The part of `transit` for subscriptions whose endpoints read gradually.
     gradual: Arc<Semaphore>,
-    slow_turn: Mutex<()>,
+    /// One place each, for which queues take turns.
+    slow_turn: Pool,
+    unproven_turn: Pool,
     /// The senders of other subscriptions that are waiting for `transit`.
     prompt_waiters: AtomicUsize,
     overshoot: AtomicUsize,
@@ -53,7 +56,8 @@ impl DeliveryBudget {
             half: units * UNIT,
             transit,
             gradual: Arc::new(Semaphore::new(gradual_units(units))),
-            slow_turn: Mutex::default(),
+            slow_turn: Pool::new(1, 1),
+            unproven_turn: Pool::new(1, 1),
             prompt_waiters: 0.into(),
             overshoot: READ_OVERSHOOT.into(),
             cached: 0.into(),
@@ -102,7 +106,10 @@ impl DeliveryBudget {
             gradual = Arc::clone(&self.gradual).acquire_many_owned(units).await.ok();
         }
         let _waiting = gradual.is_none().then(|| Waiting::among(&self.prompt_waiters));
-        let _slow = if turn.is_slow.load(Relaxed) { Some(self.slow_turn.lock().await) } else { None };
+        let queue = Tenant::anonymous(None, turn.queue.as_bytes());
+        let is_proven = gradual.is_some() || turn.is_proven.load(Relaxed);
+        let _unproven = if is_proven { None } else { self.unproven_turn.take(queue, 1, || ()).await };
+        let _slow = if turn.is_slow.load(Relaxed) { self.slow_turn.take(queue, 1, || ()).await } else { None };
         TransitPermit { gradual, ..self.reserve(bytes).await }
     }
 
@@ -150,15 +157,26 @@ impl Drop for Waiting<'_> {
 /// A subscription's place in the queue for transit memory.
 #[derive(Debug, Default)]
 pub struct TransitTurn {
+    queue: String,
     lock: Mutex<()>,
     is_slow: AtomicBool,
     is_gradual: AtomicBool,
+    is_proven: AtomicBool,
 }
 
 impl TransitTurn {
+    pub fn new(queue: String) -> Self {
+        Self { queue, ..Self::default() }
+    }
+
     /// Records whether the subscription's latest call was slow.
     pub fn set_slow(&self, is_slow: bool) {
         self.is_slow.store(is_slow, Relaxed);
+    }
+
+    /// Records whether its latest request was written without being abandoned.
+    pub fn set_proven(&self, is_proven: bool) {
+        self.is_proven.store(is_proven, Relaxed);
     }
 
     /// Records whether its latest request was read steadily, but so slowly that it held its memory for a second or more.
@@ -176,7 +194,10 @@ pub struct TransitPermit {
 impl TransitPermit {
     /// Whether other senders are waiting for this memory.
     pub fn is_contended(&self) -> bool {
-        self.transit.iter().chain(&self.gradual).any(|permit| permit.semaphore().available_permits() == 0)
+        self.transit
+            .iter()
+            .chain(&self.gradual)
+            .any(|permit| permit.num_permits() > 0 && permit.semaphore().available_permits() == 0)
     }
 
     /// Whether it is within the share for gradual writes, and so leaves room for others.
@@ -251,17 +272,30 @@ mod tests {
     }
 
     #[test]
-    fn a_fast_subscription_waits_for_one_slow_sender_at_most() {
+    fn a_fast_subscription_waits_for_one_slow_and_one_unproven_sender_at_most() {
         let budget = DeliveryBudget::new(2 * MIB);
         let (slow, fast) = ([(); 10].map(|()| TransitTurn::default()), TransitTurn::default());
-        slow.iter().for_each(|turn| turn.set_slow(true));
+        slow[..5].iter().chain([&fast]).for_each(|turn| turn.set_proven(true));
+        slow[..5].iter().for_each(|turn| turn.set_slow(true));
         let held = budget.try_reserve(1);
         let turns = slow.iter().cycle().take(80).chain([&fast]);
         let mut senders: Vec<_> = turns.map(|turn| Box::pin(budget.reserve_in_turn(turn, 1))).collect();
         assert!(senders.iter_mut().all(|sender| sender.now_or_never().is_none()));
         drop(held);
         let served: Vec<_> = (0..senders.len()).filter(|n| (&mut senders[*n]).now_or_never().is_some()).collect();
-        assert_eq!(served, [0, 80]);
+        assert_eq!(served, [0, 5, 80]);
+    }
+
+    #[test]
+    fn a_first_call_does_not_wait_for_all_subscribers_of_another_queue() {
+        let budget = DeliveryBudget::new(2 * MIB);
+        let turns: Vec<_> = ["busy"; 10].into_iter().chain(["other"]).map(|queue| TransitTurn::new(queue.to_owned())).collect();
+        let held = budget.try_reserve(1);
+        let mut senders: Vec<_> = turns.iter().map(|turn| Box::pin(budget.reserve_in_turn(turn, 1))).collect();
+        assert!(senders.iter_mut().all(|sender| sender.now_or_never().is_none()));
+        drop(held);
+        let served: Vec<_> = (0..senders.len()).filter(|n| (&mut senders[*n]).now_or_never().is_some()).collect();
+        assert_eq!(served, [0, 10]);
     }
 
     #[test]
@@ -285,7 +319,11 @@ mod tests {
         let budget = DeliveryBudget::new(16 * MIB);
         let mut large = budget.reserve(100 * MIB).now_or_never().unwrap();
         assert!(budget.is_contended() && budget.reserve(1).now_or_never().is_none());
+        assert!(large.is_contended());
         large.shrink_to(MIB);
         assert!(!budget.is_contended() && budget.reserve(1).now_or_never().is_some());
+        large.shrink_to(0);
+        let _all = budget.try_reserve(100 * MIB).unwrap();
+        assert!(!large.is_contended(), "nobody waits for a permit that holds nothing");
     }
 }

@@ -231,7 +231,14 @@ impl WorkerState {
         }
     }
 
-    pub(super) fn start_redelivery(&mut self, capacity: Capacity, endpoint: Arc<str>, memory: TransitPermit) -> Option<Batch> {
+    pub(super) fn start_redelivery(
+        &mut self,
+        capacity: Capacity,
+        endpoint: Arc<str>,
+        mut memory: TransitPermit,
+    ) -> Option<Batch> {
+        // The redrive accounts for its letters, so their write is never abandoned for the sake of others.
+        memory.shrink_to(0);
         let (slice, requester) = *self.redelivery.take_if(|_| self.delivery.can_redeliver())?;
         let (slice, _) = slice.split_front(capacity.messages, capacity.bytes).ok()?;
         let mut ids: Vec<MessageId> = slice.messages().flatten().map(|message| message.id).collect();
