@@ -195,8 +195,8 @@ fn original_ids(queue: &Queue, skipped: Skipped) -> Result<IdRuns, Refusal> {
             .because(TErrorReason::EARLIER_FAILED)),
         Skipped::Stale => Err(Refusal::invalid("the producer has already stored a higher sequence number")),
         Skipped::TooManyKeys => {
-            let limit = format!("its or the client's part of --memory-limit, at most {MAX_KEYS}");
-            let advice = "retry when some have expired, or shorten --dedup-window";
+            let limit = format!("at most {MAX_KEYS}, or fewer if this client's or other queues use the memory for them");
+            let advice = "retry when some have expired, shorten --dedup-window, or raise --memory-limit";
             let message =
                 format!("queue {} has reached the limit of idempotency keys on this broker ({limit}); {advice}", queue.name);
             Err(Limit::IdempotencyKeys.busy(None, message))

@@ -51,8 +51,8 @@ impl Budget {
 struct ByClient(BTreeMap<NonZeroU32, usize>);
 
 impl ByClient {
-    fn add(&mut self, client: NonZeroU32) {
-        *self.0.entry(client).or_default() += 1;
+    fn add(&mut self, client: NonZeroU32, entries: usize) {
+        *self.0.entry(client).or_default() += entries;
     }
 
     fn remove(&mut self, client: NonZeroU32, entries: usize) {
@@ -69,25 +69,46 @@ pub(super) struct Account {
     budget: &'static Budget,
     entries: usize,
     clients: ByClient,
+    /// The sum of `clients`.
+    attributed: usize,
+    /// Who is charged for the other entries, and for how many.
+    rest: Option<(NonZeroU32, usize)>,
 }
 
 impl Account {
     pub(super) const fn new(budget: &'static Budget) -> Self {
-        Self { budget, entries: 0, clients: ByClient(BTreeMap::new()) }
+        Self { budget, entries: 0, clients: ByClient(BTreeMap::new()), attributed: 0, rest: None }
     }
 
     pub(super) fn set(&mut self, entries: usize) {
         if entries != self.entries {
             self.budget.used.fetch_add(entries.wrapping_sub(std::mem::replace(&mut self.entries, entries)), Relaxed);
         }
+        if let Some((client, _)) = self.rest {
+            self.charge_rest_to(client);
+        }
+    }
+
+    /// Entries that were recovered or forwarded have no client. They are charged to the one that last used the table.
+    pub(super) fn charge_rest_to(&mut self, client: NonZeroU32) {
+        let rest = (client, self.entries.saturating_sub(self.attributed));
+        let former = self.rest.replace(rest);
+        if former != Some(rest) {
+            let mut clients = self.budget.clients.lock();
+            former.into_iter().for_each(|(client, entries)| clients.remove(client, entries));
+            if rest.1 > 0 {
+                clients.add(client, rest.1);
+            }
+        }
     }
 
     /// Records that one of the entries now belongs to another client. `None` is also used for an entry that comes or goes.
     pub(super) fn transfer(&mut self, from: Option<NonZeroU32>, to: Option<NonZeroU32>) {
         if from != to {
+            self.attributed = (self.attributed + usize::from(to.is_some())).saturating_sub(from.is_some().into());
             for clients in [&mut self.clients, &mut *self.budget.clients.lock()] {
                 from.into_iter().for_each(|client| clients.remove(client, 1));
-                to.into_iter().for_each(|client| clients.add(client));
+                to.into_iter().for_each(|client| clients.add(client, 1));
             }
         }
     }
@@ -136,8 +157,8 @@ mod tests {
         let fill = |client| {
             let (mut account, client) = (Account::new(&BUDGET), NonZeroU32::new(client).unwrap());
             while account.has_room() && account.has_room_for(client) {
-                account.set(account.entries + 1);
                 account.transfer(None, Some(client));
+                account.set(account.entries + 1);
             }
             account
         };
@@ -146,6 +167,24 @@ mod tests {
         (0..1200).for_each(|_| accounts[0].transfer(NonZeroU32::new(1), None));
         assert!(accounts[1].has_room_for(NonZeroU32::MIN));
         drop(accounts);
+        assert!(BUDGET.clients.lock().0.is_empty());
+    }
+
+    #[test]
+    fn recovered_entries_count_for_the_last_client_of_their_table() {
+        static BUDGET: Budget = Budget::new();
+        BUDGET.limit.store(1600, Relaxed);
+        let (mut account, [first, second]) = (Account::new(&BUDGET), [1, 2].map(|id| NonZeroU32::new(id).unwrap()));
+        let rooms = |account: &Account| [first, second].map(|client| account.has_room_for(client));
+        account.set(1200);
+        assert_eq!(rooms(&account), [true, true]);
+        account.charge_rest_to(first);
+        assert_eq!(rooms(&account), [false, true]);
+        account.charge_rest_to(second);
+        assert_eq!(rooms(&account), [true, false]);
+        account.set(1100);
+        assert_eq!(rooms(&account), [true, true]);
+        drop(account);
         assert!(BUDGET.clients.lock().0.is_empty());
     }
 }

@@ -56,6 +56,9 @@ impl ReceiptTable {
     /// Decides whether a put of `count` messages is to be stored.
     pub fn admit(&mut self, partition: i16, tag: &Tag, count: u32, now_ms: i64) -> Result<(), Skipped> {
         self.sweep(now_ms);
+        if let Some(client) = tag.client {
+            self.key_memory.charge_rest_to(client);
+        }
         let repeats = |earlier: &Receipt| {
             let is_same = earlier.identity == tag.identity && earlier.count == count;
             Err(if is_same { Skipped::Duplicate(*earlier) } else { Skipped::Conflict(*earlier) })
