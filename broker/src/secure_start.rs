@@ -57,7 +57,13 @@ pub async fn secure_cluster(
     address: SocketAddr,
     advertised: &str,
 ) -> Result<(), StartError> {
-    let Some(security) = access.security() else { return Ok(()) };
+    let Some(security) = access.security() else {
+        // In ZooKeeper, the ACLs of the znodes keep such a broker out.
+        if zookeeper.is_none() {
+            retry_startup(|| check_unsecured(coordinator, name)).await?;
+        }
+        return Ok(());
+    };
     security
         .require_cluster_identity(advertised)
         .map_err(|error| StartError::Listen { address, error: io::Error::other(error) })?;
@@ -74,16 +80,28 @@ pub async fn secure_cluster(
 }
 
 async fn check_peers(coordinator: &dyn Coordinator, own_name: &str) -> Result<(), CoordinationError> {
-    for name in coordinator.children(paths::BROKERS).await?.unwrap_or_default() {
-        let record =
-            coordinator.get(&paths::broker(&name)).await?.and_then(|node| BrokerRecord::from_payload(&node.payload).ok());
-        if name != own_name && record.is_some_and(|record| !record.tls) {
-            return Err(CoordinationError::Failed(format!(
-                "{name} is running without --security and would be locked out: use --allow-plaintext until every broker is secured"
-            )));
-        }
+    let Some((name, _)) = peers(coordinator, own_name).await?.into_iter().find(|(_, peer)| !peer.tls) else { return Ok(()) };
+    Err(CoordinationError::Failed(format!(
+        "{name} is running without --security and would be locked out: use --allow-plaintext until every broker is secured"
+    )))
+}
+
+/// A broker that the others cannot call would take its share of the partitions offline.
+async fn check_unsecured(coordinator: &dyn Coordinator, own_name: &str) -> Result<(), CoordinationError> {
+    let peers = peers(coordinator, own_name).await?;
+    if peers.is_empty() || peers.iter().any(|(_, peer)| !peer.tls) {
+        return Ok(());
     }
-    Ok(())
+    Err(CoordinationError::Failed("every running broker of this cluster uses --security: pass it to this one too".to_owned()))
+}
+
+async fn peers(coordinator: &dyn Coordinator, own_name: &str) -> Result<Vec<(String, BrokerRecord)>, CoordinationError> {
+    let mut peers = Vec::new();
+    for name in coordinator.children(paths::BROKERS).await?.unwrap_or_default().into_iter().filter(|name| name != own_name) {
+        let node = coordinator.get(&paths::broker(&name)).await?;
+        peers.extend(node.and_then(|node| BrokerRecord::from_payload(&node.payload).ok()).map(|record| (name, record)));
+    }
+    Ok(peers)
 }
 
 pub fn secure_server(access: &AccessControl, server: Server) -> Server {

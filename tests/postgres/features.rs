@@ -131,6 +131,11 @@ fn a_secured_cluster_needs_no_zookeeper_credentials() {
         admin(&brokers[1], &["scan", "q"]).out.iter().filter(|byte| **byte == b'\n').count() == 2
     });
     assert_ne!(brokers[0].run(&["scan", "q"]).code, Some(0));
+
+    let mut unsecured = Broker::prepared(setup(&url, SESSION));
+    unsecured.launch();
+    assert!(!unsecured.ended(PATIENCE).success());
+    assert!(unsecured.log().contains("uses --security"), "{}", unsecured.log());
 }
 
 #[test]
