@@ -99,6 +99,10 @@ impl Router {
         self.lease.session().is_some()
     }
 
+    pub fn name_conflict(&self) -> Option<String> {
+        self.placement.cluster()?.members.name_conflict()
+    }
+
     /// Fails without a session: what this broker knows about the cluster may then be outdated.
     pub fn require_session(&self) -> Result<(), Refusal> {
         if self.has_session() { Ok(()) } else { Err(Refusal::no_session(self.lease.cut_off())) }

@@ -90,3 +90,16 @@ fn retention_reuses_its_space_unless_a_snapshot_prevents_it() {
     fill_and_expire(36);
     wait_for_warning(&broker, "queue q is bloated");
 }
+
+#[test]
+fn a_broker_whose_data_directory_runs_twice_is_not_ready() {
+    let url = Postgres::shared_url();
+    let [original] = start([&url], SESSION);
+    let mut copy = Broker::prepared(crate::cluster::setup(&url, SESSION));
+    assert!(std::process::Command::new("cp").arg("-a").arg(original.data()).arg(copy.data()).status().unwrap().success());
+    copy.restart();
+    wait_for_warning(&original, "a data directory was copied");
+    assert_eq!(http_get(original.http_port(), "/readyz").0, 503);
+    copy.stop();
+    wait("it is ready again", PATIENCE, || http_get(original.http_port(), "/readyz").0 == 200);
+}

@@ -133,6 +133,7 @@ impl Status {
             }
         };
         warnings.extend(self.outage_warning());
+        warnings.extend(self.router.name_conflict());
         warnings.extend(probe.warning(&self.identity.name));
         Ok(TQueueStatus {
             dead_letters: Some(summary::dead_letters(&self.registry, &args.queue_name)),
@@ -187,6 +188,7 @@ impl Status {
             Some(outage) => warnings.push(outage),
             None => warnings.extend(self.store.inspect().await),
         }
+        warnings.extend(self.router.name_conflict());
         warnings.extend(probe.warning(&self.identity.name));
         Ok(TClusterStatus {
             brokers: Some(self.brokers()),

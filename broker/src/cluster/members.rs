@@ -88,6 +88,15 @@ impl Members {
         &self.name
     }
 
+    /// Explains it if another process has registered under this broker's name.
+    pub fn name_conflict(&self) -> Option<String> {
+        let brokers = self.brokers();
+        let is_foreign = |session| Some(session) != self.lease.last_session() && !self.book.contains(session);
+        let other = brokers.get(&self.name).filter(|info| info.session.is_some_and(is_foreign))?;
+        let advice = "a data directory was copied; stop one of the two, and give it an empty directory";
+        Some(format!("the broker at {} has registered under the name of {}: {advice}", other.address, self.name))
+    }
+
     /// Waits until our node stands in a session that holds.
     pub async fn registered(&self) {
         let mut registered = self.registered.subscribe();
