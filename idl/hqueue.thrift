@@ -563,7 +563,7 @@ struct TSubscriptionStatus {
   4: list<binary> topics,
   /** Matching messages that are not consumed yet. */
   5: i64 lagMessages,
-  /** False: lagMessages is an upper bound. */
+  /** False: lagMessages is an upper bound, or leaves out partitions that are not being served. */
   6: bool lagExact,
   /** Age of the oldest matching message that is not consumed yet. */
   7: double lagSeconds,
@@ -744,7 +744,7 @@ service HQueueAdminService {
   list<TSubscriptionStatus> listSubscribers(1: Text queueName) throws (1: HQueueError error),
   TQueueStatus queueStatus(1: Text queueName) throws (1: HQueueError error),
   TClusterStatus clusterStatus() throws (1: HQueueError error),
-  /** Moves a partition to a broker (a name or host:port) and returns once that broker owns it. Requires the HBase store. */
+  /** Moves a partition to a broker (a name or host:port) and returns once that broker owns it. Requires PostgreSQL or HBase. */
   void movePartition(1: Text queueName, 2: i16 partitionID, 3: string broker) throws (1: HQueueError error),
   /** While off, the balancer assigns only new partitions and those of brokers that have left. */
   void switchBalancer(1: bool on) throws (1: HQueueError error),

@@ -4149,7 +4149,7 @@ pub struct TSubscriptionStatus {
   pub topics: Option<Vec<Vec<u8>>>,
   /// Matching messages that are not consumed yet.
   pub lag_messages: Option<i64>,
-  /// False: lagMessages is an upper bound.
+  /// False: lagMessages is an upper bound, or leaves out partitions that are not being served.
   pub lag_exact: Option<bool>,
   /// Age of the oldest matching message that is not consumed yet.
   pub lag_seconds: Option<OrderedFloat<f64>>,
@@ -12436,7 +12436,7 @@ pub trait THQueueAdminServiceSyncClient {
   fn list_subscribers(&mut self, queue_name: Text) -> thrift::Result<Vec<TSubscriptionStatus>>;
   fn queue_status(&mut self, queue_name: Text) -> thrift::Result<TQueueStatus>;
   fn cluster_status(&mut self) -> thrift::Result<TClusterStatus>;
-  /// Moves a partition to a broker (a name or host:port) and returns once that broker owns it. Requires the HBase store.
+  /// Moves a partition to a broker (a name or host:port) and returns once that broker owns it. Requires PostgreSQL or HBase.
   fn move_partition(&mut self, queue_name: Text, partition_i_d: i16, broker: String) -> thrift::Result<()>;
   /// While off, the balancer assigns only new partitions and those of brokers that have left.
   fn switch_balancer(&mut self, on: bool) -> thrift::Result<()>;
@@ -13308,7 +13308,7 @@ pub trait HQueueAdminServiceSyncHandler {
   fn handle_list_subscribers(&self, queue_name: Text) -> thrift::Result<Vec<TSubscriptionStatus>>;
   fn handle_queue_status(&self, queue_name: Text) -> thrift::Result<TQueueStatus>;
   fn handle_cluster_status(&self) -> thrift::Result<TClusterStatus>;
-  /// Moves a partition to a broker (a name or host:port) and returns once that broker owns it. Requires the HBase store.
+  /// Moves a partition to a broker (a name or host:port) and returns once that broker owns it. Requires PostgreSQL or HBase.
   fn handle_move_partition(&self, queue_name: Text, partition_i_d: i16, broker: String) -> thrift::Result<()>;
   /// While off, the balancer assigns only new partitions and those of brokers that have left.
   fn handle_switch_balancer(&self, on: bool) -> thrift::Result<()>;

@@ -215,7 +215,7 @@ impl Admin {
         Ok(hosts.into_iter().map(|host| String::from_utf8_lossy(&host).into_owned()).collect())
     }
 
-    /// Moves a partition to a broker (a name or `host:port`) and waits until that broker owns it. Requires the HBase store.
+    /// Moves a partition to a broker (a name or `host:port`) and waits until that broker owns it. Requires PostgreSQL or HBase.
     pub async fn move_partition(&self, queue: &str, partition: i16, broker: &str) -> Result<(), Error> {
         let args = rpc::MovePartitionArgs { queue_name: queue.into(), partition, broker: broker.to_owned() };
         Ok(self.client.call::<rpc::MovePartition>(&args).await?)

@@ -78,7 +78,7 @@ pub struct SubscriptionStatus {
     pub topics: Vec<Bytes>,
     /// Matching messages that are not consumed yet.
     pub lag_messages: i64,
-    /// If false, `lag_messages` is an upper bound.
+    /// If false, `lag_messages` is an upper bound, or leaves out partitions that are not being served.
     pub lag_exact: bool,
     /// Age of the oldest matching message that is not consumed yet.
     pub lag_seconds: f64,
