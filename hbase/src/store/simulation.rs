@@ -97,7 +97,7 @@ enum Step {
     },
     Hold {
         highest: i64,
-        record: Record,
+        record: Box<Record>,
         version: i64,
     },
 }
@@ -443,7 +443,7 @@ impl World {
                     self.violations
                         .push(format!("a new owner begins behind {:?}, and {id} was acknowledged", record.summary.last));
                 }
-                Step::Hold { highest, record, version }
+                Step::Hold { highest, record: Box::new(record), version }
             }
             Step::Hold { highest, record, version } if self.owner == Some(session) => {
                 self.owners += 1;
