@@ -271,8 +271,12 @@ mod tests {
     fn the_packaged_file_and_its_commented_examples_are_valid() {
         let file = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../packaging/hqueue.toml")).unwrap();
         assert_eq!(raw(&parse(command_line(), &["standalone"], &file).unwrap(), "data"), ["/var/lib/hqueue"]);
-        let enabled: Vec<&str> =
-            file.lines().filter(|line| !line.starts_with("# ")).map(|line| line.trim_start_matches('#')).collect();
-        assert_eq!(raw(&parse(command_line(), &["broker"], enabled.join("\n")).unwrap(), "store"), ["hbase"]);
+        let without = |alternatives: &[&str]| {
+            let examples = file.lines().filter(|line| !line.starts_with("# ")).map(|line| line.trim_start_matches('#'));
+            let enabled: Vec<&str> = examples.filter(|line| !alternatives.iter().any(|key| line.starts_with(key))).collect();
+            parse(command_line(), &["broker"], enabled.join("\n")).unwrap()
+        };
+        assert_eq!(raw(&without(&["postgres"]), "store"), ["hbase"]);
+        assert_eq!(raw(&without(&["zookeeper", "store", "hbase"]), "postgres"), ["postgres://hqueue@db.example/hqueue"]);
     }
 }
