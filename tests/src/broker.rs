@@ -1,7 +1,7 @@
 //! A broker process.
 
 use std::fs::{self, File};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::binary::hqueue;
 use crate::command::{Done, run, signal};
-use crate::figures::Figures;
+use crate::figures::{Figures, list_files};
 use crate::gateway::{self, Admin, Dialect, Gateway};
 use crate::message::{Id, Message};
 use crate::metrics::{self, Metrics};
@@ -478,20 +478,9 @@ impl Broker {
     #[must_use]
     pub fn files(&self) -> Vec<(PathBuf, u64)> {
         let mut files = Vec::new();
-        list(&self.data(), &mut files);
+        list_files(&self.data(), &mut files);
         files.sort();
         files
-    }
-}
-
-fn list(folder: &Path, files: &mut Vec<(PathBuf, u64)>) {
-    // Files come and go while a broker runs.
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
-        match entry.metadata() {
-            Ok(metadata) if metadata.is_dir() => list(&entry.path(), files),
-            Ok(metadata) => files.push((entry.path(), metadata.len())),
-            Err(_) => {}
-        }
     }
 }
 

@@ -1,7 +1,7 @@
-//! What a process uses, from `/proc`.
+//! What a process uses, from `/proc` and on disk.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The resources of a process at one moment.
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +45,7 @@ impl Figures {
     }
 }
 
-fn switches(process: &std::path::Path) -> u64 {
+fn switches(process: &Path) -> u64 {
     let threads = fs::read_dir(process.join("task")).expect("the process lives");
     // A thread may end while we look.
     let status = threads.filter_map(|t| fs::read_to_string(t.ok()?.path().join("status")).ok());
@@ -55,4 +55,16 @@ fn switches(process: &std::path::Path) -> u64 {
 fn field(status: &str, name: &str) -> u64 {
     let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_else(|| panic!("no {name} in {status}"));
     line.split_whitespace().next().and_then(|n| n.parse().ok()).unwrap_or_else(|| panic!("no number behind {name}"))
+}
+
+/// Appends the files under a folder, with their sizes.
+pub(crate) fn list_files(folder: &Path, files: &mut Vec<(PathBuf, u64)>) {
+    // Files come and go while a broker runs.
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        match entry.metadata() {
+            Ok(metadata) if metadata.is_dir() => list_files(&entry.path(), files),
+            Ok(metadata) => files.push((entry.path(), metadata.len())),
+            Err(_) => {}
+        }
+    }
 }
