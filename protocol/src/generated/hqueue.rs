@@ -6253,12 +6253,12 @@ impl <H: HQueueSubscriberServiceSyncHandler> TProcessor for HQueueSubscriberServ
 // HQueueSubscriberServiceConsumeMessagesArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueSubscriberServiceConsumeMessagesArgs {
   messages: Vec<TMessage>,
 }
 
 impl HQueueSubscriberServiceConsumeMessagesArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueSubscriberServiceConsumeMessagesArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Vec<TMessage>> = None;
@@ -6292,6 +6292,7 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("consumeMessages_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -6311,12 +6312,12 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
 // HQueueSubscriberServiceConsumeMessagesResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueSubscriberServiceConsumeMessagesResult {
   result_value: Option<i32>,
 }
 
 impl HQueueSubscriberServiceConsumeMessagesResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<i32> {
     if self.result_value.is_some() {
       Ok(self.result_value.unwrap())
@@ -6331,6 +6332,7 @@ impl HQueueSubscriberServiceConsumeMessagesResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueSubscriberServiceConsumeMessagesResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<i32> = None;
@@ -6357,6 +6359,7 @@ impl HQueueSubscriberServiceConsumeMessagesResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueSubscriberServiceConsumeMessagesResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -6526,11 +6529,11 @@ impl <H: HQueueStreamServiceSyncHandler> TProcessor for HQueueStreamServiceSyncP
 // HQueueStreamServiceOpenStreamArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueStreamServiceOpenStreamArgs {
 }
 
 impl HQueueStreamServiceOpenStreamArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueStreamServiceOpenStreamArgs> {
     i_prot.read_struct_begin()?;
     loop {
@@ -6550,6 +6553,7 @@ impl HQueueStreamServiceOpenStreamArgs {
     let ret = HQueueStreamServiceOpenStreamArgs {};
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("openStream_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -6562,14 +6566,15 @@ impl HQueueStreamServiceOpenStreamArgs {
 // HQueueStreamServiceOpenStreamResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueStreamServiceOpenStreamResult {
 }
 
 impl HQueueStreamServiceOpenStreamResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     Ok(())
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueStreamServiceOpenStreamResult> {
     i_prot.read_struct_begin()?;
     loop {
@@ -6589,6 +6594,7 @@ impl HQueueStreamServiceOpenStreamResult {
     let ret = HQueueStreamServiceOpenStreamResult {};
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueStreamServiceOpenStreamResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -9120,7 +9126,6 @@ impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> 
 // HQueueServiceMessageScannerOpenArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerOpenArgs {
   queue_name: Text,
   partition_i_d: i16,
@@ -9128,6 +9133,7 @@ struct HQueueServiceMessageScannerOpenArgs {
 }
 
 impl HQueueServiceMessageScannerOpenArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerOpenArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -9169,6 +9175,7 @@ impl HQueueServiceMessageScannerOpenArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("messageScannerOpen_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -9190,13 +9197,13 @@ impl HQueueServiceMessageScannerOpenArgs {
 // HQueueServiceMessageScannerOpenResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerOpenResult {
   result_value: Option<ScannerID>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceMessageScannerOpenResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<ScannerID> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -9213,6 +9220,7 @@ impl HQueueServiceMessageScannerOpenResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerOpenResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<ScannerID> = None;
@@ -9245,6 +9253,7 @@ impl HQueueServiceMessageScannerOpenResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceMessageScannerOpenResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -9267,12 +9276,12 @@ impl HQueueServiceMessageScannerOpenResult {
 // HQueueServiceMessageScannerGetArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerGetArgs {
   id: ScannerID,
 }
 
 impl HQueueServiceMessageScannerGetArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerGetArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<ScannerID> = None;
@@ -9300,6 +9309,7 @@ impl HQueueServiceMessageScannerGetArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("messageScannerGet_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -9315,13 +9325,13 @@ impl HQueueServiceMessageScannerGetArgs {
 // HQueueServiceMessageScannerGetResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerGetResult {
   result_value: Option<TMessage>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceMessageScannerGetResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<TMessage> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -9338,6 +9348,7 @@ impl HQueueServiceMessageScannerGetResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerGetResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TMessage> = None;
@@ -9370,6 +9381,7 @@ impl HQueueServiceMessageScannerGetResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceMessageScannerGetResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -9392,13 +9404,13 @@ impl HQueueServiceMessageScannerGetResult {
 // HQueueServiceMessageScannerGetListArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerGetListArgs {
   id: ScannerID,
   nb_messages: i32,
 }
 
 impl HQueueServiceMessageScannerGetListArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerGetListArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<ScannerID> = None;
@@ -9433,6 +9445,7 @@ impl HQueueServiceMessageScannerGetListArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("messageScannerGetList_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -9451,13 +9464,13 @@ impl HQueueServiceMessageScannerGetListArgs {
 // HQueueServiceMessageScannerGetListResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerGetListResult {
   result_value: Option<Vec<TMessage>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceMessageScannerGetListResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<TMessage>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -9474,6 +9487,7 @@ impl HQueueServiceMessageScannerGetListResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerGetListResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<TMessage>> = None;
@@ -9512,6 +9526,7 @@ impl HQueueServiceMessageScannerGetListResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceMessageScannerGetListResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -9538,12 +9553,12 @@ impl HQueueServiceMessageScannerGetListResult {
 // HQueueServiceMessageScannerCloseArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerCloseArgs {
   id: ScannerID,
 }
 
 impl HQueueServiceMessageScannerCloseArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerCloseArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<ScannerID> = None;
@@ -9571,6 +9586,7 @@ impl HQueueServiceMessageScannerCloseArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("messageScannerClose_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -9586,12 +9602,12 @@ impl HQueueServiceMessageScannerCloseArgs {
 // HQueueServiceMessageScannerCloseResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerCloseResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceMessageScannerCloseResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -9599,6 +9615,7 @@ impl HQueueServiceMessageScannerCloseResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerCloseResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -9625,6 +9642,7 @@ impl HQueueServiceMessageScannerCloseResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceMessageScannerCloseResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -9642,13 +9660,13 @@ impl HQueueServiceMessageScannerCloseResult {
 // HQueueServicePutMessageArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessageArgs {
   queue_name: Text,
   t_message: TMessage,
 }
 
 impl HQueueServicePutMessageArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessageArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -9683,6 +9701,7 @@ impl HQueueServicePutMessageArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("putMessage_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -9701,12 +9720,12 @@ impl HQueueServicePutMessageArgs {
 // HQueueServicePutMessageResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessageResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServicePutMessageResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -9714,6 +9733,7 @@ impl HQueueServicePutMessageResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessageResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -9740,6 +9760,7 @@ impl HQueueServicePutMessageResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServicePutMessageResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -9757,13 +9778,13 @@ impl HQueueServicePutMessageResult {
 // HQueueServicePutMessagesArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessagesArgs {
   queue_name: Text,
   t_messages: Vec<TMessage>,
 }
 
 impl HQueueServicePutMessagesArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessagesArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -9804,6 +9825,7 @@ impl HQueueServicePutMessagesArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("putMessages_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -9826,12 +9848,12 @@ impl HQueueServicePutMessagesArgs {
 // HQueueServicePutMessagesResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessagesResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServicePutMessagesResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -9839,6 +9861,7 @@ impl HQueueServicePutMessagesResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessagesResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -9865,6 +9888,7 @@ impl HQueueServicePutMessagesResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServicePutMessagesResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -9882,7 +9906,6 @@ impl HQueueServicePutMessagesResult {
 // HQueueServicePutMessageWithPidArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessageWithPidArgs {
   queue_name: Text,
   partition_i_d: i16,
@@ -9890,6 +9913,7 @@ struct HQueueServicePutMessageWithPidArgs {
 }
 
 impl HQueueServicePutMessageWithPidArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessageWithPidArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -9931,6 +9955,7 @@ impl HQueueServicePutMessageWithPidArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("putMessageWithPid_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -9952,12 +9977,12 @@ impl HQueueServicePutMessageWithPidArgs {
 // HQueueServicePutMessageWithPidResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessageWithPidResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServicePutMessageWithPidResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -9965,6 +9990,7 @@ impl HQueueServicePutMessageWithPidResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessageWithPidResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -9991,6 +10017,7 @@ impl HQueueServicePutMessageWithPidResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServicePutMessageWithPidResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10008,7 +10035,6 @@ impl HQueueServicePutMessageWithPidResult {
 // HQueueServicePutMessagesWithPidArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessagesWithPidArgs {
   queue_name: Text,
   partition_i_d: i16,
@@ -10016,6 +10042,7 @@ struct HQueueServicePutMessagesWithPidArgs {
 }
 
 impl HQueueServicePutMessagesWithPidArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessagesWithPidArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -10063,6 +10090,7 @@ impl HQueueServicePutMessagesWithPidArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("putMessagesWithPid_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10088,12 +10116,12 @@ impl HQueueServicePutMessagesWithPidArgs {
 // HQueueServicePutMessagesWithPidResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessagesWithPidResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServicePutMessagesWithPidResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -10101,6 +10129,7 @@ impl HQueueServicePutMessagesWithPidResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessagesWithPidResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -10127,6 +10156,7 @@ impl HQueueServicePutMessagesWithPidResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServicePutMessagesWithPidResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10144,12 +10174,12 @@ impl HQueueServicePutMessagesWithPidResult {
 // HQueueServiceGetQueueLocationsArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceGetQueueLocationsArgs {
   queue_name: Text,
 }
 
 impl HQueueServiceGetQueueLocationsArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceGetQueueLocationsArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -10177,6 +10207,7 @@ impl HQueueServiceGetQueueLocationsArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("getQueueLocations_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10192,13 +10223,13 @@ impl HQueueServiceGetQueueLocationsArgs {
 // HQueueServiceGetQueueLocationsResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceGetQueueLocationsResult {
   result_value: Option<Vec<Text>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceGetQueueLocationsResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<Text>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -10215,6 +10246,7 @@ impl HQueueServiceGetQueueLocationsResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceGetQueueLocationsResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<Text>> = None;
@@ -10253,6 +10285,7 @@ impl HQueueServiceGetQueueLocationsResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceGetQueueLocationsResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10279,12 +10312,12 @@ impl HQueueServiceGetQueueLocationsResult {
 // HQueueServiceGetDataLocationsArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceGetDataLocationsArgs {
   queue_name: Text,
 }
 
 impl HQueueServiceGetDataLocationsArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceGetDataLocationsArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -10312,6 +10345,7 @@ impl HQueueServiceGetDataLocationsArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("getDataLocations_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10327,13 +10361,13 @@ impl HQueueServiceGetDataLocationsArgs {
 // HQueueServiceGetDataLocationsResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceGetDataLocationsResult {
   result_value: Option<Vec<Text>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceGetDataLocationsResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<Text>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -10350,6 +10384,7 @@ impl HQueueServiceGetDataLocationsResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceGetDataLocationsResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<Text>> = None;
@@ -10388,6 +10423,7 @@ impl HQueueServiceGetDataLocationsResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceGetDataLocationsResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10414,7 +10450,6 @@ impl HQueueServiceGetDataLocationsResult {
 // HQueueServicePutMessagesForIdsArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessagesForIdsArgs {
   queue_name: Text,
   partition_i_d: i16,
@@ -10422,6 +10457,7 @@ struct HQueueServicePutMessagesForIdsArgs {
 }
 
 impl HQueueServicePutMessagesForIdsArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessagesForIdsArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -10469,6 +10505,7 @@ impl HQueueServicePutMessagesForIdsArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("putMessagesForIds_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10494,13 +10531,13 @@ impl HQueueServicePutMessagesForIdsArgs {
 // HQueueServicePutMessagesForIdsResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessagesForIdsResult {
   result_value: Option<TPutResult>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServicePutMessagesForIdsResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<TPutResult> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -10517,6 +10554,7 @@ impl HQueueServicePutMessagesForIdsResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessagesForIdsResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TPutResult> = None;
@@ -10549,6 +10587,7 @@ impl HQueueServicePutMessagesForIdsResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServicePutMessagesForIdsResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10571,13 +10610,13 @@ impl HQueueServicePutMessagesForIdsResult {
 // HQueueServiceSubscribeArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceSubscribeArgs {
   queue_name: Text,
   registration: TRegistration,
 }
 
 impl HQueueServiceSubscribeArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceSubscribeArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -10612,6 +10651,7 @@ impl HQueueServiceSubscribeArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("subscribe_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10630,13 +10670,13 @@ impl HQueueServiceSubscribeArgs {
 // HQueueServiceSubscribeResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceSubscribeResult {
   result_value: Option<TRegistered>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceSubscribeResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<TRegistered> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -10653,6 +10693,7 @@ impl HQueueServiceSubscribeResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceSubscribeResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TRegistered> = None;
@@ -10685,6 +10726,7 @@ impl HQueueServiceSubscribeResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceSubscribeResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10707,12 +10749,12 @@ impl HQueueServiceSubscribeResult {
 // HQueueServiceRenewArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceRenewArgs {
   registration_i_d: i64,
 }
 
 impl HQueueServiceRenewArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceRenewArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<i64> = None;
@@ -10740,6 +10782,7 @@ impl HQueueServiceRenewArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("renew_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10755,12 +10798,12 @@ impl HQueueServiceRenewArgs {
 // HQueueServiceRenewResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceRenewResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceRenewResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -10768,6 +10811,7 @@ impl HQueueServiceRenewResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceRenewResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -10794,6 +10838,7 @@ impl HQueueServiceRenewResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceRenewResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10811,7 +10856,6 @@ impl HQueueServiceRenewResult {
 // HQueueServiceFetchArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceFetchArgs {
   queue_name: Text,
   partition_i_d: i16,
@@ -10819,6 +10863,7 @@ struct HQueueServiceFetchArgs {
 }
 
 impl HQueueServiceFetchArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceFetchArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -10860,6 +10905,7 @@ impl HQueueServiceFetchArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("fetch_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10881,13 +10927,13 @@ impl HQueueServiceFetchArgs {
 // HQueueServiceFetchResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceFetchResult {
   result_value: Option<TFetched>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceFetchResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<TFetched> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -10904,6 +10950,7 @@ impl HQueueServiceFetchResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceFetchResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TFetched> = None;
@@ -10936,6 +10983,7 @@ impl HQueueServiceFetchResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceFetchResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10958,7 +11006,6 @@ impl HQueueServiceFetchResult {
 // HQueueServiceCommitArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceCommitArgs {
   queue_name: Text,
   subscriber: Text,
@@ -10967,6 +11014,7 @@ struct HQueueServiceCommitArgs {
 }
 
 impl HQueueServiceCommitArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCommitArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -11015,6 +11063,7 @@ impl HQueueServiceCommitArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("commit_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11039,12 +11088,12 @@ impl HQueueServiceCommitArgs {
 // HQueueServiceCommitResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceCommitResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceCommitResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -11052,6 +11101,7 @@ impl HQueueServiceCommitResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCommitResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -11078,6 +11128,7 @@ impl HQueueServiceCommitResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceCommitResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11095,12 +11146,12 @@ impl HQueueServiceCommitResult {
 // HQueueServiceUnsubscribeArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceUnsubscribeArgs {
   registration_i_d: i64,
 }
 
 impl HQueueServiceUnsubscribeArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceUnsubscribeArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<i64> = None;
@@ -11128,6 +11179,7 @@ impl HQueueServiceUnsubscribeArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("unsubscribe_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11143,12 +11195,12 @@ impl HQueueServiceUnsubscribeArgs {
 // HQueueServiceUnsubscribeResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceUnsubscribeResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceUnsubscribeResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -11156,6 +11208,7 @@ impl HQueueServiceUnsubscribeResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceUnsubscribeResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -11182,6 +11235,7 @@ impl HQueueServiceUnsubscribeResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceUnsubscribeResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11199,12 +11253,12 @@ impl HQueueServiceUnsubscribeResult {
 // HQueueServiceMessageScannerReportArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerReportArgs {
   id: ScannerID,
 }
 
 impl HQueueServiceMessageScannerReportArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerReportArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<ScannerID> = None;
@@ -11232,6 +11286,7 @@ impl HQueueServiceMessageScannerReportArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("messageScannerReport_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11247,13 +11302,13 @@ impl HQueueServiceMessageScannerReportArgs {
 // HQueueServiceMessageScannerReportResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerReportResult {
   result_value: Option<TScanReport>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceMessageScannerReportResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<TScanReport> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -11270,6 +11325,7 @@ impl HQueueServiceMessageScannerReportResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerReportResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TScanReport> = None;
@@ -11302,6 +11358,7 @@ impl HQueueServiceMessageScannerReportResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceMessageScannerReportResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11324,12 +11381,12 @@ impl HQueueServiceMessageScannerReportResult {
 // HQueueServiceAuthenticateArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceAuthenticateArgs {
   token: String,
 }
 
 impl HQueueServiceAuthenticateArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceAuthenticateArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<String> = None;
@@ -11357,6 +11414,7 @@ impl HQueueServiceAuthenticateArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("authenticate_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11372,12 +11430,12 @@ impl HQueueServiceAuthenticateArgs {
 // HQueueServiceAuthenticateResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceAuthenticateResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceAuthenticateResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -11385,6 +11443,7 @@ impl HQueueServiceAuthenticateResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceAuthenticateResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -11411,6 +11470,7 @@ impl HQueueServiceAuthenticateResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceAuthenticateResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11428,11 +11488,11 @@ impl HQueueServiceAuthenticateResult {
 // HQueueServicePingArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePingArgs {
 }
 
 impl HQueueServicePingArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePingArgs> {
     i_prot.read_struct_begin()?;
     loop {
@@ -11452,6 +11512,7 @@ impl HQueueServicePingArgs {
     let ret = HQueueServicePingArgs {};
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("ping_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11464,12 +11525,12 @@ impl HQueueServicePingArgs {
 // HQueueServicePingResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePingResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServicePingResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -11477,6 +11538,7 @@ impl HQueueServicePingResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePingResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -11503,6 +11565,7 @@ impl HQueueServicePingResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServicePingResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11520,13 +11583,13 @@ impl HQueueServicePingResult {
 // HQueueServicePublishArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePublishArgs {
   queue_name: Text,
   request: TPublishRequest,
 }
 
 impl HQueueServicePublishArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePublishArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -11561,6 +11624,7 @@ impl HQueueServicePublishArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("publish_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11579,13 +11643,13 @@ impl HQueueServicePublishArgs {
 // HQueueServicePublishResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePublishResult {
   result_value: Option<TPublishResult>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServicePublishResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<TPublishResult> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -11602,6 +11666,7 @@ impl HQueueServicePublishResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePublishResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TPublishResult> = None;
@@ -11634,6 +11699,7 @@ impl HQueueServicePublishResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServicePublishResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11656,7 +11722,6 @@ impl HQueueServicePublishResult {
 // HQueueServiceListDelayedArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceListDelayedArgs {
   queue_name: Text,
   after_handle: String,
@@ -11664,6 +11729,7 @@ struct HQueueServiceListDelayedArgs {
 }
 
 impl HQueueServiceListDelayedArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceListDelayedArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -11705,6 +11771,7 @@ impl HQueueServiceListDelayedArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("listDelayed_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11726,13 +11793,13 @@ impl HQueueServiceListDelayedArgs {
 // HQueueServiceListDelayedResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceListDelayedResult {
   result_value: Option<Vec<TDelayedPut>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceListDelayedResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<TDelayedPut>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -11749,6 +11816,7 @@ impl HQueueServiceListDelayedResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceListDelayedResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<TDelayedPut>> = None;
@@ -11787,6 +11855,7 @@ impl HQueueServiceListDelayedResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceListDelayedResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11813,13 +11882,13 @@ impl HQueueServiceListDelayedResult {
 // HQueueServiceCancelDelayedArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceCancelDelayedArgs {
   queue_name: Text,
   handle: String,
 }
 
 impl HQueueServiceCancelDelayedArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCancelDelayedArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -11854,6 +11923,7 @@ impl HQueueServiceCancelDelayedArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("cancelDelayed_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11872,12 +11942,12 @@ impl HQueueServiceCancelDelayedArgs {
 // HQueueServiceCancelDelayedResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceCancelDelayedResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceCancelDelayedResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -11885,6 +11955,7 @@ impl HQueueServiceCancelDelayedResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCancelDelayedResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -11911,6 +11982,7 @@ impl HQueueServiceCancelDelayedResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceCancelDelayedResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11928,7 +12000,6 @@ impl HQueueServiceCancelDelayedResult {
 // HQueueServiceCommitFetchedArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceCommitFetchedArgs {
   queue_name: Text,
   subscriber: Text,
@@ -11938,6 +12009,7 @@ struct HQueueServiceCommitFetchedArgs {
 }
 
 impl HQueueServiceCommitFetchedArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCommitFetchedArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -11993,6 +12065,7 @@ impl HQueueServiceCommitFetchedArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("commitFetched_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -12020,13 +12093,13 @@ impl HQueueServiceCommitFetchedArgs {
 // HQueueServiceCommitFetchedResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceCommitFetchedResult {
   result_value: Option<bool>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceCommitFetchedResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<bool> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -12043,6 +12116,7 @@ impl HQueueServiceCommitFetchedResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCommitFetchedResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<bool> = None;
@@ -12075,6 +12149,7 @@ impl HQueueServiceCommitFetchedResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceCommitFetchedResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -12097,13 +12172,13 @@ impl HQueueServiceCommitFetchedResult {
 // HQueueServicePublishManyArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePublishManyArgs {
   queue_name: Text,
   requests: Vec<TPublishRequest>,
 }
 
 impl HQueueServicePublishManyArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePublishManyArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -12144,6 +12219,7 @@ impl HQueueServicePublishManyArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("publishMany_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -12166,13 +12242,13 @@ impl HQueueServicePublishManyArgs {
 // HQueueServicePublishManyResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePublishManyResult {
   result_value: Option<Vec<TPublishOutcome>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServicePublishManyResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<TPublishOutcome>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -12189,6 +12265,7 @@ impl HQueueServicePublishManyResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePublishManyResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<TPublishOutcome>> = None;
@@ -12227,6 +12304,7 @@ impl HQueueServicePublishManyResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServicePublishManyResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -12253,7 +12331,6 @@ impl HQueueServicePublishManyResult {
 // HQueueServiceAttachArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceAttachArgs {
   queue_name: Text,
   registration: TRegistration,
@@ -12261,6 +12338,7 @@ struct HQueueServiceAttachArgs {
 }
 
 impl HQueueServiceAttachArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceAttachArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -12302,6 +12380,7 @@ impl HQueueServiceAttachArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("attach_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -12323,13 +12402,13 @@ impl HQueueServiceAttachArgs {
 // HQueueServiceAttachResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceAttachResult {
   result_value: Option<TAttached>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceAttachResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<TAttached> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -12346,6 +12425,7 @@ impl HQueueServiceAttachResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceAttachResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TAttached> = None;
@@ -12378,6 +12458,7 @@ impl HQueueServiceAttachResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceAttachResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -15285,12 +15366,12 @@ impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncPro
 // HQueueAdminServiceCreateQueueArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceCreateQueueArgs {
   spec: TQueueSpec,
 }
 
 impl HQueueAdminServiceCreateQueueArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceCreateQueueArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<TQueueSpec> = None;
@@ -15318,6 +15399,7 @@ impl HQueueAdminServiceCreateQueueArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("createQueue_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -15333,13 +15415,13 @@ impl HQueueAdminServiceCreateQueueArgs {
 // HQueueAdminServiceCreateQueueResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceCreateQueueResult {
   result_value: Option<Vec<String>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceCreateQueueResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<String>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -15356,6 +15438,7 @@ impl HQueueAdminServiceCreateQueueResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceCreateQueueResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<String>> = None;
@@ -15394,6 +15477,7 @@ impl HQueueAdminServiceCreateQueueResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceCreateQueueResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -15420,11 +15504,11 @@ impl HQueueAdminServiceCreateQueueResult {
 // HQueueAdminServiceListQueuesArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceListQueuesArgs {
 }
 
 impl HQueueAdminServiceListQueuesArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceListQueuesArgs> {
     i_prot.read_struct_begin()?;
     loop {
@@ -15444,6 +15528,7 @@ impl HQueueAdminServiceListQueuesArgs {
     let ret = HQueueAdminServiceListQueuesArgs {};
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("listQueues_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -15456,13 +15541,13 @@ impl HQueueAdminServiceListQueuesArgs {
 // HQueueAdminServiceListQueuesResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceListQueuesResult {
   result_value: Option<Vec<TQueueDescription>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceListQueuesResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<TQueueDescription>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -15479,6 +15564,7 @@ impl HQueueAdminServiceListQueuesResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceListQueuesResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<TQueueDescription>> = None;
@@ -15517,6 +15603,7 @@ impl HQueueAdminServiceListQueuesResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceListQueuesResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -15543,12 +15630,12 @@ impl HQueueAdminServiceListQueuesResult {
 // HQueueAdminServiceDescribeQueueArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDescribeQueueArgs {
   queue_name: Text,
 }
 
 impl HQueueAdminServiceDescribeQueueArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDescribeQueueArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -15576,6 +15663,7 @@ impl HQueueAdminServiceDescribeQueueArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("describeQueue_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -15591,13 +15679,13 @@ impl HQueueAdminServiceDescribeQueueArgs {
 // HQueueAdminServiceDescribeQueueResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDescribeQueueResult {
   result_value: Option<TQueueDescription>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceDescribeQueueResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<TQueueDescription> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -15614,6 +15702,7 @@ impl HQueueAdminServiceDescribeQueueResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDescribeQueueResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TQueueDescription> = None;
@@ -15646,6 +15735,7 @@ impl HQueueAdminServiceDescribeQueueResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceDescribeQueueResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -15668,12 +15758,12 @@ impl HQueueAdminServiceDescribeQueueResult {
 // HQueueAdminServiceDisableQueueArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDisableQueueArgs {
   queue_name: Text,
 }
 
 impl HQueueAdminServiceDisableQueueArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDisableQueueArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -15701,6 +15791,7 @@ impl HQueueAdminServiceDisableQueueArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("disableQueue_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -15716,12 +15807,12 @@ impl HQueueAdminServiceDisableQueueArgs {
 // HQueueAdminServiceDisableQueueResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDisableQueueResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceDisableQueueResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -15729,6 +15820,7 @@ impl HQueueAdminServiceDisableQueueResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDisableQueueResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -15755,6 +15847,7 @@ impl HQueueAdminServiceDisableQueueResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceDisableQueueResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -15772,12 +15865,12 @@ impl HQueueAdminServiceDisableQueueResult {
 // HQueueAdminServiceEnableQueueArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceEnableQueueArgs {
   queue_name: Text,
 }
 
 impl HQueueAdminServiceEnableQueueArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceEnableQueueArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -15805,6 +15898,7 @@ impl HQueueAdminServiceEnableQueueArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("enableQueue_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -15820,12 +15914,12 @@ impl HQueueAdminServiceEnableQueueArgs {
 // HQueueAdminServiceEnableQueueResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceEnableQueueResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceEnableQueueResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -15833,6 +15927,7 @@ impl HQueueAdminServiceEnableQueueResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceEnableQueueResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -15859,6 +15954,7 @@ impl HQueueAdminServiceEnableQueueResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceEnableQueueResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -15876,12 +15972,12 @@ impl HQueueAdminServiceEnableQueueResult {
 // HQueueAdminServiceDropQueueArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDropQueueArgs {
   queue_name: Text,
 }
 
 impl HQueueAdminServiceDropQueueArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDropQueueArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -15909,6 +16005,7 @@ impl HQueueAdminServiceDropQueueArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("dropQueue_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -15924,12 +16021,12 @@ impl HQueueAdminServiceDropQueueArgs {
 // HQueueAdminServiceDropQueueResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDropQueueResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceDropQueueResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -15937,6 +16034,7 @@ impl HQueueAdminServiceDropQueueResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDropQueueResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -15963,6 +16061,7 @@ impl HQueueAdminServiceDropQueueResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceDropQueueResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -15980,12 +16079,12 @@ impl HQueueAdminServiceDropQueueResult {
 // HQueueAdminServiceTruncateQueueArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceTruncateQueueArgs {
   queue_name: Text,
 }
 
 impl HQueueAdminServiceTruncateQueueArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceTruncateQueueArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -16013,6 +16112,7 @@ impl HQueueAdminServiceTruncateQueueArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("truncateQueue_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16028,12 +16128,12 @@ impl HQueueAdminServiceTruncateQueueArgs {
 // HQueueAdminServiceTruncateQueueResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceTruncateQueueResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceTruncateQueueResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -16041,6 +16141,7 @@ impl HQueueAdminServiceTruncateQueueResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceTruncateQueueResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -16067,6 +16168,7 @@ impl HQueueAdminServiceTruncateQueueResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceTruncateQueueResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16084,13 +16186,13 @@ impl HQueueAdminServiceTruncateQueueResult {
 // HQueueAdminServiceAddSubscriberArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceAddSubscriberArgs {
   queue_name: Text,
   spec: TSubscriberSpec,
 }
 
 impl HQueueAdminServiceAddSubscriberArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceAddSubscriberArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -16125,6 +16227,7 @@ impl HQueueAdminServiceAddSubscriberArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("addSubscriber_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16143,12 +16246,12 @@ impl HQueueAdminServiceAddSubscriberArgs {
 // HQueueAdminServiceAddSubscriberResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceAddSubscriberResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceAddSubscriberResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -16156,6 +16259,7 @@ impl HQueueAdminServiceAddSubscriberResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceAddSubscriberResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -16182,6 +16286,7 @@ impl HQueueAdminServiceAddSubscriberResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceAddSubscriberResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16199,13 +16304,13 @@ impl HQueueAdminServiceAddSubscriberResult {
 // HQueueAdminServiceDeleteSubscriberArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDeleteSubscriberArgs {
   queue_name: Text,
   subscriber: Text,
 }
 
 impl HQueueAdminServiceDeleteSubscriberArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDeleteSubscriberArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -16240,6 +16345,7 @@ impl HQueueAdminServiceDeleteSubscriberArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("deleteSubscriber_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16258,12 +16364,12 @@ impl HQueueAdminServiceDeleteSubscriberArgs {
 // HQueueAdminServiceDeleteSubscriberResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDeleteSubscriberResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceDeleteSubscriberResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -16271,6 +16377,7 @@ impl HQueueAdminServiceDeleteSubscriberResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDeleteSubscriberResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -16297,6 +16404,7 @@ impl HQueueAdminServiceDeleteSubscriberResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceDeleteSubscriberResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16314,7 +16422,6 @@ impl HQueueAdminServiceDeleteSubscriberResult {
 // HQueueAdminServiceSetSubscriberArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceSetSubscriberArgs {
   queue_name: Text,
   subscriber: Text,
@@ -16322,6 +16429,7 @@ struct HQueueAdminServiceSetSubscriberArgs {
 }
 
 impl HQueueAdminServiceSetSubscriberArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSetSubscriberArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -16370,6 +16478,7 @@ impl HQueueAdminServiceSetSubscriberArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("setSubscriber_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16396,12 +16505,12 @@ impl HQueueAdminServiceSetSubscriberArgs {
 // HQueueAdminServiceSetSubscriberResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceSetSubscriberResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceSetSubscriberResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -16409,6 +16518,7 @@ impl HQueueAdminServiceSetSubscriberResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSetSubscriberResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -16435,6 +16545,7 @@ impl HQueueAdminServiceSetSubscriberResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceSetSubscriberResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16452,13 +16563,13 @@ impl HQueueAdminServiceSetSubscriberResult {
 // HQueueAdminServicePauseSubscriberArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServicePauseSubscriberArgs {
   queue_name: Text,
   subscriber: Text,
 }
 
 impl HQueueAdminServicePauseSubscriberArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServicePauseSubscriberArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -16493,6 +16604,7 @@ impl HQueueAdminServicePauseSubscriberArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("pauseSubscriber_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16511,12 +16623,12 @@ impl HQueueAdminServicePauseSubscriberArgs {
 // HQueueAdminServicePauseSubscriberResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServicePauseSubscriberResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServicePauseSubscriberResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -16524,6 +16636,7 @@ impl HQueueAdminServicePauseSubscriberResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServicePauseSubscriberResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -16550,6 +16663,7 @@ impl HQueueAdminServicePauseSubscriberResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServicePauseSubscriberResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16567,13 +16681,13 @@ impl HQueueAdminServicePauseSubscriberResult {
 // HQueueAdminServiceResumeSubscriberArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceResumeSubscriberArgs {
   queue_name: Text,
   subscriber: Text,
 }
 
 impl HQueueAdminServiceResumeSubscriberArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceResumeSubscriberArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -16608,6 +16722,7 @@ impl HQueueAdminServiceResumeSubscriberArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("resumeSubscriber_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16626,12 +16741,12 @@ impl HQueueAdminServiceResumeSubscriberArgs {
 // HQueueAdminServiceResumeSubscriberResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceResumeSubscriberResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceResumeSubscriberResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -16639,6 +16754,7 @@ impl HQueueAdminServiceResumeSubscriberResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceResumeSubscriberResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -16665,6 +16781,7 @@ impl HQueueAdminServiceResumeSubscriberResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceResumeSubscriberResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16682,7 +16799,6 @@ impl HQueueAdminServiceResumeSubscriberResult {
 // HQueueAdminServiceSeekSubscriberArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceSeekSubscriberArgs {
   queue_name: Text,
   subscriber: Text,
@@ -16691,6 +16807,7 @@ struct HQueueAdminServiceSeekSubscriberArgs {
 }
 
 impl HQueueAdminServiceSeekSubscriberArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSeekSubscriberArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -16745,6 +16862,7 @@ impl HQueueAdminServiceSeekSubscriberArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("seekSubscriber_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16773,12 +16891,12 @@ impl HQueueAdminServiceSeekSubscriberArgs {
 // HQueueAdminServiceSeekSubscriberResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceSeekSubscriberResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceSeekSubscriberResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -16786,6 +16904,7 @@ impl HQueueAdminServiceSeekSubscriberResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSeekSubscriberResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -16812,6 +16931,7 @@ impl HQueueAdminServiceSeekSubscriberResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceSeekSubscriberResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16829,7 +16949,6 @@ impl HQueueAdminServiceSeekSubscriberResult {
 // HQueueAdminServiceRedriveDeadLettersArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceRedriveDeadLettersArgs {
   queue_name: Text,
   subscriber: Text,
@@ -16837,6 +16956,7 @@ struct HQueueAdminServiceRedriveDeadLettersArgs {
 }
 
 impl HQueueAdminServiceRedriveDeadLettersArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceRedriveDeadLettersArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -16884,6 +17004,7 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("redriveDeadLetters_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16909,13 +17030,13 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
 // HQueueAdminServiceRedriveDeadLettersResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceRedriveDeadLettersResult {
   result_value: Option<TRedriven>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceRedriveDeadLettersResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<TRedriven> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -16932,6 +17053,7 @@ impl HQueueAdminServiceRedriveDeadLettersResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceRedriveDeadLettersResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TRedriven> = None;
@@ -16964,6 +17086,7 @@ impl HQueueAdminServiceRedriveDeadLettersResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceRedriveDeadLettersResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16986,7 +17109,6 @@ impl HQueueAdminServiceRedriveDeadLettersResult {
 // HQueueAdminServiceDropDeadLettersArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDropDeadLettersArgs {
   queue_name: Text,
   subscriber: Text,
@@ -16994,6 +17116,7 @@ struct HQueueAdminServiceDropDeadLettersArgs {
 }
 
 impl HQueueAdminServiceDropDeadLettersArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDropDeadLettersArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -17041,6 +17164,7 @@ impl HQueueAdminServiceDropDeadLettersArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("dropDeadLetters_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17066,13 +17190,13 @@ impl HQueueAdminServiceDropDeadLettersArgs {
 // HQueueAdminServiceDropDeadLettersResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDropDeadLettersResult {
   result_value: Option<i32>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceDropDeadLettersResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<i32> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -17089,6 +17213,7 @@ impl HQueueAdminServiceDropDeadLettersResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDropDeadLettersResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<i32> = None;
@@ -17121,6 +17246,7 @@ impl HQueueAdminServiceDropDeadLettersResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceDropDeadLettersResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17143,7 +17269,6 @@ impl HQueueAdminServiceDropDeadLettersResult {
 // HQueueAdminServiceExplainMessageArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceExplainMessageArgs {
   queue_name: Text,
   partition_i_d: i16,
@@ -17152,6 +17277,7 @@ struct HQueueAdminServiceExplainMessageArgs {
 }
 
 impl HQueueAdminServiceExplainMessageArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceExplainMessageArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -17200,6 +17326,7 @@ impl HQueueAdminServiceExplainMessageArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("explainMessage_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17224,13 +17351,13 @@ impl HQueueAdminServiceExplainMessageArgs {
 // HQueueAdminServiceExplainMessageResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceExplainMessageResult {
   result_value: Option<TExplanation>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceExplainMessageResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<TExplanation> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -17247,6 +17374,7 @@ impl HQueueAdminServiceExplainMessageResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceExplainMessageResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TExplanation> = None;
@@ -17279,6 +17407,7 @@ impl HQueueAdminServiceExplainMessageResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceExplainMessageResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17301,12 +17430,12 @@ impl HQueueAdminServiceExplainMessageResult {
 // HQueueAdminServiceListSubscribersArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceListSubscribersArgs {
   queue_name: Text,
 }
 
 impl HQueueAdminServiceListSubscribersArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceListSubscribersArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -17334,6 +17463,7 @@ impl HQueueAdminServiceListSubscribersArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("listSubscribers_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17349,13 +17479,13 @@ impl HQueueAdminServiceListSubscribersArgs {
 // HQueueAdminServiceListSubscribersResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceListSubscribersResult {
   result_value: Option<Vec<TSubscriptionStatus>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceListSubscribersResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<TSubscriptionStatus>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -17372,6 +17502,7 @@ impl HQueueAdminServiceListSubscribersResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceListSubscribersResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<TSubscriptionStatus>> = None;
@@ -17410,6 +17541,7 @@ impl HQueueAdminServiceListSubscribersResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceListSubscribersResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17436,12 +17568,12 @@ impl HQueueAdminServiceListSubscribersResult {
 // HQueueAdminServiceQueueStatusArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceQueueStatusArgs {
   queue_name: Text,
 }
 
 impl HQueueAdminServiceQueueStatusArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceQueueStatusArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -17469,6 +17601,7 @@ impl HQueueAdminServiceQueueStatusArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("queueStatus_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17484,13 +17617,13 @@ impl HQueueAdminServiceQueueStatusArgs {
 // HQueueAdminServiceQueueStatusResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceQueueStatusResult {
   result_value: Option<TQueueStatus>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceQueueStatusResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<TQueueStatus> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -17507,6 +17640,7 @@ impl HQueueAdminServiceQueueStatusResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceQueueStatusResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TQueueStatus> = None;
@@ -17539,6 +17673,7 @@ impl HQueueAdminServiceQueueStatusResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceQueueStatusResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17561,11 +17696,11 @@ impl HQueueAdminServiceQueueStatusResult {
 // HQueueAdminServiceClusterStatusArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceClusterStatusArgs {
 }
 
 impl HQueueAdminServiceClusterStatusArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceClusterStatusArgs> {
     i_prot.read_struct_begin()?;
     loop {
@@ -17585,6 +17720,7 @@ impl HQueueAdminServiceClusterStatusArgs {
     let ret = HQueueAdminServiceClusterStatusArgs {};
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("clusterStatus_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17597,13 +17733,13 @@ impl HQueueAdminServiceClusterStatusArgs {
 // HQueueAdminServiceClusterStatusResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceClusterStatusResult {
   result_value: Option<TClusterStatus>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceClusterStatusResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<TClusterStatus> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -17620,6 +17756,7 @@ impl HQueueAdminServiceClusterStatusResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceClusterStatusResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TClusterStatus> = None;
@@ -17652,6 +17789,7 @@ impl HQueueAdminServiceClusterStatusResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceClusterStatusResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17674,7 +17812,6 @@ impl HQueueAdminServiceClusterStatusResult {
 // HQueueAdminServiceMovePartitionArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceMovePartitionArgs {
   queue_name: Text,
   partition_i_d: i16,
@@ -17682,6 +17819,7 @@ struct HQueueAdminServiceMovePartitionArgs {
 }
 
 impl HQueueAdminServiceMovePartitionArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceMovePartitionArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -17723,6 +17861,7 @@ impl HQueueAdminServiceMovePartitionArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("movePartition_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17744,12 +17883,12 @@ impl HQueueAdminServiceMovePartitionArgs {
 // HQueueAdminServiceMovePartitionResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceMovePartitionResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceMovePartitionResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -17757,6 +17896,7 @@ impl HQueueAdminServiceMovePartitionResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceMovePartitionResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -17783,6 +17923,7 @@ impl HQueueAdminServiceMovePartitionResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceMovePartitionResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17800,12 +17941,12 @@ impl HQueueAdminServiceMovePartitionResult {
 // HQueueAdminServiceSwitchBalancerArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceSwitchBalancerArgs {
   on: bool,
 }
 
 impl HQueueAdminServiceSwitchBalancerArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSwitchBalancerArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<bool> = None;
@@ -17833,6 +17974,7 @@ impl HQueueAdminServiceSwitchBalancerArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("switchBalancer_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17848,12 +17990,12 @@ impl HQueueAdminServiceSwitchBalancerArgs {
 // HQueueAdminServiceSwitchBalancerResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceSwitchBalancerResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceSwitchBalancerResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -17861,6 +18003,7 @@ impl HQueueAdminServiceSwitchBalancerResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSwitchBalancerResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -17887,6 +18030,7 @@ impl HQueueAdminServiceSwitchBalancerResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceSwitchBalancerResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17904,11 +18048,11 @@ impl HQueueAdminServiceSwitchBalancerResult {
 // HQueueAdminServiceIsBalancerOnArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceIsBalancerOnArgs {
 }
 
 impl HQueueAdminServiceIsBalancerOnArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceIsBalancerOnArgs> {
     i_prot.read_struct_begin()?;
     loop {
@@ -17928,6 +18072,7 @@ impl HQueueAdminServiceIsBalancerOnArgs {
     let ret = HQueueAdminServiceIsBalancerOnArgs {};
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("isBalancerOn_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17940,13 +18085,13 @@ impl HQueueAdminServiceIsBalancerOnArgs {
 // HQueueAdminServiceIsBalancerOnResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceIsBalancerOnResult {
   result_value: Option<bool>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceIsBalancerOnResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<bool> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -17963,6 +18108,7 @@ impl HQueueAdminServiceIsBalancerOnResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceIsBalancerOnResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<bool> = None;
@@ -17995,6 +18141,7 @@ impl HQueueAdminServiceIsBalancerOnResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceIsBalancerOnResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18017,13 +18164,13 @@ impl HQueueAdminServiceIsBalancerOnResult {
 // HQueueAdminServiceDecommissionBrokerArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDecommissionBrokerArgs {
   broker: String,
   dry_run: bool,
 }
 
 impl HQueueAdminServiceDecommissionBrokerArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDecommissionBrokerArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<String> = None;
@@ -18058,6 +18205,7 @@ impl HQueueAdminServiceDecommissionBrokerArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("decommissionBroker_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18076,13 +18224,13 @@ impl HQueueAdminServiceDecommissionBrokerArgs {
 // HQueueAdminServiceDecommissionBrokerResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDecommissionBrokerResult {
   result_value: Option<Vec<TLostPartitions>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceDecommissionBrokerResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<TLostPartitions>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -18099,6 +18247,7 @@ impl HQueueAdminServiceDecommissionBrokerResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDecommissionBrokerResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<TLostPartitions>> = None;
@@ -18137,6 +18286,7 @@ impl HQueueAdminServiceDecommissionBrokerResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceDecommissionBrokerResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18163,7 +18313,6 @@ impl HQueueAdminServiceDecommissionBrokerResult {
 // HQueueAdminServiceAlterQueueArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceAlterQueueArgs {
   queue_name: Text,
   changes: TQueueChanges,
@@ -18171,6 +18320,7 @@ struct HQueueAdminServiceAlterQueueArgs {
 }
 
 impl HQueueAdminServiceAlterQueueArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceAlterQueueArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -18212,6 +18362,7 @@ impl HQueueAdminServiceAlterQueueArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("alterQueue_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18233,13 +18384,13 @@ impl HQueueAdminServiceAlterQueueArgs {
 // HQueueAdminServiceAlterQueueResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceAlterQueueResult {
   result_value: Option<Vec<String>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceAlterQueueResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<String>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -18256,6 +18407,7 @@ impl HQueueAdminServiceAlterQueueResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceAlterQueueResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<String>> = None;
@@ -18294,6 +18446,7 @@ impl HQueueAdminServiceAlterQueueResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceAlterQueueResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18320,7 +18473,6 @@ impl HQueueAdminServiceAlterQueueResult {
 // HQueueAdminServiceUpdateSubscriberArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceUpdateSubscriberArgs {
   queue_name: Text,
   subscriber: Text,
@@ -18328,6 +18480,7 @@ struct HQueueAdminServiceUpdateSubscriberArgs {
 }
 
 impl HQueueAdminServiceUpdateSubscriberArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceUpdateSubscriberArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -18369,6 +18522,7 @@ impl HQueueAdminServiceUpdateSubscriberArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("updateSubscriber_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18390,12 +18544,12 @@ impl HQueueAdminServiceUpdateSubscriberArgs {
 // HQueueAdminServiceUpdateSubscriberResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceUpdateSubscriberResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceUpdateSubscriberResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -18403,6 +18557,7 @@ impl HQueueAdminServiceUpdateSubscriberResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceUpdateSubscriberResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -18429,6 +18584,7 @@ impl HQueueAdminServiceUpdateSubscriberResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceUpdateSubscriberResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18446,7 +18602,6 @@ impl HQueueAdminServiceUpdateSubscriberResult {
 // HQueueAdminServicePreviewSeekArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServicePreviewSeekArgs {
   queue_name: Text,
   subscriber: Text,
@@ -18455,6 +18610,7 @@ struct HQueueAdminServicePreviewSeekArgs {
 }
 
 impl HQueueAdminServicePreviewSeekArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServicePreviewSeekArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -18509,6 +18665,7 @@ impl HQueueAdminServicePreviewSeekArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("previewSeek_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18537,13 +18694,13 @@ impl HQueueAdminServicePreviewSeekArgs {
 // HQueueAdminServicePreviewSeekResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServicePreviewSeekResult {
   result_value: Option<TSeekPreview>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServicePreviewSeekResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<TSeekPreview> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -18560,6 +18717,7 @@ impl HQueueAdminServicePreviewSeekResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServicePreviewSeekResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TSeekPreview> = None;
@@ -18592,6 +18750,7 @@ impl HQueueAdminServicePreviewSeekResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServicePreviewSeekResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18614,7 +18773,6 @@ impl HQueueAdminServicePreviewSeekResult {
 // HQueueAdminServiceContinueRedriveArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceContinueRedriveArgs {
   queue_name: Text,
   subscriber: Text,
@@ -18623,6 +18781,7 @@ struct HQueueAdminServiceContinueRedriveArgs {
 }
 
 impl HQueueAdminServiceContinueRedriveArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceContinueRedriveArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -18677,6 +18836,7 @@ impl HQueueAdminServiceContinueRedriveArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("continueRedrive_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18705,13 +18865,13 @@ impl HQueueAdminServiceContinueRedriveArgs {
 // HQueueAdminServiceContinueRedriveResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceContinueRedriveResult {
   result_value: Option<TRedriven>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceContinueRedriveResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<TRedriven> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -18728,6 +18888,7 @@ impl HQueueAdminServiceContinueRedriveResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceContinueRedriveResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TRedriven> = None;
@@ -18760,6 +18921,7 @@ impl HQueueAdminServiceContinueRedriveResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceContinueRedriveResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18782,7 +18944,6 @@ impl HQueueAdminServiceContinueRedriveResult {
 // HQueueAdminServiceSkipMessageArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceSkipMessageArgs {
   queue_name: Text,
   subscriber: Text,
@@ -18792,6 +18953,7 @@ struct HQueueAdminServiceSkipMessageArgs {
 }
 
 impl HQueueAdminServiceSkipMessageArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSkipMessageArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -18847,6 +19009,7 @@ impl HQueueAdminServiceSkipMessageArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("skipMessage_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18874,13 +19037,13 @@ impl HQueueAdminServiceSkipMessageArgs {
 // HQueueAdminServiceSkipMessageResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceSkipMessageResult {
   result_value: Option<TMessageID>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceSkipMessageResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<TMessageID> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -18897,6 +19060,7 @@ impl HQueueAdminServiceSkipMessageResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSkipMessageResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TMessageID> = None;
@@ -18929,6 +19093,7 @@ impl HQueueAdminServiceSkipMessageResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceSkipMessageResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18951,7 +19116,6 @@ impl HQueueAdminServiceSkipMessageResult {
 // HQueueAdminServiceLocateDeadLettersArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceLocateDeadLettersArgs {
   queue_name: Text,
   subscriber: Text,
@@ -18959,6 +19123,7 @@ struct HQueueAdminServiceLocateDeadLettersArgs {
 }
 
 impl HQueueAdminServiceLocateDeadLettersArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceLocateDeadLettersArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -19006,6 +19171,7 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("locateDeadLetters_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -19031,13 +19197,13 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
 // HQueueAdminServiceLocateDeadLettersResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceLocateDeadLettersResult {
   result_value: Option<Vec<TDeadLetterID>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceLocateDeadLettersResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<TDeadLetterID>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -19054,6 +19220,7 @@ impl HQueueAdminServiceLocateDeadLettersResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceLocateDeadLettersResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<TDeadLetterID>> = None;
@@ -19092,6 +19259,7 @@ impl HQueueAdminServiceLocateDeadLettersResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceLocateDeadLettersResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -19584,13 +19752,13 @@ impl <H: HQueueBrokerServiceSyncHandler> TProcessor for HQueueBrokerServiceSyncP
 // HQueueBrokerServiceAddDeadLetterArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueBrokerServiceAddDeadLetterArgs {
   queue_name: Text,
   letter: TMessage,
 }
 
 impl HQueueBrokerServiceAddDeadLetterArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceAddDeadLetterArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -19625,6 +19793,7 @@ impl HQueueBrokerServiceAddDeadLetterArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("addDeadLetter_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -19643,12 +19812,12 @@ impl HQueueBrokerServiceAddDeadLetterArgs {
 // HQueueBrokerServiceAddDeadLetterResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueBrokerServiceAddDeadLetterResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueBrokerServiceAddDeadLetterResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -19656,6 +19825,7 @@ impl HQueueBrokerServiceAddDeadLetterResult {
       Ok(())
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceAddDeadLetterResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -19682,6 +19852,7 @@ impl HQueueBrokerServiceAddDeadLetterResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueBrokerServiceAddDeadLetterResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -19699,7 +19870,6 @@ impl HQueueBrokerServiceAddDeadLetterResult {
 // HQueueBrokerServiceRedeliverArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueBrokerServiceRedeliverArgs {
   queue_name: Text,
   subscriber: Text,
@@ -19708,6 +19878,7 @@ struct HQueueBrokerServiceRedeliverArgs {
 }
 
 impl HQueueBrokerServiceRedeliverArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceRedeliverArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -19762,6 +19933,7 @@ impl HQueueBrokerServiceRedeliverArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("redeliver_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -19790,13 +19962,13 @@ impl HQueueBrokerServiceRedeliverArgs {
 // HQueueBrokerServiceRedeliverResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueBrokerServiceRedeliverResult {
   result_value: Option<i32>,
   error: Option<HQueueError>,
 }
 
 impl HQueueBrokerServiceRedeliverResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<i32> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -19813,6 +19985,7 @@ impl HQueueBrokerServiceRedeliverResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceRedeliverResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<i32> = None;
@@ -19845,6 +20018,7 @@ impl HQueueBrokerServiceRedeliverResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueBrokerServiceRedeliverResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -19867,7 +20041,6 @@ impl HQueueBrokerServiceRedeliverResult {
 // HQueueBrokerServiceFindDeadLettersArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueBrokerServiceFindDeadLettersArgs {
   queue_name: Text,
   partition_i_d: i16,
@@ -19875,6 +20048,7 @@ struct HQueueBrokerServiceFindDeadLettersArgs {
 }
 
 impl HQueueBrokerServiceFindDeadLettersArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceFindDeadLettersArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -19916,6 +20090,7 @@ impl HQueueBrokerServiceFindDeadLettersArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("findDeadLetters_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -19937,13 +20112,13 @@ impl HQueueBrokerServiceFindDeadLettersArgs {
 // HQueueBrokerServiceFindDeadLettersResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueBrokerServiceFindDeadLettersResult {
   result_value: Option<Vec<TKeptLetter>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueBrokerServiceFindDeadLettersResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<TKeptLetter>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -19960,6 +20135,7 @@ impl HQueueBrokerServiceFindDeadLettersResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceFindDeadLettersResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<TKeptLetter>> = None;
@@ -19998,6 +20174,7 @@ impl HQueueBrokerServiceFindDeadLettersResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueBrokerServiceFindDeadLettersResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -20024,7 +20201,6 @@ impl HQueueBrokerServiceFindDeadLettersResult {
 // HQueueBrokerServiceSeekOwnedArgs
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueBrokerServiceSeekOwnedArgs {
   queue_name: Text,
   subscriber: Text,
@@ -20033,6 +20209,7 @@ struct HQueueBrokerServiceSeekOwnedArgs {
 }
 
 impl HQueueBrokerServiceSeekOwnedArgs {
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceSeekOwnedArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -20087,6 +20264,7 @@ impl HQueueBrokerServiceSeekOwnedArgs {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("seekOwned_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -20115,13 +20293,13 @@ impl HQueueBrokerServiceSeekOwnedArgs {
 // HQueueBrokerServiceSeekOwnedResult
 //
 
-#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueBrokerServiceSeekOwnedResult {
   result_value: Option<Vec<i16>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueBrokerServiceSeekOwnedResult {
+  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<i16>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -20138,6 +20316,7 @@ impl HQueueBrokerServiceSeekOwnedResult {
       )
     }
   }
+  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceSeekOwnedResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<i16>> = None;
@@ -20176,6 +20355,7 @@ impl HQueueBrokerServiceSeekOwnedResult {
     };
     Ok(ret)
   }
+  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueBrokerServiceSeekOwnedResult");
     o_prot.write_struct_begin(&struct_ident)?;
