@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use hqueue_coordination::embedded::{EmbeddedCoordinator, JOURNAL_NAME};
 use hqueue_coordination::zookeeper::ZooKeeperCoordinator;
 use hqueue_coordination::{NodeKind, SharedCoordinator, parent_of};
@@ -68,6 +69,15 @@ impl Broker {
 
     /// Like [`start`](Self::start), with a memory limit and other settings of the hosting process.
     pub async fn start_with(options: Options, process: ProcessOptions) -> Result<Self, StartError> {
+        Self::launch(options, process).await
+    }
+
+    /// Boxed, like `shut_down`, so that the broker is not compiled again in the crate that awaits it.
+    fn launch(options: Options, process: ProcessOptions) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(Self::assemble(options, process))
+    }
+
+    async fn assemble(options: Options, process: ProcessOptions) -> Result<Self, StartError> {
         options.check()?;
         let access = Arc::new(AccessControl::new(process.security.clone(), process.allow_plaintext));
         check_options(&access, &options)?;
@@ -193,30 +203,36 @@ impl Broker {
 
     /// Shuts down gracefully: closes the ports, gives calls in flight 8 seconds, writes the checkpoints and closes the store.
     pub async fn stop(self) {
-        self.scope.stop.cancel();
-        if let Some(cluster) = self.services.router.placement().cluster() {
-            // Leave first, so that other brokers stop forwarding requests before the port closes.
-            cluster.members.leave().await;
-            cluster.balancer.leave().await;
-        }
-        self.close_listeners.cancel();
-        let abort = self.scope.abort.clone();
-        let deadline = tokio::spawn(async move {
-            tokio::time::sleep(DRAIN_TIMEOUT).await;
-            abort.cancel();
-        });
-        self.services.reconciler.shut_down(DRAIN_TIMEOUT).await;
-        self.scope.tasks.close();
-        self.scope.tasks.wait().await;
-        deadline.abort();
-        ended("the server", self.server).await;
-        if let Some(http) = self.http {
-            ended("the http server", http).await;
-        }
-        self.services.checkpoints.flush().await;
-        self.store.close().await;
-        self.coordinator.close().await;
-        tracing::info!("stopped");
+        self.shut_down().await;
+    }
+
+    fn shut_down(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.scope.stop.cancel();
+            if let Some(cluster) = self.services.router.placement().cluster() {
+                // Leave first, so that other brokers stop forwarding requests before the port closes.
+                cluster.members.leave().await;
+                cluster.balancer.leave().await;
+            }
+            self.close_listeners.cancel();
+            let abort = self.scope.abort.clone();
+            let deadline = tokio::spawn(async move {
+                tokio::time::sleep(DRAIN_TIMEOUT).await;
+                abort.cancel();
+            });
+            self.services.reconciler.shut_down(DRAIN_TIMEOUT).await;
+            self.scope.tasks.close();
+            self.scope.tasks.wait().await;
+            deadline.abort();
+            ended("the server", self.server).await;
+            if let Some(http) = self.http {
+                ended("the http server", http).await;
+            }
+            self.services.checkpoints.flush().await;
+            self.store.close().await;
+            self.coordinator.close().await;
+            tracing::info!("stopped");
+        })
     }
 }
 

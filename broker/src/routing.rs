@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use hqueue_protocol::client::{ClientError, Credentials, RpcClient};
 use hqueue_protocol::generated::{TErrorCode, TErrorReason};
-use hqueue_protocol::rpc::Method;
+use hqueue_protocol::rpc::{Method, RpcError};
 use hqueue_protocol::wire::Protocol;
 use uuid::Uuid;
 
@@ -201,13 +201,31 @@ impl Router {
 
     /// Calls every other live broker and returns each one's name and result.
     pub async fn broadcast<M: Method>(&self, args: &M::Args, timeout: Duration) -> Vec<(String, Result<M::Success, Refusal>)> {
-        let Some(cluster) = self.placement.cluster() else { return Vec::new() };
-        let brokers = cluster.members.brokers();
-        let calls = brokers.iter().filter(|(name, _)| *name != cluster.members.name()).map(|(name, info)| async move {
-            let result = cluster.peers.client(&info.address).with_call_timeout(timeout).call_owner::<M>(args).await;
-            (name.clone(), result.map_err(|error| PeerError::new(name, error).refusal))
-        });
-        join_all(calls).await
+        let mut results = Vec::new();
+        for (name, reply) in self.send_to_all(M::AT_OWNER, M::encode_args(Protocol::Binary, args).into(), timeout).await {
+            let result = reply.and_then(|body| decode::<M>(&name, &body)).map_err(|error| PeerError::new(&name, error).refusal);
+            results.push((name, result));
+        }
+        results
+    }
+
+    fn send_to_all(
+        &self,
+        method: &'static str,
+        args: Bytes,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Vec<(String, Result<Bytes, ClientError>)>> {
+        Box::pin(async move {
+            let Some(cluster) = self.placement.cluster() else { return Vec::new() };
+            let (brokers, args) = (cluster.members.brokers(), &args);
+            let calls = brokers.iter().filter(|(name, _)| *name != cluster.members.name()).map(|(name, info)| async move {
+                (
+                    name.clone(),
+                    cluster.peers.client(&info.address).with_call_timeout(timeout).call_encoded(method, args.clone()).await,
+                )
+            });
+            join_all(calls).await
+        })
     }
 
     /// Waits until the other brokers have applied a stored change. One that does not answer in time follows when it reads the change.
@@ -243,6 +261,11 @@ fn not_owner_of(name: &str, partition: i16) -> Refusal {
         .because(TErrorReason::NOT_OWNER)
 }
 
+fn decode<M: Method>(broker: &str, body: &[u8]) -> Result<M::Success, ClientError> {
+    let bad_reply = |error: RpcError| ClientError::BadReply { address: broker.to_owned(), reason: error.to_string() };
+    Ok(M::decode_result(Protocol::Binary, body).map_err(bad_reply)??)
+}
+
 /// A connection to another broker. Calls use the `owner:` method names.
 #[derive(Clone, Debug)]
 pub struct Peer {
@@ -254,21 +277,17 @@ pub struct Peer {
 }
 
 impl Peer {
-    async fn with_client<F: Future>(&self, call: impl FnOnce(RpcClient) -> F) -> F::Output {
+    async fn call_owner<M: Method>(&self, args: &M::Args) -> Result<M::Success, ClientError> {
+        decode::<M>(&self.address, &self.send(M::AT_OWNER, M::encode_args(Protocol::Binary, args).into()).await?)
+    }
+
+    async fn send(&self, method: &'static str, args: Bytes) -> Result<Bytes, ClientError> {
         let (client, seat) = self.lines.as_ref().map(|(lines, queue)| lines.seat(*queue)).unzip();
-        let result = call(client.unwrap_or_else(|| self.client.clone())).await;
+        let result = client.as_ref().unwrap_or(&self.client).call_encoded(method, args).await;
         if let Some(seat) = seat {
             seat.answered();
         }
         result
-    }
-
-    async fn call_owner<M: Method>(&self, args: &M::Args) -> Result<M::Success, ClientError> {
-        self.with_client(|client| async move { client.call_owner::<M>(args).await }).await
-    }
-
-    async fn send(&self, method: &'static str, args: Bytes) -> Result<Bytes, ClientError> {
-        self.with_client(|client| async move { client.call_encoded(method, args).await }).await
     }
 
     pub async fn call<M: Method>(&self, args: &M::Args) -> Result<M::Success, PeerError> {

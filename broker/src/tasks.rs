@@ -1,5 +1,6 @@
 //! Task tracking and the two shutdown signals.
 
+use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -28,12 +29,21 @@ impl TaskScope {
 
     /// Spawns a tracked task that is cancelled when shutdown begins.
     pub fn spawn_until_stop(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let stop = self.stop.clone();
-        self.spawn(async move { stop.run_until_cancelled(task).await.unwrap_or_default() });
+        self.spawn_until(self.stop.clone(), Box::pin(task));
+    }
+
+    /// Spawns a tracked task that is cancelled when the grace period ends.
+    pub fn spawn_until_abort(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_until(self.abort.clone(), Box::pin(task));
     }
 
     /// Spawns a tracked task. Callable from any thread.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.spawn_on(task, &self.handle);
+        // Boxed, so that Tokio's task machinery is compiled once instead of for every task.
+        self.tasks.spawn_on(Box::pin(task) as BoxFuture<'static, ()>, &self.handle);
+    }
+
+    fn spawn_until(&self, end: CancellationToken, task: BoxFuture<'static, ()>) {
+        self.spawn(async move { end.run_until_cancelled(task).await.unwrap_or_default() });
     }
 }

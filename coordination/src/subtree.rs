@@ -1,5 +1,6 @@
 //! Making and removing more than one node.
 
+use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::{CoordinationError, Coordinator, NodeKind, check_path, child_of, parent_of};
@@ -47,26 +48,28 @@ pub async fn delete_tree(coordinator: &dyn Coordinator, path: &str) -> Result<()
     delete_once(coordinator, path).await
 }
 
-async fn delete_once(coordinator: &dyn Coordinator, path: &str) -> Result<(), CoordinationError> {
-    let mut levels = vec![vec![path.to_owned()]];
-    while let Some(level) = levels.last().filter(|level| !level.is_empty()) {
-        let mut below = Vec::new();
-        let lists = each(level, |path| async move { Ok((path, coordinator.children(path).await?)) }).await?;
-        for (path, names) in lists {
-            below.extend(names.unwrap_or_default().iter().map(|name| child_of(path, name)));
-        }
-        levels.push(below);
-    }
-    for level in levels.iter().rev() {
-        each(level, |path| async move {
-            match coordinator.delete(path, None).await {
-                Err(CoordinationError::NoNode(_)) => Ok(()),
-                done => done,
+fn delete_once<'a>(coordinator: &'a dyn Coordinator, path: &'a str) -> BoxFuture<'a, Result<(), CoordinationError>> {
+    Box::pin(async move {
+        let mut levels = vec![vec![path.to_owned()]];
+        while let Some(level) = levels.last().filter(|level| !level.is_empty()) {
+            let mut below = Vec::new();
+            let lists = each(level, |path| async move { Ok((path, coordinator.children(path).await?)) }).await?;
+            for (path, names) in lists {
+                below.extend(names.unwrap_or_default().iter().map(|name| child_of(path, name)));
             }
-        })
-        .await?;
-    }
-    Ok(())
+            levels.push(below);
+        }
+        for level in levels.iter().rev() {
+            each(level, |path| async move {
+                match coordinator.delete(path, None).await {
+                    Err(CoordinationError::NoNode(_)) => Ok(()),
+                    done => done,
+                }
+            })
+            .await?;
+        }
+        Ok(())
+    })
 }
 
 /// Carries out a call for each path, some at a time.

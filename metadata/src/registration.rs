@@ -4,6 +4,7 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{
     Claim, CoordinationError, Node, Observed, Purpose, Reservation, SessionState, SharedCoordinator, Watched, claim,
@@ -139,9 +140,11 @@ impl RegistrationWriter {
         node.owner_session.is_some_and(|session| self.sessions.lock().contains(&session))
     }
 
-    async fn write_all(&self, partitions: &[i16], pass: &Pass<'_>) -> Result<(), MetadataError> {
-        self.sessions.lock().insert(pass.session);
-        run_all(partitions.iter().map(|p| self.write_partition(*p, pass)).collect()).await
+    fn write_all<'a>(&'a self, partitions: &'a [i16], pass: &'a Pass<'a>) -> BoxFuture<'a, Result<(), MetadataError>> {
+        Box::pin(async move {
+            self.sessions.lock().insert(pass.session);
+            run_all(partitions.iter().map(|p| self.write_partition(*p, pass)).collect()).await
+        })
     }
 
     async fn write_partition(&self, partition: i16, pass: &Pass<'_>) -> Result<(), MetadataError> {
@@ -182,17 +185,19 @@ impl RegistrationWriter {
         Ok(true)
     }
 
-    async fn remove_pair(&self, partition: i16, names: Names) -> Result<(), MetadataError> {
-        if !self.placed.lock().contains_key(&(partition, names)) {
-            return Ok(());
-        }
-        for path in self.paths(partition, names).iter().rev() {
-            remove_leftover(&*self.coordinator, path, |node| self.is_ours(node)).await?;
-        }
-        if self.placed.lock().remove(&(partition, names)).is_some() && names == Names::Plain {
-            self.primaries.lock().remove(&self.checkpoint(partition));
-        }
-        Ok(())
+    fn remove_pair(&self, partition: i16, names: Names) -> BoxFuture<'_, Result<(), MetadataError>> {
+        Box::pin(async move {
+            if !self.placed.lock().contains_key(&(partition, names)) {
+                return Ok(());
+            }
+            for path in self.paths(partition, names).iter().rev() {
+                remove_leftover(&*self.coordinator, path, |node| self.is_ours(node)).await?;
+            }
+            if self.placed.lock().remove(&(partition, names)).is_some() && names == Names::Plain {
+                self.primaries.lock().remove(&self.checkpoint(partition));
+            }
+            Ok(())
+        })
     }
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_postgres::error::{DbError, Severity, SqlState};
@@ -55,42 +56,50 @@ impl Connection {
     }
 
     /// Runs a statement, which is prepared on first use.
-    pub(crate) async fn query(&self, sql: &str, parameters: Parameters<'_>) -> Result<Vec<Row>, Error> {
-        let statement = self.prepare(sql).await?;
-        self.run(DEADLINE, self.client.query(&statement, parameters)).await
+    pub(crate) fn query<'a>(&'a self, sql: &'a str, parameters: Parameters<'a>) -> BoxFuture<'a, Result<Vec<Row>, Error>> {
+        Box::pin(async move {
+            let statement = self.prepare(sql).await?;
+            self.run(DEADLINE, self.client.query(&statement, parameters)).await
+        })
     }
 
     /// Like [`query`](Self::query), for a statement that returns exactly one row.
-    pub(crate) async fn query_one(&self, sql: &str, parameters: Parameters<'_>) -> Result<Row, Error> {
-        let statement = self.prepare(sql).await?;
-        self.run(DEADLINE, self.client.query_one(&statement, parameters)).await
+    pub(crate) fn query_one<'a>(&'a self, sql: &'a str, parameters: Parameters<'a>) -> BoxFuture<'a, Result<Row, Error>> {
+        Box::pin(async move {
+            let statement = self.prepare(sql).await?;
+            self.run(DEADLINE, self.client.query_one(&statement, parameters)).await
+        })
     }
 
     /// Like [`query`](Self::query), but returns the number of affected rows.
-    pub(crate) async fn execute(&self, sql: &str, parameters: Parameters<'_>) -> Result<u64, Error> {
-        let statement = self.prepare(sql).await?;
-        self.run(DEADLINE, self.client.execute(&statement, parameters)).await
+    pub(crate) fn execute<'a>(&'a self, sql: &'a str, parameters: Parameters<'a>) -> BoxFuture<'a, Result<u64, Error>> {
+        Box::pin(async move {
+            let statement = self.prepare(sql).await?;
+            self.run(DEADLINE, self.client.execute(&statement, parameters)).await
+        })
     }
 
     /// Runs statements without parameters in one round trip and one transaction.
-    pub(crate) async fn batch(&self, sql: &str) -> Result<(), Error> {
-        self.run(DEADLINE, self.client.batch_execute(sql)).await
+    pub(crate) fn batch<'a>(&'a self, sql: &'a str) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move { self.run(DEADLINE, self.client.batch_execute(sql)).await })
     }
 
-    pub(crate) async fn prepare(&self, sql: &str) -> Result<Statement, Error> {
-        if let Some(statement) = self.prepared.lock().get(sql) {
-            return Ok(statement.clone());
-        }
-        let statement = self.run(DEADLINE, self.client.prepare(sql)).await.map_err(|error| match error.kind() {
-            ErrorKind::Unknown => error.with_kind(ErrorKind::Unavailable),
-            _ => error,
-        })?;
-        let mut prepared = self.prepared.lock();
-        if prepared.len() >= MAX_PREPARED {
-            prepared.clear();
-        }
-        prepared.insert(sql.to_owned(), statement.clone());
-        Ok(statement)
+    pub(crate) fn prepare<'a>(&'a self, sql: &'a str) -> BoxFuture<'a, Result<Statement, Error>> {
+        Box::pin(async move {
+            if let Some(statement) = self.prepared.lock().get(sql) {
+                return Ok(statement.clone());
+            }
+            let statement = self.run(DEADLINE, self.client.prepare(sql)).await.map_err(|error| match error.kind() {
+                ErrorKind::Unknown => error.with_kind(ErrorKind::Unavailable),
+                _ => error,
+            })?;
+            let mut prepared = self.prepared.lock();
+            if prepared.len() >= MAX_PREPARED {
+                prepared.clear();
+            }
+            prepared.insert(sql.to_owned(), statement.clone());
+            Ok(statement)
+        })
     }
 
     /// For calls that are passed to [`run`](Self::run).

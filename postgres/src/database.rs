@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
+
 use crate::config::PostgresUrl;
 use crate::connection::Listener;
 use crate::error::Error;
@@ -19,11 +21,16 @@ impl Database {
     /// # Errors
     /// One attempt is made. [`Error::is_retryable`] says whether another is worthwhile.
     pub async fn open(url: PostgresUrl) -> Result<Self, Error> {
-        let server = Server::new(url);
-        pooler::check(&server.dial().await?, &server.dial().await?).await?;
-        let (connection, _) = server.connect(None, None).await?;
-        schema::ensure(&connection, &server.url.schema).await.map_err(|error| error.context(&server.url))?;
-        Ok(Self(Arc::new(server)))
+        Self::prepare(Server::new(url)).await
+    }
+
+    fn prepare(server: Server) -> BoxFuture<'static, Result<Self, Error>> {
+        Box::pin(async move {
+            pooler::check(&server.dial().await?, &server.dial().await?).await?;
+            let (connection, _) = server.connect(None, None).await?;
+            schema::ensure(&connection, &server.url.schema).await.map_err(|error| error.context(&server.url))?;
+            Ok(Self(Arc::new(server)))
+        })
     }
 
     #[must_use]

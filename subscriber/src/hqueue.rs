@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use hqueue_coordination::zookeeper::{DEFAULT_SESSION_TIMEOUT, ZooKeeperOptions};
 use hqueue_protocol::client::{ClientOptions, Credentials, RpcClient};
 use hqueue_protocol::names::QueueName;
@@ -167,25 +168,32 @@ impl HQueue {
 }
 
 impl Brokers {
-    async fn find(url: &str, options: ConnectOptions, credentials: Credentials, deadline: Instant) -> Result<Self, Error> {
-        let ConnectOptions { connect_timeout, session_timeout, zookeeper_auth } = options;
-        let (addresses, cluster) = match url::parse(url)? {
-            Way::Brokers(addresses) => (addresses, None),
-            Way::ZooKeeper(zookeeper) => {
-                let zookeeper = ZooKeeperOptions { session_timeout, auth: zookeeper_auth, ..zookeeper };
-                zookeeper.check().map_err(|error| Error::Invalid(error.to_string()))?;
-                (Vec::new(), Some(Arc::new(Cluster::join(zookeeper, deadline).await?)))
+    fn find(
+        url: &str,
+        options: ConnectOptions,
+        credentials: Credentials,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Self, Error>> {
+        Box::pin(async move {
+            let ConnectOptions { connect_timeout, session_timeout, zookeeper_auth } = options;
+            let (addresses, cluster) = match url::parse(url)? {
+                Way::Brokers(addresses) => (addresses, None),
+                Way::ZooKeeper(zookeeper) => {
+                    let zookeeper = ZooKeeperOptions { session_timeout, auth: zookeeper_auth, ..zookeeper };
+                    zookeeper.check().map_err(|error| Error::Invalid(error.to_string()))?;
+                    (Vec::new(), Some(Arc::new(Cluster::join(zookeeper, deadline).await?)))
+                }
+            };
+            let options = ClientOptions { connect_timeout, ..ClientOptions::new(addresses) };
+            let template = match &cluster {
+                None => RpcClient::new(options.clone()),
+                Some(cluster) => RpcClient::following(Cluster::addresses(cluster), &options),
+            };
+            if cluster.is_some() || options.addresses.len() > 1 {
+                template.leave_silent_brokers(SILENCE);
             }
-        };
-        let options = ClientOptions { connect_timeout, ..ClientOptions::new(addresses) };
-        let template = match &cluster {
-            None => RpcClient::new(options.clone()),
-            Some(cluster) => RpcClient::following(Cluster::addresses(cluster), &options),
-        };
-        if cluster.is_some() || options.addresses.len() > 1 {
-            template.leave_silent_brokers(SILENCE);
-        }
-        Ok(Self { options, credentials, template, cluster })
+            Ok(Self { options, credentials, template, cluster })
+        })
     }
 
     fn client(&self) -> RpcClient {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use hqueue_protocol::key;
 use hqueue_protocol::names::QueueName;
 use hqueue_protocol::rpc::{Method, Publish};
@@ -57,20 +58,22 @@ impl Queue {
         self.known_partitions().filter(|(_, read)| read.elapsed() < PARTITIONS_MAX_AGE).map(|(count, _)| count)
     }
 
-    async fn refresh_partitions(&self) -> Result<u16, Error> {
-        let Some((cached, _)) = self.known_partitions() else { return self.read_partitions().await };
-        let _one_at_a_time = self.refreshing.lock().await;
-        if let Some(count) = self.fresh_partitions() {
-            return Ok(count);
-        }
-        // Unlike a description, the locations cost the broker no call to HBase.
-        let count = match tokio::time::timeout(REFRESH_TIMEOUT, self.hqueue.admin().locations(self.name())).await {
-            Ok(Ok(owners)) => u16::try_from(owners.len()).unwrap_or(cached),
-            Ok(Err(error)) if !error.is_retryable() => return Err(error),
-            _ => cached,
-        };
-        self.set_partitions(count);
-        Ok(count)
+    fn refresh_partitions(&self) -> BoxFuture<'_, Result<u16, Error>> {
+        Box::pin(async move {
+            let Some((cached, _)) = self.known_partitions() else { return self.read_partitions().await };
+            let _one_at_a_time = self.refreshing.lock().await;
+            if let Some(count) = self.fresh_partitions() {
+                return Ok(count);
+            }
+            // Unlike a description, the locations cost the broker no call to HBase.
+            let count = match tokio::time::timeout(REFRESH_TIMEOUT, self.hqueue.admin().locations(self.name())).await {
+                Ok(Ok(owners)) => u16::try_from(owners.len()).unwrap_or(cached),
+                Ok(Err(error)) if !error.is_retryable() => return Err(error),
+                _ => cached,
+            };
+            self.set_partitions(count);
+            Ok(count)
+        })
     }
 
     async fn read_partitions(&self) -> Result<u16, Error> {

@@ -116,22 +116,26 @@ impl QueueRegistry {
     }
 
     /// Evaluates `probe` now and after every change, until it returns a value or the timeout expires.
-    pub async fn wait_for<T>(&self, timeout: Duration, mut probe: impl FnMut() -> Option<T>) -> Option<T> {
-        let mut changed = self.changed.subscribe();
-        let wait = async {
-            loop {
-                if let Some(found) = probe() {
-                    return Some(found);
-                }
-                changed.changed().await.ok()?;
-            }
-        };
-        tokio::time::timeout(timeout, wait).await.ok().flatten()
+    pub async fn wait_for<T: Send>(&self, timeout: Duration, mut probe: impl FnMut() -> Option<T> + Send) -> Option<T> {
+        let mut found = None;
+        self.watch(timeout, &mut || probe().map(|value| found = Some(value)).is_some()).await;
+        found
     }
 
     /// Like [`wait_for`](Self::wait_for). Returns false on timeout.
-    pub async fn wait_until(&self, timeout: Duration, mut condition: impl FnMut() -> bool) -> bool {
-        self.wait_for(timeout, || condition().then_some(())).await.is_some()
+    pub async fn wait_until(&self, timeout: Duration, mut condition: impl FnMut() -> bool + Send) -> bool {
+        self.watch(timeout, &mut condition).await
+    }
+
+    async fn watch(&self, timeout: Duration, condition: &mut (dyn FnMut() -> bool + Send)) -> bool {
+        let mut changed = self.changed.subscribe();
+        let wait = async {
+            while !condition() {
+                changed.changed().await.ok()?;
+            }
+            Some(())
+        };
+        tokio::time::timeout(timeout, wait).await.ok().flatten().is_some()
     }
 
     /// Wakes the waiters after a change outside the registry, such as a broker joining.

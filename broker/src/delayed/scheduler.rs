@@ -148,7 +148,7 @@ impl Scheduler {
         let Some(table) = self.table.clone() else { return Ok(()) };
         let (scheduler, (reply, result)) = (Arc::clone(self), oneshot::channel());
         // In a task, so that the workers stay locked out if the client disconnects.
-        self.spawn(async move {
+        self.scope.spawn_until_abort(async move {
             let _exclusive = scheduler.context.steps.write().await;
             let cleared = table.clear().await;
             scheduler.slots.lock().values().for_each(|slot| slot.mailbox.invalidate());
@@ -188,7 +188,7 @@ impl Scheduler {
             }
             scheduler.discovered.send_replace(Some(Ok(())));
         };
-        self.spawn(async move { stop.run_until_cancelled(discover).await.unwrap_or_default() });
+        self.scope.spawn_until_abort(async move { stop.run_until_cancelled(discover).await.unwrap_or_default() });
     }
 
     /// Waits briefly until [`summary`](Self::summary) covers all claimed partitions, and returns whether it does.
@@ -269,13 +269,8 @@ impl Scheduler {
     fn wake(&self, slot: &Slot) {
         if slot.mailbox.wake() {
             let worker = Arc::clone(&slot.worker);
-            self.spawn(async move { worker.lock().await.run().await });
+            self.scope.spawn_until_abort(async move { worker.lock().await.run().await });
         }
-    }
-
-    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let abort = self.scope.abort.clone();
-        self.scope.spawn(async move { abort.run_until_cancelled(task).await.unwrap_or_default() });
     }
 }
 

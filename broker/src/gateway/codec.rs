@@ -4,8 +4,9 @@ use std::future::ready;
 
 use bytes::Bytes;
 use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
 use hqueue_protocol::generated::{TErrorCode, TErrorReason, TPublishResult, TPutResult};
-use hqueue_protocol::rpc::{self, Method};
+use hqueue_protocol::rpc::{self, Method, RpcError};
 use hqueue_protocol::server::{Call, Reply, ReplyFuture};
 use hqueue_protocol::stored::{
     PutError, PutShape, publish_many_result, put_result, queue_of_put, read_publish, read_publish_many, read_put,
@@ -20,17 +21,22 @@ use crate::refusal::Refusal;
 const VOID_RESULT: Bytes = Bytes::from_static(&[0]);
 
 /// Decodes the arguments, runs `handler` and encodes its result.
-pub(super) fn handle<M: Method, T, F>(
-    call: &Call,
-    handler: impl FnOnce(M::Args) -> F,
-    encode: impl FnOnce(Protocol, T) -> Reply + Send + 'static,
-) -> ReplyFuture
+pub(super) fn handle<M: Method<Success: 'static>, F>(call: &Call, handler: impl FnOnce(M::Args) -> F) -> ReplyFuture
 where
-    F: Future<Output = Result<T, Refusal>> + Send + 'static,
+    F: Future<Output = Result<M::Success, Refusal>> + Send + 'static,
 {
-    let protocol = call.protocol;
-    match M::decode_args(protocol, &call.args) {
-        Ok(args) => Box::pin(handler(args).map(move |result| match result {
+    let started = M::decode_args(call.protocol, &call.args).map(|args| handler(args).boxed());
+    reply(call.protocol, started, success::<M> as fn(_, _) -> _)
+}
+
+/// Takes a boxed future, so that methods with the same result share its code.
+fn reply<T: 'static>(
+    protocol: Protocol,
+    started: Result<BoxFuture<'static, Result<T, Refusal>>, RpcError>,
+    encode: impl FnOnce(Protocol, T) -> Reply + Send + 'static,
+) -> ReplyFuture {
+    match started {
+        Ok(handled) => Box::pin(handled.map(move |result| match result {
             Ok(value) => encode(protocol, value),
             Err(refusal) => failure(protocol, refusal),
         })),
@@ -47,7 +53,8 @@ pub(super) fn messages<M: Method, T: 'static, F>(
 where
     F: Future<Output = Result<Messages<T>, Refusal>> + Send + 'static,
 {
-    handle::<M, _, _>(call, handler, move |protocol, messages| match messages {
+    let started = M::decode_args(call.protocol, &call.args).map(|args| handler(args).boxed());
+    reply(call.protocol, started, move |protocol, messages| match messages {
         Messages::Local(found) => encode(protocol, found)
             .map_or_else(|error| Reply::Failed(format!("stored messages cannot be read: {error}")), Reply::Result),
         Messages::Relayed(body) if protocol == Protocol::Binary => Reply::Result(vec![body]),
@@ -151,7 +158,7 @@ fn reject_put(producer: &Producer, caller: &Caller, call: &Call, error: &PutErro
     Box::pin(ready(failure(call.protocol, refusal)))
 }
 
-pub(super) fn success<M: Method>(protocol: Protocol, value: M::Success) -> Reply {
+fn success<M: Method>(protocol: Protocol, value: M::Success) -> Reply {
     Reply::Result(vec![M::encode_result(protocol, &Ok(value)).into()])
 }
 

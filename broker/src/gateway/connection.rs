@@ -51,7 +51,7 @@ impl Connection {
             let result = api.access().authenticate(&caller, &args.token).await;
             result.inspect(|()| session.set_authenticated()).inspect_err(|_| session.close())
         };
-        codec::handle::<rpc::Authenticate, _, _>(call, handler, codec::success::<rpc::Authenticate>)
+        codec::handle::<rpc::Authenticate, _>(call, handler)
     }
 
     /// Charges the connection to its principal, once it has one.
@@ -72,7 +72,7 @@ impl Connection {
         let (api, caller, session) = (Arc::clone(&self.gateway.api), self.client.clone(), self.session.clone());
         let handler =
             move |args| async move { caller.run(args, |_, args| api.attachments().attach(caller.clone(), &session, args)).await };
-        codec::handle::<rpc::Attach, _, _>(call, handler, codec::success::<rpc::Attach>)
+        codec::handle::<rpc::Attach, _>(call, handler)
     }
 }
 

@@ -23,14 +23,14 @@ macro_rules! dispatch {
     ($api:ident, as $caller:ident, $method:ident, $call:ident; $($name:ident => $service:ident.$handler:ident,)*) => {
         $(if is::<rpc::$name>($method) {
             let handler = move |args| async move { $caller.run(args, |context, args| $api.$service().$handler(context, args)).await };
-            return codec::handle::<rpc::$name, _, _>($call, handler, codec::success::<rpc::$name>);
+            return codec::handle::<rpc::$name, _>($call, handler);
         })*
     };
     // The caller is known to be a broker.
     ($api:ident, $context:ident, $method:ident, $call:ident; $($name:ident => $service:ident.$handler:ident,)*) => {
         $(if is::<rpc::$name>($method) {
             let handler = move |args| async move { $api.$service().$handler($context, args).await };
-            return codec::handle::<rpc::$name, _, _>($call, handler, codec::success::<rpc::$name>);
+            return codec::handle::<rpc::$name, _>($call, handler);
         })*
     };
 }
@@ -168,15 +168,15 @@ fn client_call(api: Arc<Api>, caller: Caller, method: &[u8], call: &Call) -> Rep
 fn owner_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call) -> ReplyFuture {
     if is::<ForwardedRenew>(method) {
         let handler = move |args| async move { api.registrations().renew_local(context, args).await };
-        return codec::handle::<ForwardedRenew, _, _>(call, handler, codec::success::<ForwardedRenew>);
+        return codec::handle::<ForwardedRenew, _>(call, handler);
     }
     if is::<ForwardedUnsubscribe>(method) {
         let handler = move |args| async move { api.registrations().unsubscribe_local(context, args).await };
-        return codec::handle::<ForwardedUnsubscribe, _, _>(call, handler, codec::success::<ForwardedUnsubscribe>);
+        return codec::handle::<ForwardedUnsubscribe, _>(call, handler);
     }
     if is::<SearchMessages>(method) {
         let handler = move |args| async move { api.browser().search_local(context, args).await };
-        return codec::handle::<SearchMessages, _, _>(call, handler, codec::success::<SearchMessages>);
+        return codec::handle::<SearchMessages, _>(call, handler);
     }
     macro_rules! answer {
         ($($question:ty => $service:ident.$handler:ident,)*) => { $(
@@ -184,7 +184,7 @@ fn owner_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call
                 let handler = move |JsonArgs(question)| async move {
                     JsonCall::<$question>::encode(&api.$service().$handler(context, question).await?)
                 };
-                return codec::handle::<JsonCall<$question>, _, _>(call, handler, codec::success::<JsonCall<$question>>);
+                return codec::handle::<JsonCall<$question>, _>(call, handler);
             }
         )* };
     }
@@ -197,7 +197,7 @@ fn owner_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call
     }
     if is::<FindLeftover>(method) {
         let handler = move |args| async move { api.leftovers().find_local(context, args).await };
-        return codec::handle::<FindLeftover, _, _>(call, handler, codec::success::<FindLeftover>);
+        return codec::handle::<FindLeftover, _>(call, handler);
     }
     dispatch! { api, context, method, call;
         EnableQueue => queues.enable_local,

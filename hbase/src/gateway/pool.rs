@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -75,9 +76,10 @@ impl Gateways {
     /// Calls once: another gateway is tried only if nothing was sent. Returns the struct of the result, which is no error of HBase.
     ///
     /// Safe to drop: the connection of a call that was under way is closed.
-    pub(crate) async fn call(&self, method: &'static str, args: Bytes) -> Result<Bytes, GatewayError> {
-        // Boxed, because the future is large and many others contain it.
-        Box::pin(self.shared.admission.run(table_of(&args).unwrap_or_default(), self.call_any(method, &args))).await
+    pub(crate) fn call(&self, method: &'static str, args: Bytes) -> BoxFuture<'_, Result<Bytes, GatewayError>> {
+        Box::pin(
+            async move { self.shared.admission.run(table_of(&args).unwrap_or_default(), self.call_any(method, &args)).await },
+        )
     }
 
     async fn call_any(&self, method: &'static str, args: &[u8]) -> Result<Bytes, GatewayError> {
@@ -113,26 +115,33 @@ impl Gateways {
 
     /// Calls until there is an answer, or the deadline has come: only for what may be done twice. The last error is returned; after it,
     /// the call may still be carried out if any of its errors says so.
-    pub(crate) async fn repeat(&self, method: &'static str, args: Bytes, deadline: Instant) -> Result<Bytes, GatewayError> {
-        let mut wait = FIRST_WAIT;
-        let mut uncertain = None;
-        loop {
-            let error = match timeout_at(deadline, self.call(method, args.clone())).await {
-                Ok(Ok(body)) => return Ok(body),
-                Ok(Err(error)) => error,
-                Err(_) => GatewayError::Unanswered { reason: "the deadline has passed".to_owned() },
-            };
-            let jittered = wait.mul_f64(0.8 + 0.4 * fastrand::f64());
-            if error.may_have_been_carried_out() && error.is_retryable() {
-                uncertain = Some(error.clone());
+    pub(crate) fn repeat(
+        &self,
+        method: &'static str,
+        args: Bytes,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Bytes, GatewayError>> {
+        Box::pin(async move {
+            let mut wait = FIRST_WAIT;
+            let mut uncertain = None;
+            loop {
+                let error = match timeout_at(deadline, self.call(method, args.clone())).await {
+                    Ok(Ok(body)) => return Ok(body),
+                    Ok(Err(error)) => error,
+                    Err(_) => GatewayError::Unanswered { reason: "the deadline has passed".to_owned() },
+                };
+                let jittered = wait.mul_f64(0.8 + 0.4 * fastrand::f64());
+                if error.may_have_been_carried_out() && error.is_retryable() {
+                    uncertain = Some(error.clone());
+                }
+                if !error.is_retryable() || Instant::now() + jittered >= deadline {
+                    return Err(if error.is_retryable() { uncertain.unwrap_or(error) } else { error });
+                }
+                tracing::debug!(method, %error, "retrying the call");
+                sleep(jittered).await;
+                wait = (wait * 2).min(LONGEST_WAIT);
             }
-            if !error.is_retryable() || Instant::now() + jittered >= deadline {
-                return Err(if error.is_retryable() { uncertain.unwrap_or(error) } else { error });
-            }
-            tracing::debug!(method, %error, "retrying the call");
-            sleep(jittered).await;
-            wait = (wait * 2).min(LONGEST_WAIT);
-        }
+        })
     }
 
     /// All gateways in turn, with those that have failed at the end.

@@ -84,32 +84,34 @@ impl HBaseStore {
         Self::connect(options, tables, clock, marks).await
     }
 
-    async fn connect(
+    fn connect(
         options: HBaseOptions,
         tables: StateTables,
         clock: Arc<dyn Clock>,
         marks: Arc<dyn Marks>,
-    ) -> Result<Self, StoreError> {
-        let engine = Engine::new(options.engine(), Arc::clone(&clock), marks);
-        let mut shared = Shared::new(options, clock, tables);
-        let (gateways, deadline, records) = (&shared.gateways, shared.table_deadline(), &shared.tables.records);
-        check_gateways(gateways).await?;
-        let prepared = async {
-            table::ensure_namespace(gateways, &shared.options.namespace, deadline).await?;
-            state_tables::ensure(&shared, records).await?;
-            table::descriptor(gateways, records, deadline).await
-        };
-        let descriptor = prepared.await.map_err(|error| match error {
-            GatewayError::Failed { can_retry: false, .. } if records.namespace != shared.options.namespace => {
-                let reason = format!("{error}. If the gateway's user has no rights in the namespace hqueue, start a new cluster with --hbase-own-tables");
-                StoreError::Remote { what: "preparing HBase", reason, retryable: false }
-            }
-            _ => failed("preparing HBase")(error),
-        })?;
-        shared.records_durability = put_durability(&descriptor);
-        shared.gateways.monitor();
-        let shared = Arc::new(shared);
-        Ok(Self { state_tables: state_tables::watch(&shared).await, shared, engine, changing: tokio::sync::Mutex::default() })
+    ) -> BoxFuture<'static, Result<Self, StoreError>> {
+        Box::pin(async move {
+            let engine = Engine::new(options.engine(), Arc::clone(&clock), marks);
+            let mut shared = Shared::new(options, clock, tables);
+            let (gateways, deadline, records) = (&shared.gateways, shared.table_deadline(), &shared.tables.records);
+            check_gateways(gateways).await?;
+            let prepared = async {
+                table::ensure_namespace(gateways, &shared.options.namespace, deadline).await?;
+                state_tables::ensure(&shared, records).await?;
+                table::descriptor(gateways, records, deadline).await
+            };
+            let descriptor = prepared.await.map_err(|error| match error {
+                GatewayError::Failed { can_retry: false, .. } if records.namespace != shared.options.namespace => {
+                    let reason = format!("{error}. If the gateway's user has no rights in the namespace hqueue, start a new cluster with --hbase-own-tables");
+                    StoreError::Remote { what: "preparing HBase", reason, retryable: false }
+                }
+                _ => failed("preparing HBase")(error),
+            })?;
+            shared.records_durability = put_durability(&descriptor);
+            shared.gateways.monitor();
+            let shared = Arc::new(shared);
+            Ok(Self { state_tables: state_tables::watch(&shared).await, shared, engine, changing: tokio::sync::Mutex::default() })
+        })
     }
 
     /// The table for a new queue.

@@ -41,22 +41,28 @@ impl PostgresCoordinator {
     /// # Errors
     /// One attempt is made. [`Error::is_retryable`] says whether another is worthwhile.
     pub async fn connect(database: &Database, session_timeout: Duration) -> Result<Self, Error> {
-        let coordinator = Self { shared: Arc::new(Shared::new()), ended: CancellationToken::new() };
-        let (first, established) = oneshot::channel();
-        let keeper = Keeper::new(database.clone(), session_timeout, Arc::clone(&coordinator.shared), first);
-        let ended = coordinator.ended.clone().drop_guard();
-        // On its own thread, so that a busy broker does not miss a renewal.
-        let thread = std::thread::Builder::new().name("pg-session".to_owned()).spawn(move || {
-            if let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() {
-                runtime.block_on(keeper.run());
-                // Does not wait for a name lookup that hangs.
-                runtime.shutdown_background();
-            }
-            drop(ended);
-        });
-        let no_thread = || Error::new(ErrorKind::Unavailable, "cannot start the thread of the PostgreSQL session");
-        thread.map_err(|_| no_thread())?;
-        established.await.map_err(|_| no_thread())?.map(|()| coordinator)
+        Self::start(database, session_timeout).await
+    }
+
+    fn start(database: &Database, session_timeout: Duration) -> BoxFuture<'_, Result<Self, Error>> {
+        Box::pin(async move {
+            let coordinator = Self { shared: Arc::new(Shared::new()), ended: CancellationToken::new() };
+            let (first, established) = oneshot::channel();
+            let keeper = Keeper::new(database.clone(), session_timeout, Arc::clone(&coordinator.shared), first);
+            let ended = coordinator.ended.clone().drop_guard();
+            // On its own thread, so that a busy broker does not miss a renewal.
+            let thread = std::thread::Builder::new().name("pg-session".to_owned()).spawn(move || {
+                if let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() {
+                    runtime.block_on(keeper.run());
+                    // Does not wait for a name lookup that hangs.
+                    runtime.shutdown_background();
+                }
+                drop(ended);
+            });
+            let no_thread = || Error::new(ErrorKind::Unavailable, "cannot start the thread of the PostgreSQL session");
+            thread.map_err(|_| no_thread())?;
+            established.await.map_err(|_| no_thread())?.map(|()| coordinator)
+        })
     }
 
     async fn call<T>(&self, path: &str, call: impl FnOnce(String, Reply<T>) -> Call) -> Result<T, CoordinationError> {

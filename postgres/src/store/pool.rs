@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -110,15 +111,17 @@ impl Pool {
         Ok(Lent { loan, open })
     }
 
-    async fn open(&self, entry: &mut Entry) -> Result<Open, Error> {
-        entry.close();
-        let connection = entry.slot.get().await?;
-        let server = connection.query_one(SETUP, &[]).await.map_err(|error| error.with_kind(ErrorKind::Unavailable))?.get(0);
-        // The former primary may still be running.
-        if ![0, server].contains(&self.server.swap(server, Relaxed)) {
-            self.reset();
-        }
-        Ok(entry.open.insert(Open { connection, generation: self.generation.lock().clone(), server }).clone())
+    fn open<'a>(&'a self, entry: &'a mut Entry) -> BoxFuture<'a, Result<Open, Error>> {
+        Box::pin(async move {
+            entry.close();
+            let connection = entry.slot.get().await?;
+            let server = connection.query_one(SETUP, &[]).await.map_err(|error| error.with_kind(ErrorKind::Unavailable))?.get(0);
+            // The former primary may still be running.
+            if ![0, server].contains(&self.server.swap(server, Relaxed)) {
+                self.reset();
+            }
+            Ok(entry.open.insert(Open { connection, generation: self.generation.lock().clone(), server }).clone())
+        })
     }
 
     /// Runs a statement that is safe to repeat, and repeats it while the server is unavailable.

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -81,7 +82,7 @@ impl PendingCall {
             Err(_) => tokio::select! {
                 biased;
                 reply = timeout_at(deadline, reply) => reply.map_err(|_| connection.timed_out(after))??,
-                patience = Box::pin(shared.silence(&connection)) => return Err(connection.timed_out(patience)),
+                patience = shared.silence(&connection) => return Err(connection.timed_out(patience)),
             },
         };
         let refusal = shared.can_fail_over().then(|| health::lost_session(&body)).flatten();
@@ -96,22 +97,26 @@ impl Shared {
     }
 
     /// Completes once the connection's broker has stopped answering pings, and returns how long the last one was given.
-    async fn silence(&self, connection: &Connection) -> Duration {
-        let address = connection.address();
-        loop {
-            let is_the_only_one =
-                matches!(self.addresses, Addresses::Changing(_)) && self.addresses.count() <= 1 && self.addresses.has(address);
-            if let Some(&patience) = self.health.patience.get().filter(|_| !is_the_only_one) {
-                let open = async {
-                    let dialer = self.credentials.dialer(address, &self.dial);
-                    Connection::open(address, &dialer, self.credentials.token(), patience * 2, self.reply_limits.clone()).await
-                };
-                if self.health.check(connection, open).await {
-                    return patience;
+    fn silence<'a>(&'a self, connection: &'a Connection) -> BoxFuture<'a, Duration> {
+        Box::pin(async move {
+            let address = connection.address();
+            loop {
+                let is_the_only_one = matches!(self.addresses, Addresses::Changing(_))
+                    && self.addresses.count() <= 1
+                    && self.addresses.has(address);
+                if let Some(&patience) = self.health.patience.get().filter(|_| !is_the_only_one) {
+                    let open = async {
+                        let dialer = self.credentials.dialer(address, &self.dial);
+                        Connection::open(address, &dialer, self.credentials.token(), patience * 2, self.reply_limits.clone())
+                            .await
+                    };
+                    if self.health.check(connection, open).await {
+                        return patience;
+                    }
                 }
+                sleep(CHECK_INTERVAL).await;
             }
-            sleep(CHECK_INTERVAL).await;
-        }
+        })
     }
 
     /// Leaves a broker that has no session. Returns false if the others had none either a moment ago.
@@ -297,19 +302,21 @@ impl RpcClient {
     }
 
     /// The result's struct, and the address that it came from.
-    async fn exchange(&self, method: &'static str, args: Bytes) -> Result<(Bytes, String), ClientError> {
-        let (mut again, mut tried) = (true, 1);
-        loop {
-            let call = self.start(method, args.clone()).await?;
-            let address = call.connection.address().to_owned();
-            match call.reply_or_leave().await {
-                Ok((_, true)) if tried < self.addresses() => tried += 1,
-                Ok((body, _)) => return Ok((body, address)),
-                // The connection broke while it was idle, and that was seen too late.
-                Err(ClientError::Lost { sent: false, .. }) if again => again = false,
-                Err(error) => return Err(error),
+    fn exchange(&self, method: &'static str, args: Bytes) -> BoxFuture<'_, Result<(Bytes, String), ClientError>> {
+        Box::pin(async move {
+            let (mut again, mut tried) = (true, 1);
+            loop {
+                let call = self.start(method, args.clone()).await?;
+                let address = call.connection.address().to_owned();
+                match call.reply_or_leave().await {
+                    Ok((_, true)) if tried < self.addresses() => tried += 1,
+                    Ok((body, _)) => return Ok((body, address)),
+                    // The connection broke while it was idle, and that was seen too late.
+                    Err(ClientError::Lost { sent: false, .. }) if again => again = false,
+                    Err(error) => return Err(error),
+                }
             }
-        }
+        })
     }
 
     /// The connection that works, or a new one.
@@ -348,47 +355,49 @@ impl RpcClient {
     }
 
     /// Tries the addresses in turn, from the preferred one on, or from the one behind it. Each may use its share of the time that is left.
-    async fn connect(&self, slot: &mut Slot) -> Result<Connection, ClientError> {
-        let Shared { addresses, dial, credentials, connect_timeout, reply_limits, health, .. } = &*self.shared;
-        let deadline = Instant::now() + *connect_timeout;
-        let (mut reasons, mut refused, mut fallback) = (Vec::new(), None, None);
-        let mut list = addresses.to_try(deadline).await;
-        if let Some(first) = list.iter().position(|address| Some(address) == slot.preferred.as_ref()) {
-            let begin = (first + usize::from(slot.left)) % list.len();
-            list.rotate_left(begin);
-        }
-        health.rank(&mut list);
-        slot.settled_until = None;
-        slot.dialers.retain(|address, _| list.contains(address));
-        for (tried, address) in list.iter().enumerate() {
-            let left = u32::try_from(list.len() - tried).unwrap_or(u32::MAX);
-            // With a fallback, time is left over for the caller to use it.
-            let share = deadline.saturating_duration_since(Instant::now()) / left.saturating_add(fallback.is_some().into());
-            let dialer = slot.dialers.entry(address.clone()).or_insert_with(|| credentials.dialer(address, dial));
-            match Connection::open(address, dialer, credentials.token(), share, reply_limits.clone()).await {
-                Ok(connection) if !self.shared.can_fail_over() || (left == 1 && fallback.is_none()) => return Ok(connection),
-                // The operating system accepts connections for a frozen broker too.
-                Ok(connection) => match timeout(share, health::ping(&connection)).await {
-                    Ok(true) => return Ok(connection),
-                    answered => {
-                        health.avoid(address);
-                        if fallback.is_none() || answered.is_ok() {
-                            fallback = Some(connection);
-                        }
-                    }
-                },
-                Err(ClientError::Connect { reason, .. }) => reasons.push(reason),
-                // Another broker may already know a new token.
-                Err(error) => refused = Some(error),
+    fn connect<'a>(&'a self, slot: &'a mut Slot) -> BoxFuture<'a, Result<Connection, ClientError>> {
+        Box::pin(async move {
+            let Shared { addresses, dial, credentials, connect_timeout, reply_limits, health, .. } = &*self.shared;
+            let deadline = Instant::now() + *connect_timeout;
+            let (mut reasons, mut refused, mut fallback) = (Vec::new(), None, None);
+            let mut list = addresses.to_try(deadline).await;
+            if let Some(first) = list.iter().position(|address| Some(address) == slot.preferred.as_ref()) {
+                let begin = (first + usize::from(slot.left)) % list.len();
+                list.rotate_left(begin);
             }
-        }
-        if let Some(connection) = fallback {
-            slot.settled_until = Some(Instant::now() + SETTLE_FOR);
-            return Ok(connection);
-        }
-        reasons.dedup();
-        let reason = if reasons.is_empty() { "there is no address".to_owned() } else { reasons.join("; ") };
-        let address = if list.is_empty() { addresses.name() } else { list.join(", ") };
-        Err(refused.unwrap_or(ClientError::Connect { address, reason }))
+            health.rank(&mut list);
+            slot.settled_until = None;
+            slot.dialers.retain(|address, _| list.contains(address));
+            for (tried, address) in list.iter().enumerate() {
+                let left = u32::try_from(list.len() - tried).unwrap_or(u32::MAX);
+                // With a fallback, time is left over for the caller to use it.
+                let share = deadline.saturating_duration_since(Instant::now()) / left.saturating_add(fallback.is_some().into());
+                let dialer = slot.dialers.entry(address.clone()).or_insert_with(|| credentials.dialer(address, dial));
+                match Connection::open(address, dialer, credentials.token(), share, reply_limits.clone()).await {
+                    Ok(connection) if !self.shared.can_fail_over() || (left == 1 && fallback.is_none()) => return Ok(connection),
+                    // The operating system accepts connections for a frozen broker too.
+                    Ok(connection) => match timeout(share, health::ping(&connection)).await {
+                        Ok(true) => return Ok(connection),
+                        answered => {
+                            health.avoid(address);
+                            if fallback.is_none() || answered.is_ok() {
+                                fallback = Some(connection);
+                            }
+                        }
+                    },
+                    Err(ClientError::Connect { reason, .. }) => reasons.push(reason),
+                    // Another broker may already know a new token.
+                    Err(error) => refused = Some(error),
+                }
+            }
+            if let Some(connection) = fallback {
+                slot.settled_until = Some(Instant::now() + SETTLE_FOR);
+                return Ok(connection);
+            }
+            reasons.dedup();
+            let reason = if reasons.is_empty() { "there is no address".to_owned() } else { reasons.join("; ") };
+            let address = if list.is_empty() { addresses.name() } else { list.join(", ") };
+            Err(refused.unwrap_or(ClientError::Connect { address, reason }))
+        })
     }
 }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
@@ -109,15 +110,17 @@ impl Dialer {
         self.connect_tcp(timeout).await
     }
 
-    async fn secure(&self, socket: TcpStream, address: SocketAddr, deadline: Instant) -> io::Result<Stream> {
-        if !self.is_tls() {
-            return Ok(socket.into());
-        }
-        let connector = self.shared.options.tls.clone().map_or_else(TlsConnector::system, Ok).map_err(io::Error::other)?;
-        let silent = "TLS handshake failed: no answer (timeout); the peer may be busy or expect plaintext";
-        let handshake = connector.connect_adaptive(self.name(), socket, &self.shared.offers, self.open_if_allowed(address));
-        let connected = timeout_at(deadline, Box::pin(handshake)).await;
-        connected.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, silent))?
+    fn secure(&self, socket: TcpStream, address: SocketAddr, deadline: Instant) -> BoxFuture<'_, io::Result<Stream>> {
+        Box::pin(async move {
+            if !self.is_tls() {
+                return Ok(socket.into());
+            }
+            let connector = self.shared.options.tls.clone().map_or_else(TlsConnector::system, Ok).map_err(io::Error::other)?;
+            let silent = "TLS handshake failed: no answer (timeout); the peer may be busy or expect plaintext";
+            let handshake = connector.connect_adaptive(self.name(), socket, &self.shared.offers, self.open_if_allowed(address));
+            let connected = timeout_at(deadline, Box::pin(handshake)).await;
+            connected.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, silent))?
+        })
     }
 
     async fn open_if_allowed(&self, address: SocketAddr) -> io::Result<TcpStream> {
@@ -129,20 +132,22 @@ impl Dialer {
         Ok(socket)
     }
 
-    async fn connect_tcp(&self, timeout: Duration) -> io::Result<(TcpStream, Lease)> {
-        let deadline = Instant::now() + timeout;
-        let has_fallback = self.shared.state.lock().resolved_within(self.shared.options.stale_after);
-        let lookup_deadline = if has_fallback { deadline - timeout / 2 } else { deadline };
-        let resolved = match self.shared.literal {
-            Some(address) => Ok(vec![address]),
-            None => match timeout_at(lookup_deadline, self.shared.options.resolver.resolve(split_tls(self.name()).1)).await {
-                Ok(found) => found.map_err(|error| io::Error::new(error.kind(), format!("cannot resolve the name: {error}"))),
-                Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "cannot resolve the name in time (timeout)")),
-            },
-        };
-        self.shared.state.lock().record(resolved).or_else(|error| if has_fallback { Ok(()) } else { Err(error) })?;
-        let connected = timeout_at(deadline, self.connect_to_any()).await;
-        connected.map_err(|_| timed_out(timeout))?
+    fn connect_tcp(&self, timeout: Duration) -> BoxFuture<'_, io::Result<(TcpStream, Lease)>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + timeout;
+            let has_fallback = self.shared.state.lock().resolved_within(self.shared.options.stale_after);
+            let lookup_deadline = if has_fallback { deadline - timeout / 2 } else { deadline };
+            let resolved = match self.shared.literal {
+                Some(address) => Ok(vec![address]),
+                None => match timeout_at(lookup_deadline, self.shared.options.resolver.resolve(split_tls(self.name()).1)).await {
+                    Ok(found) => found.map_err(|error| io::Error::new(error.kind(), format!("cannot resolve the name: {error}"))),
+                    Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, "cannot resolve the name in time (timeout)")),
+                },
+            };
+            self.shared.state.lock().record(resolved).or_else(|error| if has_fallback { Ok(()) } else { Err(error) })?;
+            let connected = timeout_at(deadline, self.connect_to_any()).await;
+            connected.map_err(|_| timed_out(timeout))?
+        })
     }
 
     async fn connect_to_any(&self) -> io::Result<(TcpStream, Lease)> {

@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 
 use super::connection::{Broken, Connection, IdleEnd};
@@ -150,26 +151,28 @@ impl EndpointCaller {
 
     /// Replaces an expired connection. A server with a fixed pool may have given the freed slot to someone else, so no messages are
     /// sent until the new connection has answered. Every failure is therefore a failure to connect.
-    async fn reconnect(&mut self, dialect: Dialect) -> Result<(), CallError> {
-        let mut connection = self.connect(dialect, None).await?;
-        let sequence = self.next_sequence();
-        let probe = self.encode(dialect, sequence, &[])?;
-        let within = if self.memory.hosts() > 1 { self.options.connect_timeout } else { self.options.call_timeout };
-        let reason = match timeout(within, connection.call(probe, sequence, None)).await {
-            Ok(Ok(_)) => {
-                self.idle = Some(connection);
-                return Ok(());
-            }
-            Ok(Err(Broken::Ended { error, .. })) => ended(error.as_ref()),
-            Ok(Err(Broken::BadReply(reason) | Broken::Rejected(reason))) => reason,
-            Ok(Err(Broken::RequiresTls)) => REQUIRES_TLS.to_owned(),
-            Err(_) => format!("no answer within {within:?} (timeout)"),
-        };
-        connection.lease.report_failure();
-        self.memory.doubt(dialect);
-        Err(CallError::Connect {
-            address: self.options.address.clone(),
-            reason: format!("a new connection was not served: {reason}"),
+    fn reconnect(&mut self, dialect: Dialect) -> BoxFuture<'_, Result<(), CallError>> {
+        Box::pin(async move {
+            let mut connection = self.connect(dialect, None).await?;
+            let sequence = self.next_sequence();
+            let probe = self.encode(dialect, sequence, &[])?;
+            let within = if self.memory.hosts() > 1 { self.options.connect_timeout } else { self.options.call_timeout };
+            let reason = match timeout(within, connection.call(probe, sequence, None)).await {
+                Ok(Ok(_)) => {
+                    self.idle = Some(connection);
+                    return Ok(());
+                }
+                Ok(Err(Broken::Ended { error, .. })) => ended(error.as_ref()),
+                Ok(Err(Broken::BadReply(reason) | Broken::Rejected(reason))) => reason,
+                Ok(Err(Broken::RequiresTls)) => REQUIRES_TLS.to_owned(),
+                Err(_) => format!("no answer within {within:?} (timeout)"),
+            };
+            connection.lease.report_failure();
+            self.memory.doubt(dialect);
+            Err(CallError::Connect {
+                address: self.options.address.clone(),
+                reason: format!("a new connection was not served: {reason}"),
+            })
         })
     }
 
@@ -181,22 +184,24 @@ impl EndpointCaller {
     }
 
     /// Calls over a connection that is made for it.
-    async fn call_anew(&mut self, batch: Payload<'_>) -> Result<i32, CallError> {
-        let connection = match self.known_dialect() {
-            Some(dialect) => self.connect(dialect, None).await?,
-            None => {
-                let (connection, answer) = self.detect().await?;
-                let dialect = connection.dialect;
-                if batch.is_empty() {
-                    self.idle = Some(connection);
-                    return self.conclude(dialect, Ok(answer));
+    fn call_anew<'a>(&'a mut self, batch: Payload<'a>) -> BoxFuture<'a, Result<i32, CallError>> {
+        Box::pin(async move {
+            let connection = match self.known_dialect() {
+                Some(dialect) => self.connect(dialect, None).await?,
+                None => {
+                    let (connection, answer) = self.detect().await?;
+                    let dialect = connection.dialect;
+                    if batch.is_empty() {
+                        self.idle = Some(connection);
+                        return self.conclude(dialect, Ok(answer));
+                    }
+                    connection
                 }
-                connection
-            }
-        };
-        let dialect = connection.dialect;
-        let called = self.call_over(connection, batch).await?;
-        self.conclude(dialect, called)
+            };
+            let dialect = connection.dialect;
+            let called = self.call_over(connection, batch).await?;
+            self.conclude(dialect, called)
+        })
     }
 
     /// The dialect that worked last, or the only one that the options leave.

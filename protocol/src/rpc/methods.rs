@@ -39,7 +39,7 @@ macro_rules! methods {
 
             fn read(input: &mut dyn TInputProtocol) -> thrift::Result<Result<Self, &'static str>> {
                 $(let mut $field = <$t>::absent();)*
-                read_fields(input, |input, field| match field {
+                read_fields(input, &mut |input, field| match field {
                     $(($id, ttype) if ttype == <$t>::TYPE => <$t>::read(input).map(|v| $field = Some(v)),)*
                     (_, ttype) => input.skip(ttype),
                 })?;

@@ -63,20 +63,20 @@ pub trait Method {
     /// The struct of the arguments.
     #[must_use]
     fn encode_args(protocol: Protocol, args: &Self::Args) -> Vec<u8> {
-        encode(protocol, |out| args.write_fields(out))
+        encode(protocol, &|out| args.write_fields(out))
     }
 
     /// Reads a struct of arguments. Unknown fields are skipped, as Thrift has it.
     fn decode_args(protocol: Protocol, bytes: &[u8]) -> Result<Self::Args, RpcError> {
-        decode(protocol, bytes, Self::Args::read)
-            .map_err(|e| RpcError::Malformed { method: Self::NAME, reason: e.to_string() })?
-            .map_err(|argument| RpcError::MissingArgument { method: Self::NAME, argument })
+        let mut args = Err("");
+        decode(Self::NAME, protocol, bytes, &mut |input| Self::Args::read(input).map(|read| args = read))?;
+        args.map_err(|argument| RpcError::MissingArgument { method: Self::NAME, argument })
     }
 
     /// The struct of the result.
     #[must_use]
     fn encode_result(protocol: Protocol, result: &Result<Self::Success, HQueueError>) -> Vec<u8> {
-        encode(protocol, |out| match result {
+        encode(protocol, &|out| match result {
             Ok(_) if Self::Success::TYPE == TType::Void => Ok(()),
             Ok(success) => write_field(out, 0, success),
             Err(error) => write_field(out, 1, error),
@@ -86,14 +86,13 @@ pub trait Method {
     /// Reads a struct of a result.
     fn decode_result(protocol: Protocol, bytes: &[u8]) -> Result<Result<Self::Success, HQueueError>, RpcError> {
         let (mut success, mut error) = (Self::Success::absent(), None);
-        decode(protocol, bytes, |input| {
-            read_fields(input, |input, field| match field {
+        decode(Self::NAME, protocol, bytes, &mut |input| {
+            read_fields(input, &mut |input, field| match field {
                 (0, ttype) if ttype == Self::Success::TYPE => Self::Success::read(input).map(|v| success = Some(v)),
                 (1, TType::Struct) => HQueueError::read(input).map(|v| error = Some(v)),
                 (_, ttype) => input.skip(ttype),
             })
-        })
-        .map_err(|e| RpcError::Malformed { method: Self::NAME, reason: e.to_string() })?;
+        })?;
         match (error, success) {
             (Some(error), _) => Ok(Err(error)),
             (None, Some(success)) => Ok(Ok(success)),
@@ -109,11 +108,12 @@ fn write_field<T: WireValue>(out: &mut dyn TOutputProtocol, id: i16, value: &T) 
     out.write_field_end()
 }
 
+// The functions below take trait objects, so that they are compiled once instead of for every method.
+type ReadField<'a> = dyn FnMut(&mut dyn TInputProtocol, (i16, TType)) -> thrift::Result<()> + 'a;
+type WriteFields<'a> = dyn Fn(&mut dyn TOutputProtocol) -> thrift::Result<()> + 'a;
+
 /// Reads a struct; `read` is given each field's number and type, and reads or skips its value.
-fn read_fields(
-    input: &mut dyn TInputProtocol,
-    mut read: impl FnMut(&mut dyn TInputProtocol, (i16, TType)) -> thrift::Result<()>,
-) -> thrift::Result<()> {
+fn read_fields(input: &mut dyn TInputProtocol, read: &mut ReadField<'_>) -> thrift::Result<()> {
     input.read_struct_begin()?;
     loop {
         let field = input.read_field_begin()?;
@@ -126,7 +126,7 @@ fn read_fields(
     input.read_struct_end()
 }
 
-fn encode(protocol: Protocol, fields: impl Fn(&mut dyn TOutputProtocol) -> thrift::Result<()>) -> Vec<u8> {
+fn encode(protocol: Protocol, fields: &WriteFields<'_>) -> Vec<u8> {
     let mut bytes = Vec::new();
     let written = match protocol {
         Protocol::Binary => write_struct(&mut TBinaryOutputProtocol::new(&mut bytes, true), fields),
@@ -136,23 +136,22 @@ fn encode(protocol: Protocol, fields: impl Fn(&mut dyn TOutputProtocol) -> thrif
     bytes
 }
 
-fn write_struct(
-    out: &mut dyn TOutputProtocol,
-    fields: impl Fn(&mut dyn TOutputProtocol) -> thrift::Result<()>,
-) -> thrift::Result<()> {
+fn write_struct(out: &mut dyn TOutputProtocol, fields: &WriteFields<'_>) -> thrift::Result<()> {
     out.write_struct_begin(&TStructIdentifier::new(""))?;
     fields(out)?;
     out.write_field_stop()?;
     out.write_struct_end()
 }
 
-fn decode<T>(
+fn decode(
+    method: &'static str,
     protocol: Protocol,
     bytes: &[u8],
-    read: impl FnOnce(&mut dyn TInputProtocol) -> thrift::Result<T>,
-) -> thrift::Result<T> {
+    read: &mut dyn FnMut(&mut dyn TInputProtocol) -> thrift::Result<()>,
+) -> Result<(), RpcError> {
     match protocol {
         Protocol::Binary => read(&mut TBinaryInputProtocol::new(bytes, true)),
         Protocol::Compact => read(&mut TCompactInputProtocol::new(bytes)),
     }
+    .map_err(|error| RpcError::Malformed { method, reason: error.to_string() })
 }

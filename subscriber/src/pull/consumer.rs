@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue_protocol::client::ClientError;
 use hqueue_protocol::generated::TMessageID;
@@ -232,12 +233,14 @@ impl PullConsumer {
     }
 
     /// One call.
-    pub(super) async fn ask(&self, request: &Request) -> Result<Reply, Error> {
-        let taken = self.connections.take();
-        let client = taken.client.with_call_timeout(request.wait + ANSWER);
-        let body = client.call_encoded(Fetch::NAME, request.encode()).await?;
-        taken.give_back();
-        request::read(&body, request.partition)
+    pub(super) fn ask<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<Reply, Error>> {
+        Box::pin(async move {
+            let taken = self.connections.take();
+            let client = taken.client.with_call_timeout(request.wait + ANSWER);
+            let body = client.call_encoded(Fetch::NAME, request.encode()).await?;
+            taken.give_back();
+            request::read(&body, request.partition)
+        })
     }
 
     /// Takes a reply that the caller is going to see, and makes the request continue after it.

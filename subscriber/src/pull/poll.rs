@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use futures_util::stream::{self, FuturesUnordered, StreamExt};
 use hqueue_protocol::rpc::{Fetch, Method};
 use tokio::time::Instant;
@@ -86,75 +87,79 @@ impl PullConsumer {
     }
 
     /// Asks all without waiting, in rounds, until there are enough messages or there is nothing more.
-    async fn take_shares(&self, mut active: Vec<Request>, max: u32, gathered: &mut Gathered) {
-        // Where there are fewer messages wanted than partitions, chance says which come first.
-        let first = chance(active.len());
-        active.rotate_left(first);
-        let mut left = max;
-        while left > 0 && !active.is_empty() {
-            let share = share_of(left, active.len());
-            let mut allotted = 0;
-            let (mut now, mut later) = (Vec::new(), Vec::new());
-            for mut request in active {
-                request.messages = share.min(left - allotted);
-                if request.messages > 0 {
-                    allotted += request.messages;
-                    now.push(request);
-                } else {
-                    later.push(request);
+    fn take_shares<'a>(&'a self, mut active: Vec<Request>, max: u32, gathered: &'a mut Gathered) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            // Where there are fewer messages wanted than partitions, chance says which come first.
+            let first = chance(active.len());
+            active.rotate_left(first);
+            let mut left = max;
+            while left > 0 && !active.is_empty() {
+                let share = share_of(left, active.len());
+                let mut allotted = 0;
+                let (mut now, mut later) = (Vec::new(), Vec::new());
+                for mut request in active {
+                    request.messages = share.min(left - allotted);
+                    if request.messages > 0 {
+                        allotted += request.messages;
+                        now.push(request);
+                    } else {
+                        later.push(request);
+                    }
+                }
+                let asked = now.into_iter().map(|request| async move { (self.ask(&request).await, request) });
+                let answers: Vec<_> = stream::iter(asked).buffered(AT_ONCE).collect().await;
+                // Those that were not asked come before those that were.
+                for (answer, mut request) in answers {
+                    match answer {
+                        Ok(reply) => {
+                            let fetched = self.accept(&mut request, reply);
+                            left = left.saturating_sub(u32::try_from(fetched.messages.len()).unwrap_or(u32::MAX));
+                            if !fetched.messages.is_empty() {
+                                later.push(request.clone());
+                            }
+                            gathered.add(request, fetched);
+                        }
+                        Err(error) => gathered.fail(request.partition, error),
+                    }
+                }
+                active = later;
+            }
+        })
+    }
+
+    /// Waits at all partitions that answered for the first message.
+    fn wait_for_any<'a>(&'a self, gathered: &'a mut Gathered, max: u32, wait: Duration) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let requests: Vec<_> = gathered.requests(max, wait);
+            let mut connections = Vec::new();
+            let mut replies = FuturesUnordered::new();
+            for group in requests.chunks(WAITS_PER_CONNECTION) {
+                let taken: Taken = self.connections().take();
+                let client = taken.client.with_call_timeout(wait + ANSWER);
+                connections.push(taken);
+                for request in group {
+                    match client.start(Fetch::NAME, request.encode()).await {
+                        Ok(call) => replies.push(async move { (call.reply().await, request.clone()) }),
+                        Err(error) => gathered.fail(request.partition, error.into()),
+                    }
                 }
             }
-            let asked = now.into_iter().map(|request| async move { (self.ask(&request).await, request) });
-            let answers: Vec<_> = stream::iter(asked).buffered(AT_ONCE).collect().await;
-            // Those that were not asked come before those that were.
-            for (answer, mut request) in answers {
-                match answer {
+            while let Some((reply, mut request)) = replies.next().await {
+                match reply.map_err(Error::from).and_then(|body| request::read(&body, request.partition)) {
                     Ok(reply) => {
                         let fetched = self.accept(&mut request, reply);
-                        left = left.saturating_sub(u32::try_from(fetched.messages.len()).unwrap_or(u32::MAX));
-                        if !fetched.messages.is_empty() {
-                            later.push(request.clone());
-                        }
+                        let came = !fetched.messages.is_empty();
                         gathered.add(request, fetched);
+                        if came {
+                            // The other waits end with their connections.
+                            return;
+                        }
                     }
                     Err(error) => gathered.fail(request.partition, error),
                 }
             }
-            active = later;
-        }
-    }
-
-    /// Waits at all partitions that answered for the first message.
-    async fn wait_for_any(&self, gathered: &mut Gathered, max: u32, wait: Duration) {
-        let requests: Vec<_> = gathered.requests(max, wait);
-        let mut connections = Vec::new();
-        let mut replies = FuturesUnordered::new();
-        for group in requests.chunks(WAITS_PER_CONNECTION) {
-            let taken: Taken = self.connections().take();
-            let client = taken.client.with_call_timeout(wait + ANSWER);
-            connections.push(taken);
-            for request in group {
-                match client.start(Fetch::NAME, request.encode()).await {
-                    Ok(call) => replies.push(async move { (call.reply().await, request.clone()) }),
-                    Err(error) => gathered.fail(request.partition, error.into()),
-                }
-            }
-        }
-        while let Some((reply, mut request)) = replies.next().await {
-            match reply.map_err(Error::from).and_then(|body| request::read(&body, request.partition)) {
-                Ok(reply) => {
-                    let fetched = self.accept(&mut request, reply);
-                    let came = !fetched.messages.is_empty();
-                    gathered.add(request, fetched);
-                    if came {
-                        // The other waits end with their connections.
-                        return;
-                    }
-                }
-                Err(error) => gathered.fail(request.partition, error),
-            }
-        }
-        connections.into_iter().for_each(Taken::give_back);
+            connections.into_iter().for_each(Taken::give_back);
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use hqueue_protocol::client::{ClientError, PendingCall, RpcClient};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{
@@ -118,23 +119,25 @@ impl PartitionScanner {
         Ok(())
     }
 
-    async fn fetch(&mut self, count: usize) -> Result<Vec<Message>, Error> {
-        let call = match self.ahead.take() {
-            Some(call) => call,
-            None => self.request(count).await?,
-        };
-        // Of a request whose reply was not seen nobody knows how far it has moved the broker's scanner.
-        let open = self.open.take();
-        let messages = call.messages.reply().await.map_err(Error::from).and_then(|body| read_messages(&body));
-        if messages.is_ok() {
-            let reported =
-                read_damaged(call.report.reply().await).inspect_err(|error| self.open = open.filter(|_| is_gone(error)))?;
-            let skipped = reported.saturating_sub(std::mem::replace(&mut self.reported, reported));
-            damage::log(&self.queue, self.partition, skipped);
-            self.damaged += skipped;
-        }
-        self.open = open;
-        messages
+    fn fetch(&mut self, count: usize) -> BoxFuture<'_, Result<Vec<Message>, Error>> {
+        Box::pin(async move {
+            let call = match self.ahead.take() {
+                Some(call) => call,
+                None => self.request(count).await?,
+            };
+            // Of a request whose reply was not seen nobody knows how far it has moved the broker's scanner.
+            let open = self.open.take();
+            let messages = call.messages.reply().await.map_err(Error::from).and_then(|body| read_messages(&body));
+            if messages.is_ok() {
+                let reported =
+                    read_damaged(call.report.reply().await).inspect_err(|error| self.open = open.filter(|_| is_gone(error)))?;
+                let skipped = reported.saturating_sub(std::mem::replace(&mut self.reported, reported));
+                damage::log(&self.queue, self.partition, skipped);
+                self.damaged += skipped;
+            }
+            self.open = open;
+            messages
+        })
     }
 
     async fn request(&mut self, count: usize) -> Result<Request, Error> {

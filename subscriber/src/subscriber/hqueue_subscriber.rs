@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use hqueue_metadata::MAX_CONNECTIONS;
 use hqueue_protocol::rpc::AttachArgs;
 use hqueue_protocol::tls::TlsAcceptor;
@@ -195,50 +196,54 @@ impl HQueueSubscriber {
         Ok(())
     }
 
-    async fn start_listening(&self, running: &Running, ready: Ready) -> Result<SocketAddr, Error> {
-        let (client, queue, subscription) = (self.hqueue.new_client(), self.queue.clone(), self.subscription.clone());
-        let (leave, reached) = (running.leave.clone(), running.leave.child_token());
-        let service = SubscriberService {
-            consumer: Arc::clone(&running.consumer),
-            reached: reached.clone(),
-            close: running.close.clone(),
-            abort: running.abort.clone(),
-            session: None,
-        };
-        let (endpoint, server) = self.listen.open(&client, &subscription.name, self.connections, service).await?;
-        running.consumer.spawn(server);
-        let watch = reachability::watch(self.hqueue.admin(), queue.clone(), subscription.name.clone());
-        running.registration.spawn(reached.run_until_cancelled_owned(watch));
-        let bound = endpoint.bound;
-        match self.hqueue.cluster() {
-            None => running.registration.spawn(Registration::new(client, queue, subscription, endpoint).run(ready, leave)),
-            Some(cluster) => running.registration.spawn(async move {
-                match endpoint.address(&client, &subscription.name).await {
-                    Ok(address) => {
-                        let connections = endpoint.connections;
-                        SubscriberZooKeeper::new(cluster, client, queue, subscription, address, connections)
-                            .run(ready, leave)
-                            .await;
+    fn start_listening<'a>(&'a self, running: &'a Running, ready: Ready) -> BoxFuture<'a, Result<SocketAddr, Error>> {
+        Box::pin(async move {
+            let (client, queue, subscription) = (self.hqueue.new_client(), self.queue.clone(), self.subscription.clone());
+            let (leave, reached) = (running.leave.clone(), running.leave.child_token());
+            let service = SubscriberService {
+                consumer: Arc::clone(&running.consumer),
+                reached: reached.clone(),
+                close: running.close.clone(),
+                abort: running.abort.clone(),
+                session: None,
+            };
+            let (endpoint, server) = self.listen.open(&client, &subscription.name, self.connections, service).await?;
+            running.consumer.spawn(server);
+            let watch = reachability::watch(self.hqueue.admin(), queue.clone(), subscription.name.clone());
+            running.registration.spawn(reached.run_until_cancelled_owned(watch));
+            let bound = endpoint.bound;
+            match self.hqueue.cluster() {
+                None => running.registration.spawn(Registration::new(client, queue, subscription, endpoint).run(ready, leave)),
+                Some(cluster) => running.registration.spawn(async move {
+                    match endpoint.address(&client, &subscription.name).await {
+                        Ok(address) => {
+                            let connections = endpoint.connections;
+                            SubscriberZooKeeper::new(cluster, client, queue, subscription, address, connections)
+                                .run(ready, leave)
+                                .await;
+                        }
+                        Err(error) => drop(ready.send(Err(error.into()))),
                     }
-                    Err(error) => drop(ready.send(Err(error.into()))),
-                }
-            }),
-        };
-        Ok(bound)
+                }),
+            };
+            Ok(bound)
+        })
     }
 
-    async fn store_ordering(&self) -> Result<(), Error> {
-        let Some(order) = self.order else { return Ok(()) };
-        let options = [("ordering".to_owned(), order.option().to_owned())].into();
-        let began = tokio::time::Instant::now();
-        loop {
-            match self.hqueue.admin().set_subscriber(&self.queue, &self.subscription.name, &options).await {
-                Err(error) if error.code() == Some(ErrorCode::NotFound) && began.elapsed() < DISCOVERY_TIMEOUT => {
-                    tokio::time::sleep(Duration::from_millis(50)).await;
+    fn store_ordering(&self) -> BoxFuture<'_, Result<(), Error>> {
+        Box::pin(async move {
+            let Some(order) = self.order else { return Ok(()) };
+            let options = [("ordering".to_owned(), order.option().to_owned())].into();
+            let began = tokio::time::Instant::now();
+            loop {
+                match self.hqueue.admin().set_subscriber(&self.queue, &self.subscription.name, &options).await {
+                    Err(error) if error.code() == Some(ErrorCode::NotFound) && began.elapsed() < DISCOVERY_TIMEOUT => {
+                        tokio::time::sleep(Duration::from_millis(50)).await;
+                    }
+                    result => return result,
                 }
-                result => return result,
             }
-        }
+        })
     }
 
     /// The listen address, or `None` if the subscriber is attached or not running.

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_security::{Action, Principal, Security};
 use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
@@ -15,6 +16,8 @@ use super::rules::{Guarded, Rule, shown};
 use crate::memory::Tenant;
 use crate::refusal::Refusal;
 use crate::routing::Origin;
+
+type Outcome<'a, T> = BoxFuture<'a, Result<T, Refusal>>;
 
 /// Authorizes requests. The role is cached until the next reload, so a check neither allocates nor contends with other connections.
 #[derive(Clone, Debug)]
@@ -71,11 +74,21 @@ impl Caller {
     }
 
     /// Checks the rule for `args`, runs the handler, writes the audit log and filters the result.
-    pub async fn run<A, T, F>(&self, args: A, handler: impl FnOnce(RequestContext, A) -> F) -> Result<T, Refusal>
+    pub fn run<'a, A, T, F>(&'a self, args: A, handler: impl FnOnce(RequestContext, A) -> F + Send + 'a) -> Outcome<'a, T>
     where
-        A: Guarded + Filter<T> + Clone,
-        F: Future<Output = Result<T, Refusal>>,
+        A: Guarded + Filter<T> + Clone + Send + Sync + 'a,
+        T: Send + 'a,
+        F: Future<Output = Result<T, Refusal>> + Send + 'a,
     {
+        Box::pin(self.run_boxed(args, Box::new(|context, args| Box::pin(handler(context, args)))))
+    }
+
+    /// Compiled once per method, however many front ends call it.
+    async fn run_boxed<'a, A: Guarded + Filter<T> + Clone, T>(
+        &self,
+        args: A,
+        handler: Box<dyn FnOnce(RequestContext, A) -> Outcome<'a, T> + Send + 'a>,
+    ) -> Result<T, Refusal> {
         let (method, rule) = (A::METHOD, args.rule());
         let context = self.authorize(method, rule)?;
         // A forwarded request is audited and filtered by the broker that the client called.

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use hqueue_metadata::{SigningSecret, SubscriptionConfig, WebhookUrl};
 use hqueue_protocol::dial::{DialOptions, Dialer};
 use hqueue_protocol::generated::TMessage;
@@ -80,19 +81,22 @@ impl WebhookForwarder {
         })
     }
 
-    async fn send(&self, slice: StoredSlice, attempt: u32) -> (Outcome, u32) {
-        if let Some((_, outcome)) = self.deferred.lock().as_ref().filter(|(until, _)| *until > Instant::now()) {
-            return (outcome.clone(), 0);
-        }
-        let (messages, bodies) = (slice.count, Bodies::new(vec![slice], self.budget.reserve(0).await));
-        let (bodies_ref, may_free, acknowledged) = (Arc::downgrade(&bodies), false.into(), 0.into());
-        let call = Call { bodies: bodies_ref, partition: 0, messages, attempt, may_continue: &|| true, may_free, acknowledged };
-        let mut transport = self.idle.lock().pop().unwrap_or_else(|| Arc::clone(&self.webhook).transport());
-        let outcome = transport.send(&call).await;
-        self.idle.lock().push(transport);
-        if let Outcome::Busy { wait: Some(wait), .. } = outcome {
-            *self.deferred.lock() = Some((Instant::now() + wait, outcome.clone()));
-        }
-        (outcome, call.acknowledged.into_inner())
+    fn send(&self, slice: StoredSlice, attempt: u32) -> BoxFuture<'_, (Outcome, u32)> {
+        Box::pin(async move {
+            if let Some((_, outcome)) = self.deferred.lock().as_ref().filter(|(until, _)| *until > Instant::now()) {
+                return (outcome.clone(), 0);
+            }
+            let (messages, bodies) = (slice.count, Bodies::new(vec![slice], self.budget.reserve(0).await));
+            let (bodies_ref, may_free, acknowledged) = (Arc::downgrade(&bodies), false.into(), 0.into());
+            let call =
+                Call { bodies: bodies_ref, partition: 0, messages, attempt, may_continue: &|| true, may_free, acknowledged };
+            let mut transport = self.idle.lock().pop().unwrap_or_else(|| Arc::clone(&self.webhook).transport());
+            let outcome = transport.send(&call).await;
+            self.idle.lock().push(transport);
+            if let Outcome::Busy { wait: Some(wait), .. } = outcome {
+                *self.deferred.lock() = Some((Instant::now() + wait, outcome.clone()));
+            }
+            (outcome, call.acknowledged.into_inner())
+        })
     }
 }
