@@ -4,7 +4,6 @@
 
 mod advertised;
 mod api;
-mod backoff;
 mod broker;
 mod catalog;
 mod cluster;

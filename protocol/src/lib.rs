@@ -1,6 +1,8 @@
 //! HQueue's contract on the wire.
 
 mod address;
+#[doc(hidden)]
+pub mod backoff;
 pub mod client;
 pub mod dial;
 pub mod duration;

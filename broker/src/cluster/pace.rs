@@ -5,11 +5,9 @@ use std::time::Duration;
 
 use hqueue_coordination::CoordinationError;
 use hqueue_metadata::MetadataError;
+use hqueue_protocol::backoff::Backoff;
 
-use crate::backoff;
-
-const MIN: Duration = Duration::from_millis(100);
-const MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 
 /// Backs off while tries fail; says an error once, again when it changes, and when it is over.
 #[derive(Debug)]
@@ -42,7 +40,7 @@ impl Pace {
                     self.said = Some(text);
                 }
                 self.failures = self.failures.saturating_add(1);
-                Some(backoff::delay(MIN, MAX, self.failures, fastrand::f64()))
+                Some(BACKOFF.jittered(self.failures, fastrand::f64()))
             }
         }
     }
@@ -58,6 +56,6 @@ where
     loop {
         let result = step().await.map_err(|error| CoordinationError::from(error.into()));
         let Err(error @ CoordinationError::Away(_)) = result else { return result };
-        tokio::time::sleep(pace.after(&Err(error)).unwrap_or(MAX)).await;
+        tokio::time::sleep(pace.after(&Err(error)).unwrap_or(BACKOFF.max)).await;
     }
 }

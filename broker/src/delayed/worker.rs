@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
 use std::time::Duration;
 
+use hqueue_protocol::backoff::Backoff;
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_storage::delayed::{Cancellation, Handle, NewPut, Rejection, Schedule, Scheduled};
 use hqueue_storage::store::StoreError;
@@ -11,11 +12,9 @@ use tokio::time::{Instant, sleep};
 
 use super::context::Context;
 use super::mailbox::{Mailbox, Reply, Report, Request};
-use crate::backoff;
 use crate::refusal::Refusal;
 
-const MIN_BACKOFF: Duration = Duration::from_millis(50);
-const MAX_BACKOFF: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 /// Timers do not follow steps of the wall clock, so it is read at least this often.
 const MAX_SLEEP: Duration = Duration::from_secs(10);
 /// One release takes at most `1 / LIMIT_FRACTION` of the size limit.
@@ -65,7 +64,7 @@ impl Worker {
         self.context.ownership.claim_of(self.partition).filter(|_| self.may_release())?;
         // A lease can recover without a new claim, and so without a wakeup.
         if self.context.ownership.held(self.partition).is_none() {
-            return Some(MAX_BACKOFF);
+            return Some(BACKOFF.max);
         }
         if let Some(failure) = &self.failure {
             return Some(failure.retry_at.saturating_duration_since(Instant::now()));
@@ -229,7 +228,7 @@ impl Worker {
         if count == 1 && self.context.ownership.owned(partition).is_some() {
             tracing::warn!(queue, partition, "cannot release delayed messages: {message}");
         }
-        let retry_at = Instant::now() + backoff::delay(MIN_BACKOFF, MAX_BACKOFF, count, fastrand::f64());
+        let retry_at = Instant::now() + BACKOFF.jittered(count, fastrand::f64());
         self.failure = Some(Failure { message, count, retry_at });
     }
 

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+/// The longest wait for an endpoint to recover. `--retry-max` can be longer, which applies only to a message's own attempts.
+pub const MAX_OUTAGE_DELAY: Duration = Duration::from_secs(3600);
+
 /// How many redriven dead letters were consumed, counted from the first.
 pub type Redelivered = Result<u32, Unaccepted>;
 

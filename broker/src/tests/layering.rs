@@ -22,7 +22,7 @@ const LAYERS: &[&str] = &[
     "partition",
     "advertised webhook wire",
     "options data_folder limit",
-    "backoff descriptors permissions pool refusal tasks time trace",
+    "descriptors permissions pool refusal tasks time trace",
 ];
 
 fn layer(module: &str) -> usize {

@@ -13,7 +13,6 @@
 //! A session that was given up may live on the server until its timeout, and its ephemeral nodes with it: [`remove_leftover`](crate::remove_leftover)
 //! removes one of them without touching a rival's.
 
-mod backoff;
 mod calls;
 mod client;
 mod connection;

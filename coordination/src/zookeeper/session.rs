@@ -8,12 +8,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use hqueue_protocol::backoff::Backoff;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::Dispatch;
 use zookeeper_async::ZkError;
 
-use super::backoff::Backoff;
 use super::client::{Client, Ready, Task};
 use super::connection::Connection;
 use super::dial::{dial, wait_until_gone};
@@ -27,6 +27,9 @@ use super::wire::{Rights, Wire};
 use super::{Tuning, reports};
 use crate::SessionState;
 
+/// The wait before a new session is random between this and [`BACKOFF`], so that the clients of a server do not return together.
+const MIN_WAIT: Duration = Duration::from_millis(100);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
 /// Connecting and the first requests are done within this time.
 const ESTABLISH: Duration = Duration::from_secs(5);
 
@@ -70,7 +73,7 @@ enum Ended {
 impl Sessions {
     /// Until the coordinator is closed.
     pub(super) async fn run(self, mut closing: watch::Receiver<bool>) {
-        let mut backoff = Backoff::new();
+        let mut failures = 0u32;
         let mut reports = reports::Reports::new();
         let mut closed = std::pin::pin!(async move {
             // An error is a coordinator that was dropped.
@@ -89,7 +92,7 @@ impl Sessions {
                         () = &mut closed => None,
                     };
                     if since.elapsed() >= held.lease.deadline() * 3 {
-                        backoff.reset();
+                        failures = 0;
                         reports.reset();
                     }
                     let Some(ended) = ended else {
@@ -103,8 +106,9 @@ impl Sessions {
                     self.shared.failed(failure);
                 }
             }
+            failures = failures.saturating_add(1);
             tokio::select! {
-                () = sleep(backoff.next(fastrand::f64())) => {}
+                () = sleep(MIN_WAIT + (BACKOFF.delay(failures) - MIN_WAIT).mul_f64(fastrand::f64())) => {}
                 () = &mut closed => break,
             }
         }

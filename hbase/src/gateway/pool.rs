@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use hqueue_protocol::backoff::Backoff;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
@@ -19,9 +20,7 @@ use super::args::table_of;
 use super::endpoint::Endpoint;
 use super::{GatewayError, GatewayOptions, monitor};
 
-/// The first wait before a call is repeated; it doubles up to [`LONGEST_WAIT`].
-const FIRST_WAIT: Duration = Duration::from_millis(50);
-const LONGEST_WAIT: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 /// HBase counts as unreachable once every gateway is down and has been silent for this long.
 const OUTAGE_AFTER: Duration = Duration::from_secs(5);
 
@@ -122,7 +121,7 @@ impl Gateways {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Bytes, GatewayError>> {
         Box::pin(async move {
-            let mut wait = FIRST_WAIT;
+            let mut failures = 0;
             let mut uncertain = None;
             loop {
                 let error = match timeout_at(deadline, self.call(method, args.clone())).await {
@@ -130,7 +129,8 @@ impl Gateways {
                     Ok(Err(error)) => error,
                     Err(_) => GatewayError::Unanswered { reason: "the deadline has passed".to_owned() },
                 };
-                let jittered = wait.mul_f64(0.8 + 0.4 * fastrand::f64());
+                failures += 1;
+                let jittered = BACKOFF.jittered(failures, fastrand::f64());
                 if error.may_have_been_carried_out() && error.is_retryable() {
                     uncertain = Some(error.clone());
                 }
@@ -139,7 +139,6 @@ impl Gateways {
                 }
                 tracing::debug!(method, %error, "retrying the call");
                 sleep(jittered).await;
-                wait = (wait * 2).min(LONGEST_WAIT);
             }
         })
     }

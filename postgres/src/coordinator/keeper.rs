@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use hqueue_coordination::{CoordinationError, SessionState};
+use hqueue_protocol::backoff::Backoff;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -18,8 +19,7 @@ use crate::database::Database;
 use crate::error::{Error, ErrorKind};
 use crate::slot::Slot;
 
-const MIN_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 /// How often the same reason for having no session is logged.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// If closing a session takes longer, it is left to expire.
@@ -87,12 +87,12 @@ impl Keeper {
     /// Runs until the coordinator is closed, or the first session fails.
     pub(super) async fn run(mut self) {
         let closing = self.shared.closing.clone();
-        let (mut backoff, mut logged) = (MIN_BACKOFF, None::<(String, Instant)>);
+        let (mut failures, mut logged) = (0u32, None::<(String, Instant)>);
         while let Some(begun) = closing.run_until_cancelled(self.begin()).await {
             let error = match begun {
                 Ok(session) => {
                     let Some(error) = self.hold(&session).await else { break };
-                    (backoff, logged) = (MIN_BACKOFF, None);
+                    (failures, logged) = (0, None);
                     error
                 }
                 Err(error) => error,
@@ -107,8 +107,8 @@ impl Keeper {
                 tracing::warn!(why, "no session with PostgreSQL");
                 logged = Some((why, Instant::now()));
             }
-            closing.run_until_cancelled(sleep(backoff.mul_f64(1.0 + fastrand::f64() / 2.0))).await;
-            backoff = MAX_BACKOFF.min(backoff * 2);
+            failures = failures.saturating_add(1);
+            closing.run_until_cancelled(sleep(BACKOFF.delay(failures).mul_f64(1.0 + fastrand::f64() / 2.0))).await;
         }
     }
 

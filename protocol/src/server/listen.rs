@@ -18,10 +18,10 @@ use super::security::ServerSecurity;
 use super::service::Service;
 use super::shared::Shared;
 use super::throttle::RequestThrottle;
+use crate::backoff::Backoff;
 
-/// Waits after an accept that failed: doubling between these.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// After an accept that failed.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 
 /// A Thrift server, not running yet.
 #[derive(Debug)]
@@ -99,8 +99,8 @@ impl Server {
 struct Accepting<'a> {
     shared: &'a Shared,
     listener: TcpListener,
-    /// After an error: how long to wait, and until when.
-    pause: Option<(Duration, Instant)>,
+    /// After an error: how many there were in a row, and until when to wait.
+    pause: Option<(u32, Instant)>,
     errors: LogGate,
     full: LogGate,
 }
@@ -130,8 +130,9 @@ impl Accepting<'_> {
             tracing::debug!(%error, "a connection ended before it was accepted");
             return;
         }
-        let pause = self.pause.map_or(FIRST_PAUSE, |(last, _)| (last * 2).min(LONGEST_PAUSE));
-        self.pause = Some((pause, Instant::now() + pause));
+        let failures = self.pause.map_or(1, |(failures, _)| failures.saturating_add(1));
+        let pause = BACKOFF.delay(failures);
+        self.pause = Some((failures, Instant::now() + pause));
         if let Some(suppressed) = self.errors.pass(self.shared.clock.now()) {
             tracing::error!(%error, suppressed, ?pause, "cannot accept connections");
         }

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use hqueue_protocol::backoff::Backoff;
 use hqueue_protocol::limits::PRODUCER_BATCHES;
 use tokio::time::Instant;
 
 use super::gather::Batch;
 use crate::error::Error;
 
-const MIN_BACKOFF: Duration = Duration::from_millis(10);
-const MAX_BACKOFF: Duration = Duration::from_millis(500);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 /// After this time, a broker that lacked a method may have been upgraded.
 pub(super) const LEGACY_FOR: Duration = Duration::from_secs(60);
 
@@ -33,7 +33,7 @@ pub(super) struct Lane {
     /// Sent one at a time, once nothing is in flight.
     waiting: BTreeMap<i64, Sequenced>,
     retry_at: Option<Instant>,
-    backoff: Duration,
+    failures: u32,
     legacy_until: Option<Instant>,
 }
 
@@ -60,8 +60,8 @@ impl Lane {
 
     pub(super) fn finish(&mut self, sequence: i64, failed: bool) {
         self.in_flight.retain(|other| *other != sequence);
-        self.backoff = if failed { (self.backoff * 2).clamp(MIN_BACKOFF, MAX_BACKOFF) } else { Duration::ZERO };
-        self.retry_at = failed.then(|| Instant::now() + self.backoff.mul_f32(0.5 + fastrand::f32() / 2.0));
+        self.failures = if failed { self.failures.saturating_add(1) } else { 0 };
+        self.retry_at = failed.then(|| Instant::now() + BACKOFF.delay(self.failures).mul_f32(0.5 + fastrand::f32() / 2.0));
     }
 
     pub(super) fn defer(&mut self, batch: Sequenced) {

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use hqueue_protocol::backoff::Backoff;
 use tokio::time::Instant;
 
-const MIN_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 
 /// Everything is keyed by the address that is dialed.
 #[derive(Debug, Default)]
@@ -40,7 +40,7 @@ impl Owners {
                 .collect()
         };
         let retry_at =
-            |address: &String| self.failures.get(address).map(|(count, at)| *at + backoff(*count)).filter(|at| *at > now);
+            |address: &String| self.failures.get(address).map(|(count, at)| *at + BACKOFF.delay(*count)).filter(|at| *at > now);
         let again = wanted.iter().filter_map(retry_at).min();
         wanted.retain(|address| retry_at(address).is_none());
         self.streams.extend(wanted.iter().map(|address| (address.clone(), None)));
@@ -68,7 +68,7 @@ impl Owners {
         self.streams.remove(address);
         let count = self.failures.get(address).map_or(0, |(count, _)| *count);
         // Brokers come and go, and one that has not failed for this long is no longer being tried.
-        self.failures.retain(|_, (_, at)| now - *at < MAX_BACKOFF * 600);
+        self.failures.retain(|_, (_, at)| now - *at < BACKOFF.max * 600);
         self.failures.insert(address.to_owned(), (count.saturating_add(1), now));
     }
 
@@ -80,10 +80,6 @@ impl Owners {
     fn address_of(&self, owner: &str) -> String {
         self.brokers.iter().find(|(_, broker)| *broker == owner).map_or(owner, |(address, _)| address).to_owned()
     }
-}
-
-fn backoff(failures: u32) -> Duration {
-    (MIN_BACKOFF * (1 << failures.clamp(1, 8).saturating_sub(1))).min(MAX_BACKOFF)
 }
 
 #[cfg(test)]
@@ -103,12 +99,12 @@ mod tests {
         assert_eq!(owners.next(&configured, now).0, ["b"]);
         owners.opened("b", "b".into(), list("a b"));
         owners.ended("nat", now);
-        assert_eq!(owners.next(&configured, now), (vec![], Some(now + MIN_BACKOFF)));
-        assert_eq!(owners.next(&configured, now + MIN_BACKOFF).0, ["nat"]);
+        assert_eq!(owners.next(&configured, now), (vec![], Some(now + BACKOFF.min)));
+        assert_eq!(owners.next(&configured, now + BACKOFF.min).0, ["nat"]);
         // A load balancer picks the other broker, which replaces its stream.
         owners.opened("nat", "b".into(), list("a b"));
         owners.ended("b", now);
-        assert_eq!(owners.next(&configured, now + MAX_BACKOFF).0, ["a"]);
+        assert_eq!(owners.next(&configured, now + BACKOFF.max).0, ["a"]);
     }
 
     #[test]
@@ -118,7 +114,7 @@ mod tests {
         owners.opened("a", "a".into(), list("c"));
         owners.ended("a", now);
         for expected in ["b", "c", "a", "b"] {
-            now += MAX_BACKOFF;
+            now += BACKOFF.max;
             assert_eq!(owners.next(&configured, now).0, [expected]);
             owners.ended(expected, now);
         }

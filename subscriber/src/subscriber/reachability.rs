@@ -2,25 +2,23 @@
 
 use std::time::Duration;
 
+use hqueue_protocol::backoff::Backoff;
 use tokio::time::sleep;
 
 use crate::admin::Admin;
 
 /// A broker connects as soon as it sees the registration, and gives up after 3 s.
-const FIRST_CHECK: Duration = Duration::from_secs(4);
-const MAX_INTERVAL: Duration = Duration::from_secs(60);
+const INTERVAL: Backoff = Backoff::new(Duration::from_secs(4), Duration::from_secs(60));
 
 /// Runs until it has warned. Cancel it when a broker calls.
 pub(super) async fn watch(admin: Admin, queue: String, subscriber: String) {
-    let mut interval = FIRST_CHECK;
-    loop {
-        sleep(interval).await;
+    for check in 1.. {
+        sleep(INTERVAL.delay(check)).await;
         let all = admin.list_subscribers(&queue).await.unwrap_or_default();
         // Without an error there may be nothing to push yet, or no broker for the partitions.
         if let Some(last_error) = all.into_iter().find(|status| status.name == subscriber).and_then(|status| status.last_error) {
             let advice = "attach instead, or advertise an address that brokers can reach";
             return tracing::warn!(queue, subscriber, last_error, "no broker has reached this subscriber: {advice}");
         }
-        interval = MAX_INTERVAL.min(interval * 2);
     }
 }

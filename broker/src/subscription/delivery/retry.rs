@@ -10,11 +10,12 @@
 use std::time::Duration;
 
 use hqueue_metadata::SubscriptionOptions;
+use hqueue_protocol::backoff::Backoff;
 use tokio::time::Instant;
 
 use super::event::Failure;
 use super::run::{History, MessageState, Run, Trouble, Wake};
-use crate::backoff;
+use crate::subscription::outcome::MAX_OUTAGE_DELAY;
 
 /// The length of the streak at which throttling starts.
 const OUTAGE_STREAK: u32 = 32;
@@ -55,12 +56,12 @@ impl RetryState {
 
     /// The backoff of a message with this many failed attempts.
     pub fn delay(&mut self, attempts: u32) -> Duration {
-        backoff::delay(self.min, self.max, attempts, self.random.f64())
+        Backoff::new(self.min, self.max).jittered(attempts, self.random.f64())
     }
 
     /// The backoff after this many failures that are the endpoint's.
     fn outage_delay(&mut self, failures: u32) -> Duration {
-        backoff::delay(self.min, self.max.min(backoff::MAX_OUTAGE_DELAY), failures, self.random.f64())
+        Backoff::new(self.min, self.max.min(MAX_OUTAGE_DELAY)).jittered(failures, self.random.f64())
     }
 
     /// The earliest time at which a run may be sent, if it has to wait at all.

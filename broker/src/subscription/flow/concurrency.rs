@@ -7,9 +7,8 @@
 use std::time::Duration;
 
 use hqueue_metadata::MAX_CONNECTIONS;
+use hqueue_protocol::backoff::Backoff;
 use tokio::time::Instant;
-
-use crate::backoff;
 
 const MIN_ROUND: Duration = Duration::from_millis(20);
 /// Faster handlers are limited by CPU, where more connections only make the batches smaller.
@@ -27,8 +26,8 @@ const MAX_DELAY_RATIO: f64 = 0.8;
 const MAX_THROUGHPUT_LOSS: f64 = 0.1;
 /// A stream starts with this many calls, so that a few slow partitions do not hold up the others.
 const STREAM_CALLS: u32 = 8;
-const TRIAL_BACKOFF: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
-const CEILING_BACKOFF: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(600));
+const TRIAL_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
+const CEILING_BACKOFF: Backoff = Backoff::new(Duration::from_secs(10), Duration::from_secs(600));
 
 /// A successful call.
 #[derive(Clone, Copy, Debug)]
@@ -171,7 +170,7 @@ impl ConcurrencyLimit {
     /// The server did not serve another connection beside `open` others. `auto` then leaves one of those to other clients.
     pub fn on_probe_failed(&mut self, open: u32, now: Instant) {
         self.failed_probes += u32::from(self.ceiling.is_none_or(|(_, until)| now >= until));
-        let until = now + backoff::delay(CEILING_BACKOFF.0, CEILING_BACKOFF.1, self.failed_probes, 0.5);
+        let until = now + CEILING_BACKOFF.delay(self.failed_probes);
         self.ceiling = Some((open.saturating_sub(self.is_auto.into()).max(1), until));
     }
 
@@ -188,7 +187,7 @@ impl ConcurrencyLimit {
             Some((limit, _)) => {
                 self.limit = limit;
                 self.failed_trials += 1;
-                self.next_trial = now + backoff::delay(TRIAL_BACKOFF.0, TRIAL_BACKOFF.1, self.failed_trials, 0.5);
+                self.next_trial = now + TRIAL_BACKOFF.delay(self.failed_trials);
             }
             None => {}
         }

@@ -13,10 +13,10 @@
 use std::time::Duration;
 
 use hqueue_metadata::SubscriptionOptions;
+use hqueue_protocol::backoff::Backoff;
 use tokio::time::Instant;
 
-use crate::backoff;
-use crate::subscription::outcome::{Doubt, Outcome};
+use crate::subscription::outcome::{Doubt, MAX_OUTAGE_DELAY, Outcome};
 
 /// After this many consecutive failures, other endpoints are preferred. A timeout is enough by itself.
 const UNHEALTHY_AFTER: u32 = 2;
@@ -172,7 +172,7 @@ impl Health {
     pub fn on_ping_failed(&mut self, is_sole: bool, jitter: f64) -> Duration {
         (self.failures, self.rounds) = (self.failures.saturating_add(1), self.rounds.saturating_add(1));
         self.probe_at = None;
-        self.delay(if is_sole { backoff::MAX_OUTAGE_DELAY } else { MAX_PROBE_DELAY }, jitter)
+        self.delay(if is_sole { MAX_OUTAGE_DELAY } else { MAX_PROBE_DELAY }, jitter)
     }
 
     pub fn begin(&mut self, now: Instant) -> Trial {
@@ -265,6 +265,6 @@ impl Health {
     }
 
     fn delay(&self, at_most: Duration, jitter: f64) -> Duration {
-        backoff::delay(self.retry.0, self.retry.1.min(at_most), self.rounds, jitter)
+        Backoff::new(self.retry.0, self.retry.1.min(at_most)).jittered(self.rounds, jitter)
     }
 }

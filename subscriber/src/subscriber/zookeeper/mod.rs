@@ -14,6 +14,7 @@ use hqueue_metadata::{
     AddressRecord, EndpointRecord, MetadataError, QueueRecord, Record, RegistrationWriter, SubscriptionRecord, TopicsRecord,
     paths,
 };
+use hqueue_protocol::backoff::Backoff;
 use hqueue_protocol::client::{ClientError, RpcClient};
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::rpc::{Unsubscribe, UnsubscribeArgs};
@@ -31,8 +32,7 @@ const START_PATIENCE: Duration = Duration::from_secs(10);
 /// What we have just written is then seen, and not taken for missing.
 const SETTLE: Duration = Duration::from_millis(100);
 const MAX_SETTLE: Duration = Duration::from_secs(2);
-/// The longest wait between two tries.
-const MAX_WAIT: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(10));
 /// For a broker's answer to what it has in memory; then another is asked.
 const ANSWER: Duration = Duration::from_secs(2);
 /// At a stop, removing the nodes may take so long.
@@ -126,7 +126,7 @@ impl SubscriberZooKeeper {
                 continue;
             }
             tokio::select! {
-                () = sleep(wait_after(u32::try_from(failures).unwrap_or(u32::MAX))) => {}
+                () = sleep(BACKOFF.jittered(u32::try_from(failures).unwrap_or(u32::MAX), fastrand::f64())) => {}
                 _ = self.watched.changed() => {}
                 () = leave.cancelled() => {}
             }
@@ -148,7 +148,7 @@ impl SubscriberZooKeeper {
             let again = async {
                 match failures {
                     0 => std::future::pending().await,
-                    failures => sleep(wait_after(failures)).await,
+                    failures => sleep(BACKOFF.jittered(failures, fastrand::f64())).await,
                 }
             };
             tokio::select! {
@@ -287,10 +287,4 @@ impl SubscriberZooKeeper {
 
 fn closed(_: Ended) -> Error {
     Error::from(CoordinationError::Closed)
-}
-
-/// 1 s doubling to 10 s, with 20 % jitter.
-fn wait_after(failures: u32) -> Duration {
-    let doubled = Duration::from_secs(1 << failures.saturating_sub(1).min(4)).min(MAX_WAIT);
-    doubled.mul_f64(0.8 + 0.4 * fastrand::f64())
 }
