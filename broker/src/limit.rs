@@ -2,10 +2,11 @@
 
 use std::fmt::Display;
 use std::net::SocketAddr;
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
 
 use hqueue_protocol::generated::TErrorCode;
-use parking_lot::Mutex;
+use hqueue_protocol::log_gate::LogGate;
 
 use crate::refusal::Refusal;
 
@@ -39,14 +40,15 @@ pub enum Limit {
     HttpBodies,
 }
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Debug)]
 struct Tally {
-    total: u64,
-    logged: Option<(Instant, u64)>,
+    total: AtomicU64,
+    lines: LogGate,
 }
 
 /// Like the memory that most limits protect, the counters belong to the process.
-static TALLIES: Mutex<[Tally; Limit::ALL.len()]> = Mutex::new([Tally { total: 0, logged: None }; Limit::ALL.len()]);
+static TALLIES: [Tally; Limit::ALL.len()] =
+    [const { Tally { total: AtomicU64::new(0), lines: LogGate::new(LOG_INTERVAL) } }; Limit::ALL.len()];
 
 impl Limit {
     /// In the order of declaration, with their labels.
@@ -70,8 +72,7 @@ impl Limit {
 
     /// The label and the number of rejections of each limit.
     pub fn totals() -> impl Iterator<Item = (&'static str, u64)> {
-        let tallies = *TALLIES.lock();
-        Self::ALL.into_iter().zip(tallies).map(|((_, label), tally)| (label, tally.total))
+        Self::ALL.into_iter().zip(&TALLIES).map(|((_, label), tally)| (label, tally.total.load(Relaxed)))
     }
 
     /// Counts and logs a rejection that the client may retry.
@@ -81,13 +82,9 @@ impl Limit {
 
     /// Counts and logs a rejection.
     pub fn reject(self, peer: Option<SocketAddr>, refusal: Refusal) -> Refusal {
-        let (index, now) = (self as usize, Instant::now());
-        let suppressed = TALLIES.lock().get_mut(index).and_then(|tally| {
-            tally.total += 1;
-            let is_due = tally.logged.is_none_or(|(at, _)| now >= at + LOG_INTERVAL);
-            is_due.then(|| tally.total - 1 - tally.logged.replace((now, tally.total)).map_or(0, |(_, total)| total))
-        });
-        if let (Some(suppressed), Some((_, limit))) = (suppressed, Self::ALL.get(index)) {
+        let Some(((_, limit), tally)) = Self::ALL.get(self as usize).zip(TALLIES.get(self as usize)) else { return refusal };
+        tally.total.fetch_add(1, Relaxed);
+        if let Some(suppressed) = tally.lines.pass() {
             let peer = peer.map(tracing::field::display);
             tracing::warn!(limit, peer, suppressed, "rejected at a limit: {refusal}");
         }

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use hqueue_coordination::{BoxFuture, SharedCoordinator};
 use hqueue_postgres::{Database, PostgresCoordinator, PostgresStore, StoreOptions};
+use hqueue_protocol::log_gate::LogGate;
 use hqueue_storage::admin::StoreAdmin;
 use hqueue_storage::clock::SystemClock;
 use hqueue_storage::marks::{Mark, MarkError, Marks};
 use hqueue_storage::store::StoreError;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::cluster::Lease;
 use crate::data_folder::DataFolder;
@@ -47,7 +48,7 @@ pub fn open<'a>(
 }
 
 async fn connect(postgres: &PostgresOptions) -> Result<(Database, PostgresCoordinator), hqueue_postgres::Error> {
-    let mut log_at = Instant::now();
+    let warnings = LogGate::new(LOG_INTERVAL);
     loop {
         let attempt = async {
             let database = Database::open(postgres.url.clone()).await?;
@@ -56,8 +57,7 @@ async fn connect(postgres: &PostgresOptions) -> Result<(Database, PostgresCoordi
         };
         match attempt.await {
             Err(error) if error.is_retryable() => {
-                if Instant::now() >= log_at {
-                    log_at = Instant::now() + LOG_INTERVAL;
+                if warnings.pass().is_some() {
                     tracing::warn!("waiting for PostgreSQL: {error}");
                 }
                 sleep(RETRY_DELAY).await;

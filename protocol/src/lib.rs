@@ -11,6 +11,8 @@ pub mod generated;
 pub mod id;
 pub mod key;
 pub mod limits;
+#[doc(hidden)]
+pub mod log_gate;
 pub mod names;
 mod pieces;
 pub mod position;

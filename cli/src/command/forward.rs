@@ -1,7 +1,7 @@
 //! `subscribe --forward-to`: a listener that posts each message to a webhook.
 
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
@@ -9,15 +9,15 @@ use hqueue::{BatchError, BatchListener, ConsumeError, Delivery, HQueue, Message,
 use hqueue_broker::{SubscriptionConfig, WebhookForwarder};
 use hqueue_metadata::{SigningSecret, WebhookUrl};
 use hqueue_protocol::generated::{TMessage, TMessageID};
+use hqueue_protocol::log_gate::LogGate;
 use hqueue_protocol::rpc::{ListSubscribers, ListSubscribersArgs};
-use parking_lot::Mutex;
 
 use super::endpoints::secrets_in;
 use crate::failure::Failure;
 use crate::output::warn;
 
 /// An outage fails every partition alike, so the same reason is repeated only after this long.
-const WARNING_INTERVAL: Duration = Duration::from_secs(5);
+pub(super) const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 pub(super) struct Forward {
@@ -69,7 +69,7 @@ impl std::fmt::Debug for Forward {
 pub(super) struct Forwarding<P> {
     pub(super) webhook: WebhookForwarder,
     pub(super) printer: P,
-    pub(super) last_warning: Mutex<Option<(String, Instant)>>,
+    pub(super) warnings: LogGate,
 }
 
 impl<P: MessageListener> BatchListener for Forwarding<P> {
@@ -82,10 +82,8 @@ impl<P: MessageListener> BatchListener for Forwarding<P> {
         }
         let Err(failure) = result else { return Ok(()) };
         let id = messages.get(failure.accepted).map(|message| message.id.to_string()).unwrap_or_default();
-        let mut last = self.last_warning.lock();
-        if last.as_ref().is_none_or(|(reason, at)| *reason != failure.reason || at.elapsed() >= WARNING_INTERVAL) {
+        if self.warnings.pass_reason(&failure.reason).is_some() {
             warn(format!("message {id} was not accepted: {}", failure.reason));
-            *last = Some((failure.reason.clone(), Instant::now()));
         }
         let error = match failure.reason {
             reason if failure.is_rejected => ConsumeError::Rejected(reason),

@@ -8,10 +8,11 @@ use std::path::PathBuf;
 use clap::Args;
 use hqueue::tls::{ClientAuth, Identity, Roots, TlsAcceptor};
 use hqueue::{ConsumeError, Listeners, Message, Position, Subscription};
+use hqueue_protocol::log_gate::LogGate;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::forward::{Forward, Forwarding};
+use super::forward::{Forward, Forwarding, WARNING_INTERVAL};
 use crate::connection::{Connection, Format};
 use crate::failure::Failure;
 use crate::output::{warn, write_message};
@@ -79,7 +80,7 @@ impl Subscribe {
             Some(url) => Listeners::batch(Forwarding {
                 webhook: self.forward.open(url, &hqueue, &self.queue, &self.name).await?,
                 printer,
-                last_warning: None.into(),
+                warnings: LogGate::new(WARNING_INTERVAL),
             }),
             None => Listeners::one(printer),
         };

@@ -22,7 +22,6 @@ mod handshake;
 mod lease;
 mod options;
 mod reader;
-mod reports;
 mod restrict;
 mod root;
 mod session;

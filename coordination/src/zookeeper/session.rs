@@ -9,11 +9,13 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use hqueue_protocol::backoff::Backoff;
+use hqueue_protocol::log_gate::LogGate;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::Dispatch;
 use zookeeper_async::ZkError;
 
+use super::Tuning;
 use super::client::{Client, Ready, Task};
 use super::connection::Connection;
 use super::dial::{dial, wait_until_gone};
@@ -24,12 +26,13 @@ use super::reader::{self, Reader};
 use super::root::Root;
 use super::shared::Shared;
 use super::wire::{Rights, Wire};
-use super::{Tuning, reports};
 use crate::SessionState;
 
 /// The wait before a new session is random between this and [`BACKOFF`], so that the clients of a server do not return together.
 const MIN_WAIT: Duration = Duration::from_millis(100);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
+/// How often the same reason for having no session is logged.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Connecting and the first requests are done within this time.
 const ESTABLISH: Duration = Duration::from_secs(5);
 
@@ -74,7 +77,7 @@ impl Sessions {
     /// Until the coordinator is closed.
     pub(super) async fn run(self, mut closing: watch::Receiver<bool>) {
         let mut failures = 0u32;
-        let mut reports = reports::Reports::new();
+        let mut warnings = LogGate::new(LOG_INTERVAL);
         let mut closed = std::pin::pin!(async move {
             // An error is a coordinator that was dropped.
             let _ = closing.wait_for(|closing| *closing).await;
@@ -93,7 +96,7 @@ impl Sessions {
                     };
                     if since.elapsed() >= held.lease.deadline() * 3 {
                         failures = 0;
-                        reports.reset();
+                        warnings = LogGate::new(LOG_INTERVAL);
                     }
                     let Some(ended) = ended else {
                         self.close(held).await;
@@ -102,7 +105,10 @@ impl Sessions {
                     self.give_up(held, ended).await;
                 }
                 Err(failure) => {
-                    reports.failed(&self.options.hosts, &failure);
+                    if let Some(attempts_unsaid) = warnings.pass_reason(&failure.why) {
+                        let hosts = self.options.hosts.join(",");
+                        tracing::warn!(hosts, why = failure.why, attempts_unsaid, "no session with ZooKeeper");
+                    }
                     self.shared.failed(failure);
                 }
             }

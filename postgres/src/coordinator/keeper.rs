@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use hqueue_coordination::{CoordinationError, SessionState};
 use hqueue_protocol::backoff::Backoff;
+use hqueue_protocol::log_gate::LogGate;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::calls::{Call, Calls, GROUP};
@@ -87,12 +88,12 @@ impl Keeper {
     /// Runs until the coordinator is closed, or the first session fails.
     pub(super) async fn run(mut self) {
         let closing = self.shared.closing.clone();
-        let (mut failures, mut logged) = (0u32, None::<(String, Instant)>);
+        let (mut failures, mut warnings) = (0u32, LogGate::new(LOG_INTERVAL));
         while let Some(begun) = closing.run_until_cancelled(self.begin()).await {
             let error = match begun {
                 Ok(session) => {
                     let Some(error) = self.hold(&session).await else { break };
-                    (failures, logged) = (0, None);
+                    (failures, warnings) = (0, LogGate::new(LOG_INTERVAL));
                     error
                 }
                 Err(error) => error,
@@ -103,9 +104,8 @@ impl Keeper {
             }
             self.shared.set_away(&error);
             let why = error.to_string();
-            if logged.as_ref().is_none_or(|(last, at)| *last != why || at.elapsed() >= LOG_INTERVAL) {
+            if warnings.pass_reason(&why).is_some() {
                 tracing::warn!(why, "no session with PostgreSQL");
-                logged = Some((why, Instant::now()));
             }
             failures = failures.saturating_add(1);
             closing.run_until_cancelled(sleep(BACKOFF.delay(failures).mul_f64(1.0 + fastrand::f64() / 2.0))).await;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_protocol::log_gate::LogGate;
 use hqueue_storage::engine::Engine;
 use hqueue_storage::marks::Marks;
 use parking_lot::Mutex;
@@ -50,7 +51,7 @@ pub(super) async fn watch(shared: Arc<Shared>, marks: Arc<dyn Marks>, outage: Ar
 
 /// Runs retention, keeps the reserve, and looks for lost commits.
 pub(super) async fn sweep(shared: Arc<Shared>, engine: Arc<Engine<PostgresBackend>>, marks: Arc<dyn Marks>) {
-    let (mut has_more, mut logged_at) = (false, None::<Instant>);
+    let (mut has_more, warnings) = (false, LogGate::new(LOG_INTERVAL));
     loop {
         if !std::mem::take(&mut has_more) {
             sleep(SWEEP_INTERVAL).await;
@@ -69,13 +70,10 @@ pub(super) async fn sweep(shared: Arc<Shared>, engine: Arc<Engine<PostgresBacken
             };
             match swept.await {
                 Ok(more) => has_more |= more,
-                Err(error)
-                    if is_transient(&error) || owned.is_closed() || logged_at.is_some_and(|at| at.elapsed() < LOG_INTERVAL) =>
-                {
+                Err(error) if is_transient(&error) || owned.is_closed() || warnings.pass().is_none() => {
                     tracing::debug!(queue = name, %error, "retention will be retried");
                 }
                 Err(error) => {
-                    logged_at = Some(Instant::now());
                     tracing::warn!(queue = name, %error, "cannot delete old messages from PostgreSQL");
                 }
             }

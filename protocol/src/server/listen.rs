@@ -12,13 +12,13 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use super::connections::Connections;
 use super::counters::ServerCounters;
-use super::log_gate::LogGate;
 use super::options::{BadServerOption, ServerOptions};
 use super::security::ServerSecurity;
 use super::service::Service;
-use super::shared::Shared;
+use super::shared::{Shared, log_gate};
 use super::throttle::RequestThrottle;
 use crate::backoff::Backoff;
+use crate::log_gate::LogGate;
 
 /// After an accept that failed.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
@@ -74,8 +74,7 @@ impl Server {
         let shared = Arc::new(self.shared);
         let grace = shared.options.stop_grace;
         let mut connections = Connections::new(shared.clone());
-        let mut accepting =
-            Accepting { shared: &shared, listener, pause: None, errors: LogGate::default(), full: LogGate::default() };
+        let mut accepting = Accepting { shared: &shared, listener, pause: None, errors: log_gate(), full: log_gate() };
         let mut sweeps = interval(shared.options.sweep_period());
         sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -133,7 +132,7 @@ impl Accepting<'_> {
         let failures = self.pause.map_or(1, |(failures, _)| failures.saturating_add(1));
         let pause = BACKOFF.delay(failures);
         self.pause = Some((failures, Instant::now() + pause));
-        if let Some(suppressed) = self.errors.pass(self.shared.clock.now()) {
+        if let Some(suppressed) = self.errors.pass() {
             tracing::error!(%error, suppressed, ?pause, "cannot accept connections");
         }
     }
@@ -142,7 +141,7 @@ impl Accepting<'_> {
         let limit = self.shared.options.max_connections;
         if connections.len() >= limit && !connections.evict_unauthenticated() {
             self.shared.counters.refused();
-            if let Some(suppressed) = self.full.pass(self.shared.clock.now()) {
+            if let Some(suppressed) = self.full.pass() {
                 tracing::warn!(%peer, suppressed, limit, "connection refused: too many open connections");
             }
             return;

@@ -15,7 +15,6 @@ mod contention;
 mod counters;
 mod handshake;
 mod listen;
-mod log_gate;
 mod options;
 mod pace;
 mod pipeline;

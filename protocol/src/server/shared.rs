@@ -3,16 +3,17 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use super::budget::Budget;
 use super::counters::ServerCounters;
-use super::log_gate::LogGate;
 use super::options::ServerOptions;
 use super::pace::PaceLimits;
 use super::security::ServerSecurity;
 use super::service::Service;
 use super::throttle::RequestThrottle;
 use super::watch::Clock;
+use crate::log_gate::LogGate;
 use crate::wire::Foreign;
 
 #[derive(Debug)]
@@ -31,13 +32,17 @@ pub(super) struct Shared {
 }
 
 /// A gate for each kind of line, so that a flood of one does not hide another.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Logs {
     foreign: [LogGate; 6],
     protocol_error: LogGate,
     handshake: LogGate,
     late: LogGate,
     over_budget: LogGate,
+}
+
+pub(super) const fn log_gate() -> LogGate {
+    LogGate::new(Duration::from_secs(1))
 }
 
 impl Shared {
@@ -53,7 +58,13 @@ impl Shared {
             options,
             security: None,
             stopping: AtomicBool::new(false),
-            logs: Logs::default(),
+            logs: Logs {
+                foreign: [const { log_gate() }; 6],
+                protocol_error: log_gate(),
+                handshake: log_gate(),
+                late: log_gate(),
+                over_budget: log_gate(),
+            },
         }
     }
 
@@ -74,32 +85,32 @@ impl Shared {
             Foreign::Frame(_) => 4,
             Foreign::Unknown => 5,
         };
-        if let Some(suppressed) = self.logs.foreign.get(kind).and_then(|gate| gate.pass(self.clock.now())) {
+        if let Some(suppressed) = self.logs.foreign.get(kind).and_then(LogGate::pass) {
             tracing::warn!(%peer, suppressed, "connection closed: {foreign}");
         }
     }
 
     pub(super) fn log_protocol_error(&self, peer: SocketAddr, reason: &str) {
-        if let Some(suppressed) = self.logs.protocol_error.pass(self.clock.now()) {
+        if let Some(suppressed) = self.logs.protocol_error.pass() {
             tracing::warn!(%peer, suppressed, "connection closed after an invalid request: {reason}");
         }
     }
 
     pub(super) fn handshake_failed(&self, peer: SocketAddr, error: &std::io::Error) {
         self.counters.handshake_failed();
-        if let Some(suppressed) = self.logs.handshake.pass(self.clock.now()) {
+        if let Some(suppressed) = self.logs.handshake.pass() {
             tracing::warn!(%peer, suppressed, "TLS handshake failed: {error}");
         }
     }
 
     pub(super) fn log_late(&self, peer: SocketAddr, what: &'static str) {
-        if let Some(suppressed) = self.logs.late.pass(self.clock.now()) {
+        if let Some(suppressed) = self.logs.late.pass() {
             tracing::warn!(%peer, suppressed, "connection closed: {what}");
         }
     }
 
     pub(super) fn log_over_budget(&self, peer: SocketAddr) {
-        if let Some(suppressed) = self.logs.over_budget.pass(self.clock.now()) {
+        if let Some(suppressed) = self.logs.over_budget.pass() {
             let (used, limit) = (self.budget.used(), self.budget.limit());
             tracing::warn!(%peer, suppressed, used, limit, "connection closed: too many bytes are buffered across all connections");
         }

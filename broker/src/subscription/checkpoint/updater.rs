@@ -9,6 +9,7 @@ use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{CoordinationError, SharedCoordinator};
 use hqueue_metadata::{Checkpoint, Progress};
 use hqueue_protocol::generated::TErrorCode;
+use hqueue_protocol::log_gate::LogGate;
 use parking_lot::{MappedMutexGuard, Mutex};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
@@ -64,7 +65,7 @@ pub struct CheckpointUpdater {
     /// When the last flush ended. Locked during a flush.
     last_flush: tokio::sync::Mutex<Option<Instant>>,
     writes: Semaphore,
-    last_warning: Mutex<Option<Instant>>,
+    warnings: LogGate,
     /// Of the last write.
     last_error: Mutex<Option<CoordinationError>>,
 }
@@ -81,7 +82,7 @@ impl CheckpointUpdater {
             is_running: false.into(),
             last_flush: None.into(),
             writes,
-            last_warning: None.into(),
+            warnings: LogGate::new(WARNING_INTERVAL),
             last_error: None.into(),
         }
     }
@@ -169,9 +170,7 @@ impl CheckpointUpdater {
         };
         *self.last_error.lock() = result.as_ref().err().cloned();
         let Err(error) = &result else { return result.unwrap_or(false) };
-        let mut last_warning = self.last_warning.lock();
-        if last_warning.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
-            *last_warning = Some(Instant::now());
+        if self.warnings.pass().is_some() {
             tracing::warn!(path, "checkpoint not written, tried again: {error}");
         }
         false

@@ -2,7 +2,6 @@
 
 mod call_log;
 mod counters;
-mod error_log;
 mod reporter;
 mod standing;
 

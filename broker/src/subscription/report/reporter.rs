@@ -1,14 +1,19 @@
 //! A subscription's name, counters, history and last error. They outlive changes of its options.
 
+use std::time::Duration;
+
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::log_gate::LogGate;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
 use super::call_log::Calls;
 use super::counters::Counters;
-use super::error_log::ErrorLog;
 use crate::time::Moment;
 use crate::webhook::without_excerpt;
+
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// Lines per interval while the error keeps changing. An error that repeats gets one.
+const MAX_LINES: u32 = 4;
 
 #[derive(Clone, Debug)]
 pub struct LastError {
@@ -22,12 +27,20 @@ pub struct Reporter {
     pub name: String,
     pub counters: Counters,
     pub calls: Calls,
-    errors: Mutex<(Option<LastError>, ErrorLog)>,
+    last_error: Mutex<Option<LastError>>,
+    error_lines: LogGate,
 }
 
 impl Reporter {
     pub fn new(queue: String, name: String, calls: Calls) -> Self {
-        Self { queue, name, counters: Counters::default(), calls, errors: Mutex::default() }
+        Self {
+            queue,
+            name,
+            counters: Counters::default(),
+            calls,
+            last_error: Mutex::default(),
+            error_lines: LogGate::new(LOG_INTERVAL),
+        }
     }
 
     pub fn log_missing(&self, partition: i16, after: MessageId, expired: u64, damaged: u64) {
@@ -41,7 +54,7 @@ impl Reporter {
     }
 
     pub fn last_error(&self) -> Option<LastError> {
-        self.errors.lock().0.clone()
+        self.last_error.lock().clone()
     }
 
     /// The part of the last error that may be logged.
@@ -51,11 +64,9 @@ impl Reporter {
 
     /// Keeps the error for `status`, and logs it at a limited rate.
     pub fn note_error(&self, text: &str) {
-        let (last, log) = &mut *self.errors.lock();
-        let logged = without_excerpt(text);
-        if let Some(held_back) =
-            log.pass(Instant::now().into_std(), last.as_ref().is_none_or(|last| without_excerpt(&last.text) != logged))
-        {
+        let (mut last, logged) = (self.last_error.lock(), without_excerpt(text));
+        let is_new = last.as_ref().is_none_or(|last| without_excerpt(&last.text) != logged);
+        if let Some(held_back) = self.error_lines.pass_up_to(if is_new { MAX_LINES } else { 1 }) {
             tracing::warn!(queue = self.queue, subscriber = self.name, held_back, "call failed: {logged}");
         }
         *last = Some(LastError { text: text.to_owned(), at: Moment::now() });
