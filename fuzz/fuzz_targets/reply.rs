@@ -1,4 +1,4 @@
-//! Replies to `consumeMessages`: the answer is the same whether it arrives at once or byte by byte.
+//! Replies to `consumeMessages`: any bytes are read as an answer or refused, without a panic.
 #![no_main]
 
 #[allow(dead_code)]
@@ -7,9 +7,7 @@ mod reply;
 
 use hqueue_fuzz::{DIALECTS, seed, thrift_message};
 use hqueue_protocol::rpc;
-use hqueue_protocol::wire::{self, MessageType};
-
-use crate::reply::ReplyReader;
+use hqueue_protocol::wire::{self, MessageType, Protocol, Transport};
 
 libfuzzer_sys::fuzz_target!(init: add_seeds(), |bytes: &[u8]| check(bytes));
 
@@ -20,14 +18,11 @@ fn add_seeds() {
             thrift_message(dialect, MessageType::Exception, "consumeMessages", b"\x0b\0\x01\0\0\0\x02no\x08\0\x02\0\0\0\x06\0"),
         ]
     };
-    seed("reply", DIALECTS.into_iter().flat_map(replies));
+    seed("reply", DIALECTS.into_iter().filter(|dialect| dialect.transport == Transport::Buffered).flat_map(replies));
 }
 
 fn check(bytes: &[u8]) {
-    for dialect in DIALECTS {
-        let at_once = ReplyReader::new(dialect, 1).advance(bytes).transpose();
-        let mut reader = ReplyReader::new(dialect, 1);
-        let bytewise = (0..=bytes.len()).find_map(|end| reader.advance(&bytes[..end]).transpose());
-        assert_eq!(at_once.and_then(Result::ok), bytewise.and_then(Result::ok));
+    for protocol in [Protocol::Binary, Protocol::Compact] {
+        let _ = reply::read(protocol, 1, bytes);
     }
 }

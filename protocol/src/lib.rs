@@ -17,6 +17,8 @@ pub mod names;
 mod pieces;
 pub mod position;
 pub mod rpc;
+#[doc(hidden)]
+pub mod serial;
 pub mod server;
 pub mod size;
 pub mod stored;

@@ -84,8 +84,8 @@ impl Endpoint {
     /// An idle connection that is still open, or a new one.
     pub(super) async fn connect(&self) -> io::Result<Connection> {
         let idle = || self.state.lock().idle.pop();
-        while let Some(connection) = idle() {
-            if !connection.has_ended() && !connection.lease.is_expired() {
+        while let Some(mut connection) = idle() {
+            if connection.inner.is_quiet() && !connection.inner.lease.is_expired() {
                 return Ok(connection);
             }
         }
@@ -99,16 +99,16 @@ impl Endpoint {
         match identify(&mut connection, connect_timeout, call_timeout).await {
             Ok(Found::Thrift2) => Ok(connection),
             Ok(other) | Err(other) => {
-                connection.lease.report_failure();
+                connection.inner.lease.report_failure();
                 Err(io::Error::other(format!("found {other}")))
             }
         }
     }
 
     /// Makes one call. Dropping the future closes the connection.
-    pub(super) async fn call(&self, mut connection: Connection, method: &str, args: &[u8]) -> Result<Bytes, GatewayError> {
+    pub(super) async fn call(&self, mut connection: Connection, method: &str, args: &Bytes) -> Result<Bytes, GatewayError> {
         let (address, patience) = (&self.address, self.options.call_timeout);
-        let reason = match timeout(patience, connection.call(method, args)).await {
+        let reason = match timeout(patience, connection.call(method, args.clone())).await {
             Ok(Ok(body)) => {
                 let result = check(body);
                 // A gateway that cannot reach HBase answers too, with an error that can be retried.
@@ -123,7 +123,7 @@ impl Endpoint {
             Ok(Err(CallError::Broken(reason))) => reason,
             Err(_) => format!("timed out after {patience:?}"),
         };
-        connection.lease.report_failure();
+        connection.inner.lease.report_failure();
         self.rest();
         Err(GatewayError::Unanswered { reason: format!("{address}: {reason}") })
     }

@@ -81,7 +81,7 @@ impl Gateways {
         )
     }
 
-    async fn call_any(&self, method: &'static str, args: &[u8]) -> Result<Bytes, GatewayError> {
+    async fn call_any(&self, method: &'static str, args: &Bytes) -> Result<Bytes, GatewayError> {
         let mut reasons = Vec::new();
         for endpoint in self.order() {
             let connected = tokio::select! {

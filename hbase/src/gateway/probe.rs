@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use bytes::Bytes;
 use hqueue_protocol::dial::{DialOptions, Dialer};
 use hqueue_protocol::wire::{MessageHeader, MessageType, Protocol, header};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -81,7 +82,7 @@ pub async fn probe(address: &str, options: &GatewayOptions) -> Found {
 pub(super) async fn identify(connection: &mut Connection, first_reply: Duration, call_timeout: Duration) -> Result<Found, Found> {
     // No call returns the version. `getClusterId` is the newest one that we use.
     for (method, within) in [(METHOD, first_reply), ("getClusterId", call_timeout)] {
-        match timeout(within, connection.call(method, &[0])).await.map_err(|_| Found::Silent)? {
+        match timeout(within, connection.call(method, Bytes::from_static(&[0]))).await.map_err(|_| Found::Silent)? {
             Ok(body) if optional(&body) == Ok(Some(1)) => return Ok(Found::Thrift1),
             Err(CallError::Exception(text)) if text.contains("Invalid method name") => {
                 return Ok(Found::Other(format!("it has no method {method}; HQueue needs HBase 2.4 or newer")));

@@ -18,7 +18,7 @@ use super::{ClientError, MAX_OUTSTANDING};
 use crate::dial::{Dialer, Lease};
 use crate::rpc::{Authenticate, AuthenticateArgs, Method, Renew, Subscribe};
 use crate::tls::{self, Stream};
-use crate::wire::Protocol;
+use crate::wire::{self, MessageType, Protocol};
 
 /// Arguments up to this size are copied next to their header so that several calls leave in one write; larger ones are not copied.
 const COPIED_ARGS: usize = 16 * 1024;
@@ -317,19 +317,12 @@ impl Task {
     fn hand_over(&self, frame: &Bytes) -> Result<(), String> {
         let reply = frame::read_reply(frame).map_err(|e| format!("invalid reply: {e}"))?;
         let call = self.lock().pop_front().ok_or("received an unsolicited reply")?;
-        if call.sequence != reply.sequence {
-            let reason = format!("received the reply to call {} instead of {}", reply.sequence, call.sequence);
+        if let Err(reason) = wire::reply::check(&reply.header, call.method, call.sequence) {
             self.lock().push_front(call);
             return Err(reason);
         }
-        if !reply.is_exception && reply.method != call.method {
-            let reason =
-                format!("wrong method name {:?} in the reply to {}", String::from_utf8_lossy(&reply.method), call.method);
-            self.lock().push_front(call);
-            return Err(reason);
-        }
-        let result = if reply.is_exception {
-            let reason = frame::exception_text(&reply.body).map_err(|e| format!("an exception cannot be read: {e}"))?;
+        let result = if reply.header.message_type == MessageType::Exception {
+            let reason = wire::reply::exception_text(&reply.body).map_err(|e| format!("an exception cannot be read: {e}"))?;
             Err(ClientError::Exception { address: self.address.clone(), reason })
         } else {
             Ok(reply.body)

@@ -11,7 +11,7 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::wire::{WireError, binary};
+use crate::wire::{MessageHeader, MessageType, WireError, binary};
 
 const VERSION: u32 = 0x8001_0000;
 const CALL: u32 = 1;
@@ -55,10 +55,8 @@ pub(super) fn take_frame(arrived: &mut BytesMut, max: usize) -> Arrived {
 
 /// A reply that was taken apart.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct ReplyFrame {
-    pub method: Bytes,
-    pub sequence: i32,
-    pub is_exception: bool,
+pub(super) struct ReplyFrame<'a> {
+    pub header: MessageHeader<'a>,
     /// The struct, complete, of allowed depth and nothing behind it.
     pub body: Bytes,
 }
@@ -73,15 +71,15 @@ pub(super) enum FrameError {
     Behind(usize),
 }
 
-pub(super) fn read_reply(frame: &Bytes) -> Result<ReplyFrame, FrameError> {
+pub(super) fn read_reply(frame: &Bytes) -> Result<ReplyFrame<'_>, FrameError> {
     let mut at = 0;
     let begin = binary::read_i32(frame, &mut at)?.cast_unsigned();
-    let is_exception = match begin {
-        b if b == VERSION | 2 => false,
-        b if b == VERSION | 3 => true,
+    let message_type = match begin {
+        b if b == VERSION | 2 => MessageType::Reply,
+        b if b == VERSION | 3 => MessageType::Exception,
         other => return Err(FrameError::NoReply(other)),
     };
-    let method = frame.slice_ref(binary::read_bytes(frame, &mut at)?);
+    let method = binary::read_bytes(frame, &mut at)?;
     let sequence = binary::read_i32(frame, &mut at)?;
     let body = frame.slice(at..);
     let mut end = 0;
@@ -89,27 +87,7 @@ pub(super) fn read_reply(frame: &Bytes) -> Result<ReplyFrame, FrameError> {
     if end < body.len() {
         return Err(FrameError::Behind(body.len() - end));
     }
-    Ok(ReplyFrame { method, sequence, is_exception, body })
-}
-
-/// The text of a `TApplicationException`.
-pub(super) fn exception_text(body: &[u8]) -> Result<String, WireError> {
-    let (mut at, mut text, mut kind) = (0, String::new(), 0);
-    loop {
-        match binary::read_u8(body, &mut at)? {
-            0 => break,
-            ttype => match (ttype, binary::read_i16(body, &mut at)?) {
-                (11, 1) => text = String::from_utf8_lossy(binary::read_bytes(body, &mut at)?).into_owned(),
-                (8, 2) => kind = binary::read_i32(body, &mut at)?,
-                _ => binary::skip(body, &mut at, ttype, 1)?,
-            },
-        }
-    }
-    Ok(match (kind, text.is_empty()) {
-        (1, true) => "unknown method".to_owned(),
-        (kind, true) => format!("kind {kind}, without a message"),
-        (_, false) => text,
-    })
+    Ok(ReplyFrame { header: MessageHeader { method, message_type, sequence }, body })
 }
 
 #[cfg(test)]
@@ -141,23 +119,14 @@ mod tests {
 
     #[test]
     fn replies_are_checked_to_their_end() {
-        assert_eq!(
-            read_reply(&reply(2, &[0])),
-            Ok(ReplyFrame { method: "m".into(), sequence: 9, is_exception: false, body: vec![0].into() })
-        );
-        assert!(read_reply(&reply(3, &[0])).is_ok_and(|r| r.is_exception));
+        let header = MessageHeader { method: b"m", message_type: MessageType::Reply, sequence: 9 };
+        assert_eq!(read_reply(&reply(2, &[0])), Ok(ReplyFrame { header, body: vec![0].into() }));
+        assert!(read_reply(&reply(3, &[0])).is_ok_and(|r| r.header.message_type == MessageType::Exception));
         assert_eq!(read_reply(&reply(2, &[0, 0])), Err(FrameError::Behind(1)));
         assert_eq!(read_reply(&reply(2, &[])), Err(FrameError::Wire(WireError::Truncated)));
         assert_eq!(read_reply(&"HTTP/1.1 400".into()), Err(FrameError::NoReply(0x4854_5450)));
         let mut deep = [12, 0, 1].repeat(70);
         deep.extend([0; 71]);
         assert_eq!(read_reply(&reply(2, &deep)), Err(FrameError::Wire(WireError::TooDeep)));
-    }
-
-    #[test]
-    fn exceptions_have_a_text() {
-        assert_eq!(exception_text(b"\x0b\0\x01\0\0\0\x02no\x08\0\x02\0\0\0\x01\0"), Ok("no".to_owned()));
-        assert_eq!(exception_text(b"\x08\0\x02\0\0\0\x01\0"), Ok("unknown method".to_owned()));
-        assert_eq!(exception_text(b"\x0b"), Err(WireError::Truncated));
     }
 }

@@ -16,7 +16,7 @@ use crate::dial::DialOptions;
 use crate::pieces::Pieces;
 use crate::rpc::{Authenticate, AuthenticateArgs, Method};
 use crate::tls::{self, Stream};
-use crate::wire::{self, Protocol};
+use crate::wire::{self, MessageType, Protocol};
 
 /// The read buffer grows by at least the first and at most the second, so an announced length takes no memory.
 const READ_ROOM: (usize, usize) = (16 << 10, 2 << 20);
@@ -81,8 +81,8 @@ impl FrameStream {
         };
         let bad = |reason: &dyn std::fmt::Display| ClientError::BadReply { address: address(), reason: reason.to_string() };
         let reply = frame::read_reply(&frame).map_err(|error| bad(&error))?;
-        if reply.is_exception {
-            let reason = frame::exception_text(&reply.body).map_err(|error| bad(&error))?;
+        if reply.header.message_type == MessageType::Exception {
+            let reason = wire::reply::exception_text(&reply.body).map_err(|error| bad(&error))?;
             return Err(ClientError::Exception { address: address(), reason });
         }
         Ok(M::decode_result(Protocol::Binary, &reply.body).map_err(|error| bad(&error))??)

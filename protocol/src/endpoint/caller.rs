@@ -6,17 +6,17 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::time::timeout;
 
-use super::connection::{Broken, Connection, IdleEnd};
 use super::error::{CallError, Mismatch};
 use super::memory::{DIALECTS, EndpointMemory};
 use super::options::EndpointOptions;
 use super::payload::Payload;
-use super::reply::Answer;
+use super::reply::{self, Answer};
 use crate::dial::{Lease, split_tls};
-use crate::pieces::Pieces;
+use crate::serial::{Broken, Connection, IdleEnd, ReplySize};
 use crate::stored::{StoredSlice, consume_call};
 use crate::tls::WriteProgress;
 use crate::wire::{Dialect, Protocol, Transport, WireError};
@@ -25,6 +25,8 @@ use crate::wire::{Dialect, Protocol, Transport, WireError};
 const IDLE_CLOSE: Duration = Duration::from_millis(500);
 /// A reset may be due to the size of calls that have at least so many bytes.
 const LARGE_CALL: usize = 64 << 10;
+/// An exception's text is the only long thing in a reply.
+const REPLIES: ReplySize = ReplySize { usual: 512, max: 64 << 10 };
 const REQUIRES_TLS: &str = "the peer requires TLS, not plaintext: use tls://host:port";
 
 /// Calls one endpoint over one connection, one call at a time. Between calls nothing runs: no task, no timer.
@@ -157,7 +159,7 @@ impl EndpointCaller {
             let sequence = self.next_sequence();
             let probe = self.encode(dialect, sequence, &[])?;
             let within = if self.memory.hosts() > 1 { self.options.connect_timeout } else { self.options.call_timeout };
-            let reason = match timeout(within, connection.call(probe, sequence, None)).await {
+            let reason = match timeout(within, consume(&mut connection, probe, sequence, None)).await {
                 Ok(Ok(_)) => {
                     self.idle = Some(connection);
                     return Ok(());
@@ -225,7 +227,7 @@ impl EndpointCaller {
             let sequence = self.next_sequence();
             let call = self.encode(dialect, sequence, &[])?;
             let within = self.options.detect_timeout;
-            let why = match timeout(within, connection.call(call, sequence, None)).await {
+            let why = match timeout(within, consume(&mut connection, call, sequence, None)).await {
                 Ok(Ok(answer)) => {
                     self.memory.works(dialect);
                     return Ok((connection, answer));
@@ -264,7 +266,7 @@ impl EndpointCaller {
             connected.map_err(|error| CallError::Connect { address: address.clone(), reason: error.to_string() })?;
         self.connections = self.connections.saturating_add(1);
         stream.report_writes(self.progress.clone());
-        Ok(Connection::new(stream, lease, dialect))
+        Ok(Connection::new(stream, lease, dialect, REPLIES))
     }
 
     /// One call over a connection, which is kept for the next one if it was answered. Otherwise, or when this is dropped half-way,
@@ -274,7 +276,7 @@ impl EndpointCaller {
         let freed = || CallError::Closed { address: self.options.address.clone(), reason: ended(None) };
         let call = batch.with_slices(|slices| self.encode(connection.dialect, sequence, slices)).ok_or_else(freed)??;
         let within = self.options.call_timeout;
-        let Ok(called) = timeout(within, connection.call(call, sequence, batch.written())).await else {
+        let Ok(called) = timeout(within, consume(&mut connection, call, sequence, batch.written())).await else {
             connection.lease.report_failure();
             self.memory.doubt(connection.dialect);
             return Err(CallError::Timeout { address: self.options.address.clone(), after: within });
@@ -289,11 +291,11 @@ impl EndpointCaller {
     }
 
     /// The bytes of a call; in the binary protocol those of the messages are shared, not copied.
-    fn encode(&self, dialect: Dialect, sequence: i32, batch: &[StoredSlice]) -> Result<Pieces, CallError> {
+    fn encode(&self, dialect: Dialect, sequence: i32, batch: &[StoredSlice]) -> Result<Vec<Bytes>, CallError> {
         let pieces = consume_call(dialect, sequence, batch);
         let unsendable =
             |error: WireError| CallError::Unsendable { address: self.options.address.clone(), reason: error.to_string() };
-        pieces.map(Pieces::from).map_err(unsendable)
+        pieces.map_err(unsendable)
     }
 
     fn next_sequence(&mut self) -> i32 {
@@ -325,6 +327,16 @@ impl EndpointCaller {
             Err(Broken::BadReply(reason)) => Err(CallError::BadReply { address: address(), reason }),
         }
     }
+}
+
+async fn consume(
+    connection: &mut Connection,
+    call: Vec<Bytes>,
+    sequence: i32,
+    written: Option<&AtomicBool>,
+) -> Result<Answer, Broken> {
+    let message = connection.exchange(call, written).await?;
+    reply::read(connection.dialect.protocol, sequence, &message).map_err(Broken::BadReply)
 }
 
 /// A call was sent over the connection that had ended: that no other could be made does not undo it.

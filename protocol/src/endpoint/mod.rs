@@ -3,11 +3,10 @@
 //! ```text
 //! EndpointCaller::consume ── idle connection, else connect ── dialect: given, remembered, or found by empty calls
 //!        │                                                        EndpointMemory, shared by the callers of an endpoint
-//!        └─ stored::consume_call ──> Connection::call ──> ReplyReader ──> the returned number, or a CallError
+//!        └─ stored::consume_call ──> Connection::exchange ──> reply::read ──> the returned number, or a CallError
 //! ```
 
 mod caller;
-mod connection;
 mod error;
 mod memory;
 mod options;
@@ -15,7 +14,8 @@ mod payload;
 mod reply;
 
 pub use caller::EndpointCaller;
-pub use connection::IdleEnd;
 pub use error::{CallError, Mismatch};
 pub use memory::EndpointMemory;
 pub use options::EndpointOptions;
+
+pub use crate::serial::IdleEnd;

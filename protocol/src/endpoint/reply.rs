@@ -3,12 +3,8 @@
 use crate::rpc::{ConsumeMessages, Method};
 use crate::wire::binary::Binary;
 use crate::wire::compact::Compact;
-use crate::wire::{
-    Delimiter, Dialect, Encoding, Kind, MessageType, Progress, Protocol, Transport, WireError, frame, header, skip,
-};
+use crate::wire::{Encoding, Kind, MessageType, Protocol, WireError, header, skip};
 
-/// A longer reply is refused. Bytes; an exception's text is the only long thing in one.
-pub(super) const MAX_REPLY_BYTES: usize = 64 << 10;
 /// So much of an exception's text is kept, in characters.
 const MAX_TEXT: usize = 400;
 /// The type of a `TApplicationException`.
@@ -23,67 +19,27 @@ pub(super) enum Answer {
     UnknownMethod(String),
 }
 
-/// Waits for one reply to be whole.
-#[derive(Debug)]
-pub(super) struct ReplyReader {
-    dialect: Dialect,
-    sequence: i32,
-    delimiter: Delimiter,
-}
-
-impl ReplyReader {
-    /// For the reply to the call of this sequence id.
-    pub(super) fn new(dialect: Dialect, sequence: i32) -> Self {
-        Self { dialect, sequence, delimiter: Delimiter::new(dialect.protocol, MAX_REPLY_BYTES) }
+/// Reads the reply to the call with this sequence id.
+pub(super) fn read(protocol: Protocol, sequence: i32, message: &[u8]) -> Result<Answer, String> {
+    let (header, end) = header::read(protocol, message).map_err(|error| error.to_string())?;
+    if header.sequence != sequence {
+        return Err(format!("the sequence id is {} instead of {sequence}", header.sequence));
     }
-
-    /// Looks at everything that has come since the call was sent. The answer once it is whole, with the number of its bytes; the error
-    /// says why these bytes are none.
-    pub(super) fn advance(&mut self, bytes: &[u8]) -> Result<Option<(Answer, usize)>, String> {
-        let whole = match self.dialect.transport {
-            Transport::Buffered => self.buffered(bytes),
-            Transport::Framed => framed(bytes),
-        };
-        match whole.map_err(|error| error.to_string())? {
-            None => Ok(None),
-            Some((message, size)) => self.read(message).map(|answer| Some((answer, size))),
+    let body = message.get(end..).unwrap_or_default();
+    let fields = match protocol {
+        Protocol::Binary => Fields::read::<Binary>(body),
+        Protocol::Compact => Fields::read::<Compact>(body),
+    };
+    let fields = fields.map_err(|error| error.to_string())?;
+    match header.message_type {
+        MessageType::Reply if header.method != ConsumeMessages::NAME.as_bytes() => {
+            Err(format!("wrong method name {:?}", String::from_utf8_lossy(header.method)))
         }
+        MessageType::Reply => Ok(fields.into_result()),
+        MessageType::Exception if fields.kind == Some(UNKNOWN_METHOD) => Ok(Answer::UnknownMethod(fields.into_exception())),
+        MessageType::Exception => Ok(Answer::Exception(fields.into_exception())),
+        MessageType::Call | MessageType::Oneway => Err("received a call instead of a reply".to_owned()),
     }
-
-    fn buffered<'a>(&mut self, bytes: &'a [u8]) -> Result<Option<(&'a [u8], usize)>, WireError> {
-        match self.delimiter.advance(bytes)? {
-            Progress::Complete(size) => Ok(bytes.get(..size).map(|message| (message, size))),
-            Progress::NeedMore { .. } => Ok(None),
-        }
-    }
-
-    fn read(&self, message: &[u8]) -> Result<Answer, String> {
-        let (header, end) = header::read(self.dialect.protocol, message).map_err(|error| error.to_string())?;
-        if header.sequence != self.sequence {
-            return Err(format!("the sequence id is {} instead of {}", header.sequence, self.sequence));
-        }
-        let body = message.get(end..).unwrap_or_default();
-        let fields = match self.dialect.protocol {
-            Protocol::Binary => Fields::read::<Binary>(body),
-            Protocol::Compact => Fields::read::<Compact>(body),
-        };
-        let fields = fields.map_err(|error| error.to_string())?;
-        match header.message_type {
-            MessageType::Reply if header.method != ConsumeMessages::NAME.as_bytes() => {
-                Err(format!("wrong method name {:?}", String::from_utf8_lossy(header.method)))
-            }
-            MessageType::Reply => Ok(fields.into_result()),
-            MessageType::Exception if fields.kind == Some(UNKNOWN_METHOD) => Ok(Answer::UnknownMethod(fields.into_exception())),
-            MessageType::Exception => Ok(Answer::Exception(fields.into_exception())),
-            MessageType::Call | MessageType::Oneway => Err("received a call instead of a reply".to_owned()),
-        }
-    }
-}
-
-fn framed(bytes: &[u8]) -> Result<Option<(&[u8], usize)>, WireError> {
-    let Some(size) = frame::read_length(bytes, MAX_REPLY_BYTES)? else { return Ok(None) };
-    let end = frame::LENGTH_BYTES + size;
-    Ok(bytes.get(frame::LENGTH_BYTES..end).map(|message| (message, end)))
 }
 
 /// What matters of a reply's struct: a result has its value in field 0, a `TApplicationException` is `{ 1: string message, 2: i32 type }`.

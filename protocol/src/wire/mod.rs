@@ -14,6 +14,8 @@ pub mod frame;
 pub mod header;
 mod id;
 mod kind;
+#[doc(hidden)]
+pub mod reply;
 mod walk;
 
 pub use copy::{Encode, copy, copy_field};
