@@ -16,6 +16,9 @@ use super::probe::{Found, identify};
 use super::reply::check;
 use super::{GatewayError, GatewayOptions};
 
+/// Every HBase has this table, and every user may read it.
+pub(super) const META: &[u8] = b"hbase:meta";
+
 #[derive(Debug)]
 pub(super) struct Endpoint {
     pub(super) address: String,
@@ -137,7 +140,7 @@ impl Endpoint {
         }
         let Some(table) = table else { return };
         state.answered_at = Instant::now();
-        if table != super::monitor::META {
+        if table != META {
             table.clone_into(&mut state.answered_table);
         }
         if state.down.take().is_some() {

@@ -10,12 +10,9 @@ use futures_util::FutureExt;
 use futures_util::future::select_ok;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
-use super::endpoint::Endpoint;
+use super::endpoint::{Endpoint, META};
 use super::{GatewayError, args};
 use crate::generated::TGet;
-
-/// Every HBase has this table, and every user may read it.
-pub(super) const META: &[u8] = b"hbase:meta";
 
 /// A gateway that has been silent for this long is probed.
 const INTERVAL: Duration = Duration::from_secs(1);

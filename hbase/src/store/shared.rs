@@ -9,9 +9,9 @@ use hqueue_storage::store::StoreError;
 use tokio::time::Instant;
 
 use super::options::HBaseOptions;
-use super::state_tables::StateTables;
 use crate::gateway::{GatewayError, GatewayOptions, Gateways, PutCall};
 use crate::generated::TDurability;
+use crate::table::TableName;
 
 #[derive(Debug)]
 pub(super) struct Shared {
@@ -61,6 +61,29 @@ impl Shared {
 
     pub(super) fn table_deadline(&self) -> Instant {
         Instant::now() + self.options.table_patience
+    }
+}
+
+/// The tables of partition records and of delayed messages.
+#[derive(Debug)]
+pub(super) struct StateTables {
+    pub(super) records: TableName,
+    pub(super) delayed: TableName,
+}
+
+impl StateTables {
+    /// The tables that all clusters of an HBase share.
+    pub(super) fn common() -> Self {
+        Self { records: TableName::new("hqueue", "partitions"), delayed: TableName::new("hqueue", "delayed") }
+    }
+
+    /// Tables beside those of the queues.
+    pub(super) fn own(namespace: &str) -> Self {
+        Self { records: TableName::new(namespace, "hqueue.partitions"), delayed: TableName::new(namespace, "hqueue.delayed") }
+    }
+
+    pub(super) fn contains(&self, table: &TableName) -> bool {
+        [&self.records, &self.delayed].contains(&table)
     }
 }
 

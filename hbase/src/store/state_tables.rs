@@ -1,4 +1,4 @@
-//! The two tables that all queues of a store share: partition records and delayed messages.
+//! Creates and watches the two tables that all queues of a store share: partition records and delayed messages.
 
 use std::sync::Arc;
 
@@ -10,28 +10,6 @@ use super::shared::Shared;
 use super::watched::WatchedTable;
 use crate::gateway::GatewayError;
 use crate::table::{self, TableName, TableSpec};
-
-#[derive(Debug)]
-pub(super) struct StateTables {
-    pub(super) records: TableName,
-    pub(super) delayed: TableName,
-}
-
-impl StateTables {
-    /// The tables that all clusters of an HBase share.
-    pub(super) fn common() -> Self {
-        Self { records: TableName::new("hqueue", "partitions"), delayed: TableName::new("hqueue", "delayed") }
-    }
-
-    /// Tables beside those of the queues.
-    pub(super) fn own(namespace: &str) -> Self {
-        Self { records: TableName::new(namespace, "hqueue.partitions"), delayed: TableName::new(namespace, "hqueue.delayed") }
-    }
-
-    pub(super) fn contains(&self, table: &TableName) -> bool {
-        [&self.records, &self.delayed].contains(&table)
-    }
-}
 
 /// Creates one of them, unless it exists.
 pub(super) async fn ensure(shared: &Shared, name: &TableName) -> Result<(), GatewayError> {

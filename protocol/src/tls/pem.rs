@@ -5,15 +5,13 @@ use std::path::Path;
 use std::sync::{Arc, LazyLock};
 
 use rustls::RootCertStore;
-use rustls::client::danger::ServerCertVerifier;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use super::certificate::{Certificate, Chain, certificates, normalize};
-use super::error::{NO_HOSTS, TlsError};
+use super::error::TlsError;
 use super::provider::provider;
-use super::verify::ServerVerifier;
 
 /// The certificates that are trusted: to sign a peer's certificate, or as a peer's own.
 #[derive(Clone, Debug)]
@@ -60,21 +58,6 @@ impl Roots {
             store: Arc::new(self.store.roots.iter().chain(&system.store.roots).cloned().collect()),
             certificates: self.certificates.iter().chain(system.certificates.iter()).cloned().collect(),
         }
-    }
-
-    /// Checks that a client with these roots would accept a server with `identity`, at one of the hosts that it names.
-    pub fn check_server(&self, identity: &Identity) -> Result<(), TlsError> {
-        let (own, intermediates) = identity.chain.0.split_first().ok_or_else(|| TlsError::new("the certificate is missing"))?;
-        let verifier = ServerVerifier::new(self.clone());
-        verifier.check_trust(own, intermediates, UnixTime::now()).map_err(|error| TlsError::of_certificate(&error))?;
-        if identity.certificate.names_a_host() { Ok(()) } else { Err(TlsError::new(format!("the certificate {NO_HOSTS}"))) }
-    }
-
-    /// Verifies servers against these roots. Not part of the stable API.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn rustls_verifier(&self) -> Arc<dyn ServerCertVerifier> {
-        Arc::new(ServerVerifier::new(self.clone()))
     }
 
     pub(super) fn contains(&self, certificate: &CertificateDer<'_>) -> bool {

@@ -16,8 +16,26 @@ use x509_parser::extensions::ExtendedKeyUsage;
 use x509_parser::time::ASN1Time;
 
 use super::certificate::Certificate;
-use super::pem::Roots;
+use super::error::{NO_HOSTS, TlsError};
+use super::pem::{Identity, Roots};
 use super::provider::provider;
+
+impl Roots {
+    /// Checks that a client with these roots would accept a server with `identity`, at one of the hosts that it names.
+    pub fn check_server(&self, identity: &Identity) -> Result<(), TlsError> {
+        let (own, intermediates) = identity.chain().0.split_first().ok_or_else(|| TlsError::new("the certificate is missing"))?;
+        let verifier = ServerVerifier::new(self.clone());
+        verifier.check_trust(own, intermediates, UnixTime::now()).map_err(|error| TlsError::of_certificate(&error))?;
+        if identity.certificate().names_a_host() { Ok(()) } else { Err(TlsError::new(format!("the certificate {NO_HOSTS}"))) }
+    }
+
+    /// Verifies servers against these roots. Not part of the stable API.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn rustls_verifier(&self) -> Arc<dyn ServerCertVerifier> {
+        Arc::new(ServerVerifier::new(self.clone()))
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct ServerVerifier {

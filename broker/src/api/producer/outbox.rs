@@ -9,12 +9,11 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use hqueue_protocol::generated::{TPublishOutcome, TPublishResult};
 use hqueue_protocol::rpc::{Method, PublishMany};
-use hqueue_protocol::stored::PublishPart;
+use hqueue_protocol::stored::{PublishOptions, PublishPart, PutBatch};
 use hqueue_protocol::wire::Protocol;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::place::DeferredPut;
 use crate::api::forward::write_messages;
 use crate::catalog::Queue;
 use crate::refusal::Refusal;
@@ -44,23 +43,29 @@ impl Outbox {
     }
 
     /// Forwards a put with the next parcel. Must be called from within [`run`](Self::run).
-    pub(super) async fn send(&self, peer: &Peer, put: &DeferredPut) -> Delivery {
-        if put.batch.byte_len() > PARCEL_BYTES {
+    pub(super) async fn send(&self, peer: &Peer, requested: Option<i16>, batch: &PutBatch, options: &PublishOptions) -> Delivery {
+        if batch.byte_len() > PARCEL_BYTES {
             return Ok(None);
         }
-        self.add(peer, put)?.await.map_err(Refusal::failed)?
+        self.add(peer, requested, batch, options)?.await.map_err(Refusal::failed)?
     }
 
-    fn add(&self, peer: &Peer, put: &DeferredPut) -> Result<oneshot::Receiver<Delivery>, Refusal> {
+    fn add(
+        &self,
+        peer: &Peer,
+        requested: Option<i16>,
+        batch: &PutBatch,
+        options: &PublishOptions,
+    ) -> Result<oneshot::Receiver<Delivery>, Refusal> {
         let mut parcels = self.parcels.lock();
         let open = parcels.iter().position(|parcel| parcel.peer.address() == peer.address() && parcel.args.len() < PARCEL_BYTES);
         let mut parcel = open.map_or_else(
             || Parcel { peer: peer.clone(), args: self.head(0), replies: Vec::new() },
             |index| parcels.swap_remove(index),
         );
-        put.options.write_request_head(&mut parcel.args, put.requested, u32::try_from(put.batch.count()).unwrap_or(u32::MAX));
+        options.write_request_head(&mut parcel.args, requested, u32::try_from(batch.count()).unwrap_or(u32::MAX));
         // On failure the parcel is dropped, which fails its other parts too.
-        write_messages(&mut parcel.args, &put.batch)?;
+        write_messages(&mut parcel.args, batch)?;
         parcel.args.push(0);
         let (reply, delivery) = oneshot::channel();
         parcel.replies.push(reply);

@@ -188,7 +188,7 @@ impl Producer {
             Transport::Together(outbox) => {
                 let outbox = Arc::clone(outbox);
                 put.turn(None).await;
-                if let Some(result) = outbox.send(&peer, put).await? {
+                if let Some(result) = outbox.send(&peer, put.requested, &put.batch, &put.options).await? {
                     return Ok(result);
                 }
                 return EncodedPut::new(&queue.wire_name(), put.requested, &put.batch, &put.options)?.send(&peer).await;
