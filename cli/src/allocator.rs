@@ -7,7 +7,7 @@ use std::env;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-use crate::output::warn;
+use crate::stderr::warn;
 
 const VARIABLE: &str = "MALLOC_ARENA_MAX";
 const LIMIT_PER_ARENA: usize = 128 << 20;

@@ -17,8 +17,8 @@ use encoding_rs_io::DecodeReaderBytesBuilder;
 use toml::{Spanned, Value};
 
 use crate::failure::Failure;
-use crate::output::warn;
 use crate::paths;
+use crate::stderr::warn;
 use crate::typography::{is_dash, is_invisible, is_quote};
 
 const FLAG: &str = "config";

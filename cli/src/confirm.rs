@@ -6,7 +6,7 @@ use std::io::{self, BufRead, IsTerminal, Write};
 use clap::Args;
 
 use crate::failure::Failure;
-use crate::output::say;
+use crate::stderr::say;
 
 /// Tells a user at a terminal what a command has done. Scripts get the exit code alone.
 pub(crate) fn done(what: impl Display) {

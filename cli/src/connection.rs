@@ -8,8 +8,8 @@ use hqueue_protocol::text::trim;
 
 use crate::credentials::CredentialFlags;
 use crate::failure::Failure;
-use crate::output::warn;
 use crate::paths::has_variable;
+use crate::stderr::warn;
 use crate::typography::is_quote;
 
 /// A command ends within 3 s if there is no broker.

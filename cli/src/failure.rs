@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::io;
 use std::process::ExitCode;
 
-use crate::output::{one_line, safe_lines, say};
+use crate::stderr::{one_line, safe_lines, say};
 
 /// What is not success.
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use encoding_rs_io::DecodeReaderBytesBuilder;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use crate::output::warn;
+use crate::stderr::warn;
 
 /// Bytes per read.
 const CHUNK: usize = 64 * 1024;

@@ -1,62 +1,22 @@
 //! Logging to standard error, as text or JSON.
-//!
-//! A broker writes through a bounded queue and drops lines when it is full, so a stalled log collector cannot stall puts. Client commands
-//! write directly.
 
-use std::io::{self, IsTerminal, Write};
-use std::sync::{OnceLock, mpsc};
-use std::time::Duration;
+use std::io::{self, IsTerminal};
 
 use hqueue_protocol::text;
-use parking_lot::Mutex;
-use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
-use tracing_subscriber::fmt::writer::EitherWriter;
 
 use crate::failure::Failure;
-use crate::output::warn;
+use crate::stderr::{stderr, warn};
 
 /// Selects what is logged, such as `info` or `warn,hqueue_broker=debug`.
 const FILTER: &str = "HQUEUE_LOG";
 /// `text` or `json`.
 const FORMAT: &str = "HQUEUE_LOG_FORMAT";
 const MAX_LINE_BYTES: usize = 16 << 10;
-const QUEUED_LINES: usize = 8192;
-const FLUSH_TIMEOUT: Duration = Duration::from_millis(1500);
-
-static QUEUE: OnceLock<NonBlocking> = OnceLock::new();
-static WORKER: Mutex<Option<WorkerGuard>> = Mutex::new(None);
-
-/// Makes [`stderr`] non-blocking. Call [`flush`] before the process exits.
-pub(crate) fn start_queue() {
-    let builder = NonBlockingBuilder::default().lossy(true).buffered_lines_limit(QUEUED_LINES).thread_name("hqueue-stderr");
-    let (writer, guard) = builder.finish(io::stderr());
-    QUEUE.get_or_init(|| writer);
-    *WORKER.lock() = Some(guard);
-}
-
-/// Writes the queued lines and closes the queue. Gives up if standard error stays blocked.
-pub(crate) fn flush() {
-    let Some(guard) = WORKER.lock().take() else { return };
-    // If the queue is full, the guard complains on standard output, which may be the same stalled pipe.
-    let (done, flushed) = mpsc::channel::<()>();
-    let _ = std::thread::Builder::new().spawn(move || drop((guard, done)));
-    let _ = flushed.recv_timeout(FLUSH_TIMEOUT);
-}
-
-/// Standard error, through the queue if there is one. Write whole lines.
-pub(crate) fn stderr() -> impl Write {
-    QUEUE.get().map_or_else(|| EitherWriter::A(io::stderr()), |queue| EitherWriter::B(queue.clone()))
-}
-
-/// Lines that were dropped because the queue was full.
-pub(crate) fn dropped_lines() -> u64 {
-    QUEUE.get().map_or(0, |queue| queue.error_counter().dropped_lines() as u64)
-}
 
 /// Installs the log subscriber. `default` applies unless the environment has a filter.
 pub(crate) fn start(default: &str) -> Result<(), Failure> {

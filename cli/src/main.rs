@@ -17,6 +17,7 @@ mod reload;
 mod session;
 mod shell;
 mod signals;
+mod stderr;
 mod table;
 mod typography;
 mod values;
@@ -52,7 +53,7 @@ fn main() -> ExitCode {
     let Arguments { command } = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     if command.is_broker() {
         config::warn_about_ignored_variables(&table::command_line(), &matches);
-        logging::start_queue();
+        stderr::start_queue();
     }
     let ended = logging::start(command.default_log()).and_then(|()| {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(Failure::from)?;
@@ -62,6 +63,6 @@ fn main() -> ExitCode {
         ended
     });
     let code = ended.map_or_else(Failure::report, |()| ExitCode::SUCCESS);
-    logging::flush();
+    stderr::flush();
     code
 }

@@ -3,7 +3,7 @@
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::failure::Failure;
-use crate::output::say;
+use crate::stderr::say;
 
 /// Both signals, from the moment it was made.
 #[derive(Debug)]
@@ -32,7 +32,7 @@ impl Signals {
             () = shutdown => {}
             name = self.next() => {
                 say(format_args!("hqueue: {name} again, exiting immediately"));
-                crate::logging::flush();
+                crate::stderr::flush();
                 std::process::exit(1);
             }
         }

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use clap::Command;
 
 use crate::failure::Failure;
-use crate::output::warn;
+use crate::stderr::warn;
 
 /// Single quotes: straight, curly and the prime.
 pub(crate) const SINGLE_QUOTES: [char; 4] = ['\'', '\u{2018}', '\u{2019}', '\u{2032}'];

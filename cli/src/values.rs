@@ -12,7 +12,7 @@ use hqueue_protocol::names::{QueueName, SubscriberName};
 use hqueue_protocol::text::{bracket_hint, trim};
 use hqueue_protocol::{duration, size};
 
-use crate::output::warn;
+use crate::stderr::warn;
 
 /// No upper limit other than that of the type.
 pub(crate) const UNLIMITED: i128 = i64::MAX as i128;

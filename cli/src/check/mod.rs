@@ -26,7 +26,7 @@ use self::idle::Idle;
 pub(crate) use self::print::{print_stranger, print_subscriber};
 pub(crate) use self::stranger::Stranger;
 use self::trials::{EmptyCalls, SecondConnection, Trial};
-use crate::output::say;
+use crate::stderr::say;
 
 /// For each answer of an endpoint that was silent for as long as a broker waits.
 const SECOND_THOUGHT: Duration = Duration::from_secs(5);

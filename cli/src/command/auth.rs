@@ -10,7 +10,8 @@ use serde_json::json;
 
 use crate::connection::Format;
 use crate::failure::Failure;
-use crate::output::{Table, print_json, say};
+use crate::output::{Table, print_json};
+use crate::stderr::say;
 use crate::{paths, values};
 
 /// Create and manage the certificates, tokens and grants for --security.

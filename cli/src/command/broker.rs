@@ -10,7 +10,7 @@ use hqueue_coordination::zookeeper::{MAX_SESSION_TIMEOUT, MIN_SESSION_TIMEOUT, Z
 use super::serving::Serving;
 use crate::connection::{UserAndPassword, UserAndPasswordParser};
 use crate::failure::Failure;
-use crate::output::warn;
+use crate::stderr::warn;
 use crate::{paths, values};
 
 /// Run a broker in a cluster on PostgreSQL or ZooKeeper.

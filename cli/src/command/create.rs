@@ -10,8 +10,8 @@ use super::key_value;
 use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::say;
 use crate::progress;
+use crate::stderr::say;
 use crate::values::{self, UNLIMITED};
 
 /// How often a queue that is still being created is polled.

@@ -10,7 +10,7 @@ use hqueue_protocol::rpc::{ListDelayed, ListDelayedArgs};
 
 use crate::connection::{Connection, Format};
 use crate::failure::Failure;
-use crate::output::say;
+use crate::stderr::say;
 use crate::{progress, values};
 
 const PAGE: u16 = 2000;

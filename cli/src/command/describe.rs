@@ -5,7 +5,8 @@ use hqueue_protocol::rpc;
 
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{print_description, print_json, say};
+use crate::output::{print_description, print_json};
+use crate::stderr::say;
 use crate::values;
 
 /// Show a queue's settings and state.

@@ -11,8 +11,9 @@ use hqueue_protocol::rpc::{LocateDeadLetters, LocateDeadLettersArgs};
 use crate::confirm::Confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{damage, partitions, say, warn, write_dead_letter};
+use crate::output::{damage, partitions, write_dead_letter};
 use crate::progress;
+use crate::stderr::{say, warn};
 use crate::values;
 
 /// Read at once.

@@ -14,7 +14,7 @@ use hqueue_protocol::rpc::{ListSubscribers, ListSubscribersArgs};
 
 use super::endpoints::secrets_in;
 use crate::failure::Failure;
-use crate::output::warn;
+use crate::stderr::warn;
 
 /// An outage fails every partition alike, so the same reason is repeated only after this long.
 pub(super) const WARNING_INTERVAL: Duration = Duration::from_secs(5);

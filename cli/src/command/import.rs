@@ -14,8 +14,9 @@ use super::positions::{Positions, START_OVER};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::input::{Mode, read_lines};
-use crate::output::{escaped, print_json, say, warn};
+use crate::output::{escaped, print_json};
 use crate::session::Session;
+use crate::stderr::{say, warn};
 use crate::{progress, values};
 
 /// JSON takes six bytes for a control character.

@@ -9,7 +9,8 @@ use hqueue::{ErrorCode, Polled, Position, PullConsumer};
 
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{damage, partitions, say, warn, write_message};
+use crate::output::{damage, partitions, write_message};
+use crate::stderr::{say, warn};
 use crate::values;
 
 /// More would be a mistake.

@@ -12,7 +12,8 @@ use hqueue_protocol::text::trim;
 use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{print_json, warn};
+use crate::output::print_json;
+use crate::stderr::warn;
 use crate::values;
 
 /// Move a subscriber forward or back to the first message at or after a position.

@@ -13,9 +13,9 @@ use hqueue_protocol::size;
 
 use super::security_flags::SecurityFlags;
 use crate::failure::Failure;
-use crate::output::say;
 use crate::paths;
 use crate::signals::Signals;
+use crate::stderr::say;
 use crate::values::{self, UNLIMITED};
 
 /// The flags of every broker.
@@ -135,7 +135,7 @@ impl Serving {
         }
         let mut process = ProcessOptions::default();
         process.memory_limit = self.memory_limit;
-        process.dropped_log_lines = Some(crate::logging::dropped_lines);
+        process.dropped_log_lines = Some(crate::stderr::dropped_lines);
         process.push_allow.clone_from(&self.push_allow);
         process.hbase_own_tables = self.hbase_own_tables;
         process.http_api = match self.http_api {

@@ -7,7 +7,8 @@ use serde_json::json;
 use crate::confirm::Confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{print_json, say};
+use crate::output::print_json;
+use crate::stderr::say;
 use crate::values;
 
 /// Dead-letter the message that blocks a partition, so that delivery continues.

@@ -15,9 +15,10 @@ use tokio_util::task::AbortOnDropHandle;
 use super::forward::{Forward, Forwarding, WARNING_INTERVAL};
 use crate::connection::{Connection, Format};
 use crate::failure::Failure;
-use crate::output::{warn, write_message};
+use crate::output::write_message;
 use crate::reload::{Cause, Watcher};
 use crate::signals::Signals;
+use crate::stderr::warn;
 use crate::values;
 
 /// Subscribe to a queue and print messages as they are pushed.

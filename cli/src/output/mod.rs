@@ -20,10 +20,8 @@ pub(crate) use self::table::Table;
 pub(crate) use self::trouble::whose;
 pub(crate) use self::verification::print_verification;
 
-use std::fmt::Display;
 use std::io::{self, Write};
 
-use hqueue_protocol::text::{MAX_ERROR_BYTES, sanitized};
 use serde::Serialize;
 
 use crate::failure::Failure;
@@ -34,26 +32,6 @@ pub(crate) fn print_json(value: &impl Serialize) -> Result<(), Failure> {
     serde_json::to_writer(&mut out, value)?;
     out.write_all(b"\n")?;
     Ok(out.flush()?)
-}
-
-/// Prints a line on standard error, ignoring write errors.
-pub(crate) fn say(line: impl Display) {
-    let _ = crate::logging::stderr().write_all(format!("{line}\n").as_bytes());
-}
-
-/// Warns about input that is valid but probably not what was meant.
-pub(crate) fn warn(message: impl Display) {
-    say(format_args!("hqueue: warning: {}", one_line(message)));
-}
-
-/// Makes an error safe to print, whatever it quotes.
-pub(crate) fn one_line(error: impl Display) -> String {
-    sanitized(&error.to_string(), MAX_ERROR_BYTES)
-}
-
-/// Like [`one_line`], for an error of ours that has several lines.
-pub(crate) fn safe_lines(error: &str) -> String {
-    error.lines().map(one_line).collect::<Vec<_>>().join("\n")
 }
 
 /// Describes the damaged messages that a read has skipped, if there were any.

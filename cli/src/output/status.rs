@@ -6,8 +6,9 @@ use hqueue::{ClusterReport, Error, MessageId, QueueDescription, QueueReport, Sub
 use hqueue_json::rfc3339;
 
 use super::table::Table;
-use super::{escaped, say, trouble};
+use super::{escaped, trouble};
 use crate::failure::Failure;
+use crate::stderr::say;
 
 /// `list`.
 pub(crate) fn print_queues(queues: &[QueueDescription]) -> Result<(), Failure> {

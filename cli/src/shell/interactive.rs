@@ -17,7 +17,7 @@ use super::history;
 use super::runner::{Ended, Runner};
 use super::terminal::Terminal;
 use crate::failure::Failure;
-use crate::output::{safe_lines, say};
+use crate::stderr::{safe_lines, say};
 
 const PROMPT: &str = "hqueue> ";
 /// Lines that are kept.

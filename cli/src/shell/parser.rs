@@ -13,7 +13,7 @@ use super::scanner::Word;
 use crate::command::{Arguments, Command};
 use crate::connection::{Connection, Format};
 use crate::credentials::CredentialFlags;
-use crate::output::warn;
+use crate::stderr::warn;
 use crate::table::{self, ENTRIES, Entry};
 use crate::typography::{is_invisible, is_quote};
 

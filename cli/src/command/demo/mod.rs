@@ -21,8 +21,9 @@ use self::line::{Line, Watched};
 use self::times::Times;
 use crate::failure::Failure;
 use crate::input::{Mode, read_lines};
-use crate::output::{escaped, say};
+use crate::output::escaped;
 use crate::signals::Signals;
+use crate::stderr::say;
 
 const QUEUE: &str = "demo";
 /// Lines that are put and not pushed yet.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::output::say;
+use crate::stderr::say;
 
 /// Times of all lines, in microseconds.
 #[derive(Debug, Default)]

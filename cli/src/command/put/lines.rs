@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::de::IgnoredAny;
 
 use crate::input::Mode;
-use crate::output::warn;
+use crate::stderr::warn;
 
 /// Gives each warning once.
 pub(super) struct LineCheck {

@@ -25,9 +25,10 @@ use super::key_value;
 use crate::connection::{Connection, Format};
 use crate::failure::Failure;
 use crate::input::{Mode, read_lines};
-use crate::output::{warn, write_placed};
+use crate::output::write_placed;
 use crate::progress;
 use crate::session::Session;
+use crate::stderr::warn;
 use crate::values;
 
 /// Messages that were handed over and whose line was not printed yet.

@@ -15,7 +15,7 @@ use super::lines::LineCheck;
 use super::{Source, read_whole};
 use crate::failure::Failure;
 use crate::input::{Mode, read_lines};
-use crate::output::{say, warn};
+use crate::stderr::{say, warn};
 
 /// Delayed lines without an idempotency key are sent at this size, or after `LINGER`. Tiny messages grow sevenfold when stored.
 const BATCH_BYTES: usize = 512 << 10;
