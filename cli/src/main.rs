@@ -29,7 +29,7 @@ use clap::FromArgMatches;
 use clap::error::{ContextKind, ContextValue};
 use hqueue_protocol::text::sanitized;
 
-use crate::command::Arguments;
+use crate::command::{Arguments, Invocation};
 use crate::failure::Failure;
 
 /// A usage error quotes the argument, which may be huge or hold control characters.
@@ -43,6 +43,15 @@ fn exit_with(mut error: clap::Error) -> ! {
     error.exit()
 }
 
+async fn run(invocation: Invocation) -> Result<(), Failure> {
+    match invocation {
+        Invocation::Command(command) => command.run().await,
+        Invocation::Shell(arguments) => shell::run(arguments).await,
+        Invocation::Completions(command) => command.run(table::command_line()),
+        Invocation::Man(command) => command.run(table::command_line()),
+    }
+}
+
 fn main() -> ExitCode {
     let program = table::command_line();
     let args = table::help_words(std::env::args_os());
@@ -50,14 +59,14 @@ fn main() -> ExitCode {
         Ok(args) => program.try_get_matches_from(args).unwrap_or_else(|error| exit_with(error)),
         Err(failure) => return failure.report(),
     };
-    let Arguments { command } = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    if command.is_broker() {
+    let Arguments { invocation } = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    if invocation.is_broker() {
         config::warn_about_ignored_variables(&table::command_line(), &matches);
         stderr::start_queue();
     }
-    let ended = logging::start(command.default_log()).and_then(|()| {
+    let ended = logging::start(invocation.default_log()).and_then(|()| {
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(Failure::from)?;
-        let ended = runtime.block_on(command.run());
+        let ended = runtime.block_on(run(invocation));
         // A thread may still wait for a line of standard input.
         runtime.shutdown_timeout(Duration::ZERO);
         ended

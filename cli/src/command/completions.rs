@@ -6,7 +6,6 @@ use clap::{Args, ValueEnum};
 use clap_complete::{Shell, generate};
 
 use crate::failure::Failure;
-use crate::table;
 
 /// Print a completion script for bash, zsh or fish.
 ///
@@ -26,7 +25,7 @@ enum Kind {
 }
 
 impl Completions {
-    pub(crate) fn run(self) -> Result<(), Failure> {
+    pub(crate) fn run(self, mut program: clap::Command) -> Result<(), Failure> {
         let shell = match self.shell {
             Kind::Bash => Shell::Bash,
             Kind::Zsh => Shell::Zsh,
@@ -34,7 +33,7 @@ impl Completions {
         };
         // The library panics when it cannot write: not to memory.
         let mut script = Vec::new();
-        generate(shell, &mut table::command_line(), "hqueue", &mut script);
+        generate(shell, &mut program, "hqueue", &mut script);
         Ok(io::stdout().lock().write_all(&script)?)
     }
 }

@@ -36,6 +36,7 @@ mod security_flags;
 mod seek;
 mod serving;
 mod set_subscriber;
+pub(crate) mod shell;
 mod skip;
 mod standalone;
 mod status;
@@ -47,7 +48,6 @@ mod verify;
 use clap::{Parser, Subcommand};
 
 use crate::failure::Failure;
-use crate::shell::Shell;
 
 /// HQueue: a persistent message queue that pushes.
 ///
@@ -57,7 +57,7 @@ use crate::shell::Shell;
 #[command(name = "hqueue", bin_name = "hqueue", version, after_help = AFTER_HELP, max_term_width = 120)]
 pub(crate) struct Arguments {
     #[command(subcommand)]
-    pub(crate) command: Command,
+    pub(crate) invocation: Invocation,
 }
 
 const AFTER_HELP: &str =
@@ -67,6 +67,16 @@ const AFTER_HELP: &str =
 Durations: 500ms, 1.5s, 1h30m, 7d. Sizes: 4096, 10MB (powers of 1000), 10MiB (powers of 1024).
 
 Environment: HQUEUE_CONNECT (the default for --connect), HQUEUE_LOG (log filter, such as debug), HQUEUE_LOG_FORMAT (text or json).";
+
+// The last three work on all the commands, so `main` runs them.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Invocation {
+    #[command(flatten)]
+    Command(Command),
+    Shell(shell::Shell),
+    Completions(completions::Completions),
+    Man(man::Man),
+}
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
@@ -110,27 +120,26 @@ pub(crate) enum Command {
     Decommission(decommission::Decommission),
     Auth(auth::Auth),
     Verify(verify::Verify),
-    Shell(Shell),
-    Completions(completions::Completions),
-    Man(man::Man),
 }
 
-impl Command {
+impl Invocation {
     /// From which level on log lines are written, unless the user says otherwise.
     pub(crate) fn default_log(&self) -> &'static str {
         match self {
-            Self::Standalone(_) | Self::Broker(_) => "info",
+            Self::Command(Command::Standalone(_) | Command::Broker(_)) => "info",
             // The command itself reports what cannot be printed or forwarded.
-            Self::Subscribe(_) => "warn,hqueue::subscriber::service=error",
+            Self::Command(Command::Subscribe(_)) => "warn,hqueue::subscriber::service=error",
             // The commands that read messages report damage themselves.
             _ => "warn,hqueue::damage=error",
         }
     }
 
     pub(crate) const fn is_broker(&self) -> bool {
-        matches!(self, Self::Standalone(_) | Self::Broker(_))
+        matches!(self, Self::Command(Command::Standalone(_) | Command::Broker(_)))
     }
+}
 
+impl Command {
     /// It ends in order on SIGINT and SIGTERM by itself; others are just left.
     pub(crate) const fn handles_signals(&self) -> bool {
         matches!(self, Self::Subscribe(_))
@@ -173,9 +182,6 @@ impl Command {
             Self::Decommission(command) => command.run().await,
             Self::Auth(command) => command.run(),
             Self::Verify(command) => command.run(),
-            Self::Shell(command) => command.run().await,
-            Self::Completions(command) => command.run(),
-            Self::Man(command) => command.run(),
         }
     }
 }

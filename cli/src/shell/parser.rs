@@ -10,7 +10,7 @@ use super::arguments::{Argument, arguments};
 use super::error::{LineError, name};
 use super::line::{self, Line, Words};
 use super::scanner::Word;
-use crate::command::{Arguments, Command};
+use crate::command::Command;
 use crate::connection::{Connection, Format};
 use crate::credentials::CredentialFlags;
 use crate::stderr::warn;
@@ -94,8 +94,8 @@ impl Parser {
     fn command(&self, entry: &Entry, arguments: &[Argument], end: usize) -> Result<Input, LineError> {
         let words = arguments.iter().map(|argument| argument.text.clone());
         let found = self.clap.clone().try_get_matches_from(words);
-        match found.and_then(|matches: ArgMatches| Arguments::from_arg_matches(&matches)) {
-            Ok(Arguments { command }) => Ok(Input::Run(Box::new(command))),
+        match found.and_then(|matches: ArgMatches| Command::from_arg_matches(&matches)) {
+            Ok(command) => Ok(Input::Run(Box::new(command))),
             Err(error) if error.kind() == ErrorKind::DisplayHelp => Ok(Input::Help(self.help_of(entry))),
             Err(error) => Err(LineError::new(place(&error, arguments, end), reason(&error))),
         }

@@ -1,7 +1,6 @@
 //! Runs lines, one after the other.
 
 use std::io::{self, Write};
-use std::pin::Pin;
 
 use futures_util::FutureExt;
 
@@ -57,9 +56,7 @@ impl Runner {
             Err(error) => return Ended::Failed(Failure::Failed(error.show(line))),
         };
         let ends_by_itself = command.handles_signals();
-        // In a box: a shell is a command, too.
-        let running: Pin<Box<dyn Future<Output = Result<(), Failure>>>> = Box::pin(command.run());
-        let running = self.session.run(running);
+        let running = self.session.run(command.run().boxed_local());
         if ends_by_itself {
             let ended = running.await;
             // The same signal came here. ^C was for the command alone.
