@@ -49,7 +49,7 @@ fn check(given: &BTreeMap<String, String>) -> Result<(), Failure> {
 
 impl AddSubscriber {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let mut options = self.options.given();
+        let mut options = self.options.0;
         check(&options)?;
         options.extend(self.endpoints.headers().await?);
         let spec = SubscriberSpec {

@@ -52,7 +52,7 @@ impl SetSubscriber {
         changes.addresses = replacement(self.endpoints.addresses()?, self.no_address);
         changes.secrets = replacement(self.endpoints.secrets().await?, self.no_secret);
         changes.topics = replacement(values::topic_filter(&self.topics), self.all_topics);
-        changes.options = self.options.given();
+        changes.options = self.options.0;
         changes.options.extend(self.endpoints.headers().await?);
         changes.options.extend(self.no_header.then(|| (HEADERS_OPTION.to_owned(), String::new())));
         if changes == SubscriberChanges::default() {

@@ -1,0 +1,283 @@
+//! The table of subscription options. It drives their parsing, their flags and help, and through the help `docs/options.md`.
+
+use std::collections::BTreeMap;
+use std::str::FromStr;
+use std::time::Duration;
+
+use hqueue_protocol::text::{is_keyword, keyword, trim};
+use hqueue_protocol::{duration, size};
+use serde_json::Value;
+
+use crate::address::MAX_CONNECTIONS;
+use crate::config::{Connections, SubscriptionConfig, WebhookFormat};
+use crate::options::{OnPoison, Ordering, ProtocolChoice as P, SubscriptionOptions, TransportChoice as T};
+
+/// A row of [`OPTIONS`]. Not part of the stable API.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct OptionSpec {
+    pub name: &'static str,
+    /// Stands for the value in the help.
+    pub value_name: &'static str,
+    pub help: &'static str,
+    pub values: Values,
+}
+
+/// What an option accepts, and the field that holds it.
+#[derive(Debug)]
+pub struct Values {
+    /// The accepted values in words.
+    pub wanted: &'static str,
+    /// Empty unless it takes only keywords.
+    pub keywords: &'static [&'static str],
+    /// Returns `None` for an invalid value.
+    pub set: fn(&mut SubscriptionConfig, &str) -> Option<()>,
+    /// Returns `None` for an optional field that is not set.
+    pub get: fn(&SubscriptionConfig) -> Option<String>,
+}
+
+macro_rules! range {
+    ($field:ident, $parse:expr, $format:expr, $min:expr, $max:expr, $wanted:expr) => {
+        Values {
+            wanted: $wanted,
+            keywords: &[],
+            set: |config, text| {
+                $parse(text).filter(|value| ($min..=$max).contains(&Some(*value))).map(|value| config.$field = value)
+            },
+            get: |config| Some($format(config.$field)),
+        }
+    };
+}
+
+macro_rules! duration {
+    ($field:ident, $min:literal, $max:literal) => {
+        range!($field, millis, duration::format, millis($min), millis($max), concat!("a duration from ", $min, " to ", $max))
+    };
+}
+
+macro_rules! number {
+    ($field:ident, $min:literal, $max:literal) => {
+        range!($field, number, digits, Some($min), Some($max), concat!("a number from ", $min, " to ", $max))
+    };
+}
+
+macro_rules! size {
+    ($field:ident, $min:literal, $max:literal) => {
+        range!($field, bytes, digits, Some($min), Some($max), concat!("a size from ", $min, " to ", $max, " bytes"))
+    };
+}
+
+/// A semicolon precedes the last keyword.
+macro_rules! keywords {
+    ($field:ident, $first:literal => $one:expr $(, $word:literal => $value:expr)*; $last:literal => $other:expr) => {
+        Values {
+            wanted: concat!($first, $(", ", $word,)* " or ", $last),
+            keywords: &[$first, $($word,)* $last],
+            set: |config, text| keyword(text, &[($first, $one), $(($word, $value),)* ($last, $other)]).map(|value| config.$field = value),
+            get: |config| serde_json::to_value(config.$field).ok()?.as_str().map(str::to_owned),
+        }
+    };
+}
+
+macro_rules! table {
+    ($($name:literal $value_name:ident: $values:expr, $help:literal;)*) => {
+        /// The names of all options, as written on the command line.
+        pub const OPTION_NAMES: &[&str] = &[$($name),*];
+        /// Not part of the stable API.
+        #[doc(hidden)]
+        pub static OPTIONS: &[OptionSpec] =
+            &[$(OptionSpec { name: $name, value_name: stringify!($value_name), help: $help, values: $values }),*];
+    };
+}
+
+table! {
+    "retry-min" D: duration!(retry_min, "10ms", "24h"),
+        "Backoff before the first retry; it doubles with each failure";
+    "retry-max" D: duration!(retry_max, "10ms", "24h"),
+        "Maximum backoff between retries";
+    "call-timeout" D: duration!(call_timeout, "100ms", "1h"),
+        "Timeout of one call";
+    "transport" T: keywords!(transport, "auto" => T::Auto, "buffered" => T::Buffered; "framed" => T::Framed),
+        "Thrift transport of the endpoint";
+    "protocol" P: keywords!(protocol, "auto" => P::Auto, "binary" => P::Binary; "compact" => P::Compact),
+        "Thrift protocol of the endpoint";
+    "batch-messages" N: number!(batch_messages, 1, 100_000),
+        "Maximum messages per call; slow handlers get fewer";
+    "batch-bytes" N: size!(batch_bytes, 1024, 16_000_000),
+        "Maximum bytes per call, unless a single message is larger";
+    "max-attempts" N: number!(max_attempts, 1, 1_000_000),
+        "Failed attempts after which a message is poison";
+    "on-poison" WHAT: keywords!(on_poison, "dead-letter" => OnPoison::DeadLetter; "block" => OnPoison::Block),
+        "What to do with a poison message";
+    "max-dead-in-a-row" N: number!(max_dead_in_a_row, 1, 1_000_000),
+        "Stop dead-lettering after this many dead letters without a successful call";
+    "window-messages" N: number!(window_messages, 0, 10_000_000),
+        "Maximum messages in flight, over all endpoints; 0 is unlimited";
+    "window-bytes" N: size!(window_bytes, 1024, 1_073_741_824),
+        "Maximum bytes in flight, over all endpoints";
+    "linger" D: duration!(linger, "0ms", "5s"),
+        "How long a new message waits to be batched with others";
+    "rate-messages" N: number!(rate_messages, 0, 4_294_967_295),
+        "Maximum messages per second; 0 is unlimited";
+    "rate-bytes" N: size!(rate_bytes, 0, 4_294_967_295),
+        "Maximum bytes per second; 0 is unlimited";
+    "ordering" WHAT: keywords!(ordering, "partition" => Ordering::Partition, "key" => Ordering::Key; "none" => Ordering::None),
+        "Which messages are delivered in order; key uses the hq-key header";
+    "calls" N: number!(calls, 1, 16),
+        "Calls in flight per partition, with --ordering none";
+    "max-span" N: number!(max_span, 1, 1_000_000),
+        "How many messages delivery may run ahead of the checkpoint, with --ordering key or none";
+    "connections" N: CONNECTIONS,
+        "Connections, and so concurrent calls, per endpoint; auto adds them while throughput improves";
+    "webhook-format" F: keywords!(webhook_format, "raw" => Some(WebhookFormat::Raw); "json" => Some(WebhookFormat::Json)),
+        "The body of a webhook request: one message's value, or a JSON batch";
+}
+
+const CONNECTIONS: Values = Values {
+    wanted: "auto or a number from 1 to 256",
+    keywords: &[],
+    set: |config, text| text.parse().ok().map(|connections| config.connections = Some(connections)),
+    get: |config| config.connections.map(|connections| text_of(&connections.into())),
+};
+
+/// Truncates to whole milliseconds, which is what is stored.
+fn millis(text: &str) -> Option<Duration> {
+    duration::parse(text).ok()?.as_millis().try_into().ok().map(Duration::from_millis)
+}
+
+fn number(text: &str) -> Option<u32> {
+    trim(text).parse().ok()
+}
+
+fn bytes(text: &str) -> Option<u32> {
+    size::parse(text).ok()?.try_into().ok()
+}
+
+fn digits(number: u32) -> String {
+    number.to_string()
+}
+
+fn text_of(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+/// An invalid option.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum OptionError {
+    #[error("unknown option {0:?}; the options are {names}", names = OPTION_NAMES.join(", "))]
+    Unknown(String),
+    #[error("invalid value {value:?} for {name}: expected {wanted}")]
+    BadValue { name: String, value: String, wanted: &'static str },
+    #[error("retry-min ({min:?}) is longer than retry-max ({max:?})")]
+    RetryOrder { min: Duration, max: Duration },
+}
+
+impl SubscriptionConfig {
+    /// The options by name, in the form that [`set`](Self::set) takes.
+    #[must_use]
+    pub fn texts(&self) -> BTreeMap<String, String> {
+        OPTIONS.iter().filter_map(|option| Some((option.name.to_owned(), (option.values.get)(self)?))).collect()
+    }
+
+    /// Sets one option from its text. Names and keywords ignore letter case.
+    pub fn set(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
+        let option = OPTIONS.iter().find(|option| is_keyword(name, option.name));
+        let Values { set, wanted, .. } = option.ok_or_else(|| OptionError::Unknown(name.to_owned()))?.values;
+        set(self, value).ok_or_else(|| OptionError::BadValue { name: name.to_owned(), value: value.to_owned(), wanted })
+    }
+}
+
+impl SubscriptionOptions {
+    /// Sets one option from its text. Names and keywords ignore letter case.
+    pub fn set(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
+        let mut config = self.to_config();
+        // The options that only `SubscriptionConfig` has are unset.
+        if !config.texts().keys().any(|known| is_keyword(name, known)) {
+            return Err(OptionError::Unknown(name.to_owned()));
+        }
+        config.set(name, value).map(|()| *self = config.base)
+    }
+
+    /// Validates every option's limits, and the rules between options.
+    pub fn check(&self) -> Result<(), OptionError> {
+        let mut config = self.to_config();
+        for option in OPTIONS {
+            (option.values.get)(&config).map_or(Ok(()), |text| config.set(option.name, &text))?;
+        }
+        if self.retry_min > self.retry_max {
+            return Err(OptionError::RetryOrder { min: self.retry_min, max: self.retry_max });
+        }
+        Ok(())
+    }
+
+    fn to_config(&self) -> SubscriptionConfig {
+        SubscriptionConfig { base: self.clone(), ..SubscriptionConfig::default() }
+    }
+}
+
+impl FromStr for Connections {
+    type Err = OptionError;
+
+    fn from_str(text: &str) -> Result<Self, OptionError> {
+        match trim(text).parse() {
+            Ok(n @ 1..=MAX_CONNECTIONS) => Ok(Self::Fixed(n)),
+            _ if is_keyword(text, "auto") => Ok(Self::Auto),
+            _ => {
+                Err(OptionError::BadValue { name: "connections".to_owned(), value: text.to_owned(), wanted: CONNECTIONS.wanted })
+            }
+        }
+    }
+}
+
+impl TryFrom<Value> for Connections {
+    type Error = OptionError;
+
+    fn try_from(value: Value) -> Result<Self, OptionError> {
+        text_of(&value).parse()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Record, SubscriptionRecord};
+
+    #[test]
+    fn every_stored_field_has_a_row_that_reads_and_writes_it() {
+        let config =
+            SubscriptionConfig { webhook_format: Some(WebhookFormat::Raw), ..SubscriptionConfig::for_new_subscription() };
+        let stored = serde_json::to_value(&config).unwrap();
+        assert_eq!(stored.as_object().unwrap().len(), OPTIONS.len());
+        for OptionSpec { name, values, .. } in OPTIONS {
+            let mut changed = config.clone();
+            let mut candidates = values.keywords.iter().rev().chain(&["2s", "7", "2048"]);
+            let text = candidates.find(|text| changed.set(name, text).is_ok()).unwrap();
+            assert_eq!(changed.texts()[*name], *text);
+            assert_ne!(serde_json::to_value(&changed).unwrap()[name], stored[name]);
+        }
+    }
+
+    #[test]
+    fn connections_are_stored_only_once_set() {
+        let mut record = SubscriptionRecord::from_payload(br#"{"options":{"calls":2}}"#).unwrap();
+        assert!(!String::from_utf8(record.to_payload()).unwrap().contains("connections"));
+        for (text, expected) in [(" Auto", Connections::Auto), ("256", Connections::Fixed(256))] {
+            record.options.set("connections", text).unwrap();
+            let stored = SubscriptionRecord::from_payload(&record.to_payload()).unwrap().options;
+            assert_eq!((stored.connections, stored.calls), (Some(expected), 2));
+        }
+        assert!(["0", "257", "-1", "many", ""].iter().all(|text| record.options.set("connections", text).is_err()));
+    }
+
+    #[test]
+    fn options_are_read_as_people_type_them() {
+        let mut options = SubscriptionConfig::default();
+        for (name, value) in [("Batch_Bytes", "2 MiB"), ("ordering", "KEY"), ("on-poison", "Block"), ("max-span", " 7 ")] {
+            options.set(name, value).unwrap();
+        }
+        assert_eq!(
+            (options.batch_bytes, options.ordering, options.on_poison, options.max_span),
+            (2 << 20, Ordering::Key, OnPoison::Block, 7)
+        );
+    }
+}
