@@ -1,4 +1,4 @@
-//! The table of subscription options. It drives their parsing, their flags and help, and through the help `docs/options.md`.
+//! The table of subscription options. It drives their parsing, flags and help, and `docs/options.md`.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;

@@ -32,11 +32,14 @@ impl FromArgMatches for Options {
     }
 }
 
-fn flag(OptionSpec { name, value_name, help, values }: &'static OptionSpec) -> Arg {
-    // An option that is unset behaves like its first keyword.
-    let default = (values.get)(&SubscriptionConfig::for_new_subscription());
-    let default = default.as_deref().or(values.keywords.first().copied()).unwrap_or_default();
-    let flag = Arg::new(name).long(name).value_name(value_name).help(format!("{help} [default: {default}]"));
+/// An option that is unset behaves like its first keyword.
+fn default(OptionSpec { values, .. }: &OptionSpec) -> String {
+    let set = (values.get)(&SubscriptionConfig::for_new_subscription());
+    set.as_deref().or(values.keywords.first().copied()).unwrap_or_default().to_owned()
+}
+
+fn flag(option @ OptionSpec { name, value_name, help, values }: &'static OptionSpec) -> Arg {
+    let flag = Arg::new(name).long(name).value_name(value_name).help(format!("{help} [default: {}]", default(option)));
     if !values.keywords.is_empty() {
         return flag.value_parser(PossibleValuesParser::new(values.keywords));
     }
@@ -44,4 +47,25 @@ fn flag(OptionSpec { name, value_name, help, values }: &'static OptionSpec) -> A
         Some(()) => Ok(text.to_owned()),
         None => Err(format!("expected {}", values.wanted)),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_in_docs_is_fresh() {
+        let row = |option @ OptionSpec { name, help, values, .. }: &OptionSpec| {
+            let values = if values.keywords.is_empty() { values.wanted.to_owned() } else { values.keywords.join(", ") };
+            format!("| `--{name}` | {help} | `{}` | {values} |\n", default(option))
+        };
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/options.md");
+        let page = std::fs::read_to_string(path).unwrap();
+        let (start, end) = (page.find("| `--").unwrap(), page.find("\n<!-- generated: end -->").unwrap());
+        let fresh = [&page[..start], &OPTIONS.iter().map(row).collect::<String>(), &page[end..]].concat();
+        if std::env::var_os("HQUEUE_WRITE_DOCS").is_some() {
+            return std::fs::write(path, fresh).unwrap();
+        }
+        assert!(page == fresh, "docs/options.md is stale: HQUEUE_WRITE_DOCS=1 cargo test -p hqueue-cli docs");
+    }
 }
