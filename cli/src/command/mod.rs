@@ -70,6 +70,7 @@ Environment: HQUEUE_CONNECT (the default for --connect), HQUEUE_LOG (log filter,
 
 // The last three work on all the commands, so `main` runs them.
 #[derive(Debug, Subcommand)]
+#[expect(clippy::large_enum_variant, reason = "there is one per process")]
 pub(crate) enum Invocation {
     #[command(flatten)]
     Command(Command),
