@@ -26,9 +26,13 @@ impl Deadline {
         Self(Instant::now() + timeout)
     }
 
+    pub(super) fn has_passed(self) -> bool {
+        Instant::now() >= self.0
+    }
+
     /// `None` if the read would have to wait past the deadline. One that is answered from memory always succeeds.
     pub(super) async fn run<T>(self, read: impl Future<Output = T>) -> Option<T> {
-        if Instant::now() >= self.0 { unconstrained(read).now_or_never() } else { timeout_at(self.0, read).await.ok() }
+        if self.has_passed() { unconstrained(read).now_or_never() } else { timeout_at(self.0, read).await.ok() }
     }
 }
 

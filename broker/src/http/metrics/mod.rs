@@ -6,6 +6,7 @@ mod deadline;
 mod delayed;
 mod queues;
 mod responses;
+mod rotation;
 mod security;
 mod series;
 mod subscriptions;
@@ -77,7 +78,7 @@ impl MetricsSource {
         let dead_letters = DeadLetterMetrics::register(&mut registry);
         let delayed = DelayedMetrics::register(&mut registry);
         let (mut partition_room, mut subscription_room) = (MAX_SERIES, MAX_SERIES);
-        let (deadline, mut reads) = (Deadline::new(&*self.store), Vec::new());
+        let (deadline, mut to_read) = (Deadline::new(&*self.store), Vec::new());
         for queue in self.registry.queues() {
             left_out += queues.record(&queue, &mut partition_room);
             delayed.record(&queue);
@@ -85,10 +86,16 @@ impl MetricsSource {
             left_out += listed.len().saturating_sub(subscription_room) as u64;
             listed.truncate(subscription_room);
             subscription_room -= listed.len();
+            to_read.push((queue, listed));
+        }
+        rotation::sort(&mut to_read, |subscription| &subscription.reporter().counters.last_scrape);
+        let mut reads = Vec::new();
+        for (queue, listed) in to_read {
             let (subscriptions, dead_letters) = (&subscriptions, &dead_letters);
+            // Boxed when it starts, so that thousands of waiting queues take little memory.
             reads.push(async move {
-                subscriptions.record(&queue, listed, deadline).await;
-                dead_letters.record(&queue, deadline).await;
+                Box::pin(subscriptions.record(&queue, listed, deadline)).await;
+                Box::pin(dead_letters.record(&queue, deadline)).await;
             });
         }
         stream::iter(reads)

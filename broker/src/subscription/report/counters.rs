@@ -21,6 +21,8 @@ pub struct Counters {
     pub expired: AtomicU64,
     pub damaged: AtomicU64,
     pub dead_lettered: AtomicU64,
+    /// Tells how recently a scrape of the metrics had time to read the lag.
+    pub last_scrape: AtomicU64,
 }
 
 impl Counters {
