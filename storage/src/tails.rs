@@ -73,6 +73,13 @@ impl<Q: Tail> Tails<Q> {
     }
 }
 
+/// Frees most of a partition's list once it is mostly empty. Only its blocks are counted, and every partition may have had a burst.
+pub(crate) fn shrink_list<T>(blocks: &mut VecDeque<T>) {
+    if blocks.capacity() > 4 * blocks.len().max(1) {
+        blocks.shrink_to(2 * blocks.len());
+    }
+}
+
 /// Memory that a block takes, all in all.
 fn memory_of(block: &Block) -> usize {
     let parts = block.parts.len() * (size_of::<hqueue_protocol::stored::StoredSlice>() + 2 * ALLOCATION + 32);
@@ -83,4 +90,18 @@ fn memory_of(block: &Block) -> usize {
         hqueue_protocol::stored::TopicTable::Many => 0,
     };
     block.byte_len() + parts + topics + size_of::<Block>() + 3 * ALLOCATION + LIST_ENTRY
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_gives_back_the_memory_of_a_burst() {
+        let mut list: VecDeque<u32> = (0..10_000).collect();
+        while list.pop_front().is_some() {
+            shrink_list(&mut list);
+            assert!(list.capacity() <= 4 * list.len().max(1));
+        }
+    }
 }

@@ -105,6 +105,9 @@ impl Mailbox {
             }
             group.extend(state.requests.pop_front().map(|(request, _)| request));
         }
+        if state.requests.is_empty() {
+            state.requests.shrink_to_fit();
+        }
         state.is_woken = false;
         (group, std::mem::take(&mut state.is_stale))
     }

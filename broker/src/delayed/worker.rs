@@ -46,7 +46,8 @@ impl Worker {
     /// Returns when there is nothing to wait for.
     pub(super) async fn run(&mut self) {
         loop {
-            self.step().await;
+            // Boxed, so that the task is small while it sleeps.
+            Box::pin(self.step()).await;
             match self.pause() {
                 None if self.mailbox.try_finish() => return,
                 None | Some(Duration::ZERO) => {}

@@ -43,6 +43,8 @@ const MAX_PINNED_RATIO: usize = 4;
 /// The same for one batch. A block from the store is its reader's own, while one in the tail cache is shared and counted there.
 const COLD_BATCH_RATIO: usize = 2;
 const TAIL_BATCH_RATIO: usize = 16;
+/// An idle reader keeps its scanner, with room for this many slices.
+const KEPT_SLICES: usize = 4;
 /// Smaller blocks are not worth a copy.
 const MIN_PINNED_BYTES: usize = 32 << 10;
 
@@ -359,6 +361,9 @@ impl MessageScanner {
         if self.buffered_bytes < self.copy_below {
             self.buffer.iter_mut().for_each(detach);
             self.copy_below = if self.buffered_bytes < MIN_PINNED_BYTES { 0 } else { self.buffered_bytes / COLD_BATCH_RATIO };
+        }
+        if self.buffer.is_empty() {
+            self.buffer.shrink_to(KEPT_SLICES);
         }
         Ok(taken)
     }

@@ -24,7 +24,8 @@ pub(super) struct Subscribers<'a> {
     partitions: Vec<i16>,
     /// The names last seen in each [`Change::Listing`], sorted.
     listings: BTreeMap<Option<i16>, Vec<String>>,
-    by_name: BTreeMap<Arc<str>, Subscriber<'a>>,
+    /// Boxed, because the map allocates room for eleven values at a time.
+    by_name: BTreeMap<Arc<str>, Box<Subscriber<'a>>>,
     /// See [`Listed::is_inherited`]. A name stays here while it is suspended.
     inherited: BTreeSet<String>,
     /// Set once the queue has had `keep_unread`.
@@ -96,7 +97,7 @@ impl<'a> Subscribers<'a> {
             }
             let listed = self.listed(&name);
             if listed.has_record || listed.partitions.iter().any(|(_, has_checkpoint)| *has_checkpoint) {
-                let new = || Subscriber::new(self.parent, Arc::clone(&self.queue), Arc::clone(&name));
+                let new = || Box::new(Subscriber::new(self.parent, Arc::clone(&self.queue), Arc::clone(&name)));
                 let mut subscriber = self.by_name.remove(&name).unwrap_or_else(new);
                 passes.push(async move { (name, subscriber.reconcile(listed).await, subscriber) });
             } else if let Some(subscription) = self.remove(&name) {

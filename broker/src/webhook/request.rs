@@ -74,7 +74,8 @@ impl Encoder {
             uri: target.url.target().parse().unwrap_or_default(),
             id_prefix: format!("msg_{}", target.queue_uid.simple()),
             signer: Signer::new(&target.secrets),
-            common,
+            // A clone keeps the size of the index, but not the unused entries.
+            common: common.clone(),
         }
     }
 

@@ -7,6 +7,7 @@ use hqueue_protocol::id::MessageId;
 
 use super::Summary;
 use crate::store::{Block, TailRead};
+use crate::tails::shrink_list;
 
 #[derive(Debug)]
 pub(super) struct TailCache {
@@ -32,6 +33,7 @@ impl TailCache {
         {
             self.from = block.last.successor();
         }
+        shrink_list(&mut self.blocks);
     }
 
     pub(super) fn read(&self, summary: &Summary, from: MessageId, max_bytes: usize, cut_ms: i64) -> TailRead {

@@ -16,7 +16,6 @@ mod recovery;
 mod rewrite;
 
 use std::io::{self, IoSlice};
-use std::mem;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -37,9 +36,6 @@ pub const REWRITE_ABOVE_BYTES: u64 = 16 * 1024 * 1024;
 /// After a rewrite that failed the next is due when so many bytes have come. Bytes.
 const REWRITE_AGAIN_AFTER: u64 = 4 * 1024 * 1024;
 
-/// A larger write buffer is freed after use, because there may be a journal per queue.
-const KEPT_BUFFER_BYTES: usize = 4096;
-
 /// An open journal. Its calls block on the disk.
 #[derive(Debug)]
 pub struct Journal {
@@ -58,7 +54,6 @@ pub struct Journal {
     rewrite_above: u64,
     poisoned: Option<String>,
     is_new: bool,
-    bytes: Vec<u8>,
 }
 
 impl Journal {
@@ -96,7 +91,6 @@ impl Journal {
             rewrite_above: REWRITE_ABOVE_BYTES,
             poisoned: None,
             is_new,
-            bytes: Vec::new(),
             path: path.clone(),
             disk: Arc::clone(&disk),
         };
@@ -156,15 +150,11 @@ impl Journal {
             return Err(JournalError::TooLarge { size: batch.byte_len(), limit: MAX_BATCH_BYTES });
         }
         self.confirm_end()?;
-        let mut bytes = mem::take(&mut self.bytes);
-        bytes.clear();
+        // No buffer is kept, because there may be a journal per queue.
+        let mut bytes = Vec::new();
         batch.encode(self.epoch, self.next_number, &mut bytes);
         let len = bytes.len() as u64;
-        let done = self.write_and_sync(&bytes, self.end);
-        if bytes.capacity() <= KEPT_BUFFER_BYTES {
-            self.bytes = bytes;
-        }
-        done?;
+        self.write_and_sync(&bytes, self.end)?;
         self.end = self.end.saturating_add(len);
         self.next_number += 1;
         Ok(())

@@ -9,6 +9,7 @@ use hqueue_protocol::id::MessageId;
 use super::format::header::LogPosition;
 use super::format::table::{PartitionMark, Trim};
 use crate::store::{Block, MissingReason, TailRead};
+use crate::tails::shrink_list;
 
 /// Which blocks have expired at some moment, and what may be done with them.
 #[derive(Clone, Copy, Debug)]
@@ -93,6 +94,7 @@ impl Partition {
             && let Some(front) = self.tail.pop_front()
         {
             self.below = self.below.max(Some(front.block.last));
+            shrink_list(&mut self.tail);
         }
     }
 
@@ -109,6 +111,7 @@ impl Partition {
             while self.tail.front().is_some_and(|front| front.block.number < trim.number) {
                 self.tail.pop_front();
             }
+            shrink_list(&mut self.tail);
             self.below = self.below.max(trim.last);
         }
         more
