@@ -110,6 +110,11 @@ impl Grant {
         self.0[0].num_permits()
     }
 
+    /// Whether others have to wait for these units. A waiter absorbs all free ones.
+    pub fn is_contended(&self) -> bool {
+        self.units() > 0 && self.0.iter().any(|permit| permit.semaphore().available_permits() == 0)
+    }
+
     pub fn shrink_to(&mut self, units: usize) {
         for permit in &mut self.0 {
             drop(permit.split(permit.num_permits().saturating_sub(units)));

@@ -31,18 +31,24 @@ async fn start() -> (tempfile::TempDir, Arc<Api>, MetadataStore) {
 
 /// Starts a broker's services and creates queue `q`.
 pub(super) async fn start_with(access: Arc<AccessControl>) -> (tempfile::TempDir, Services, MetadataStore) {
+    start_within(access, &MemoryBudgets::new(None, &crate::Options::default())).await
+}
+
+pub(super) async fn start_within(
+    access: Arc<AccessControl>,
+    memory: &MemoryBudgets,
+) -> (tempfile::TempDir, Services, MetadataStore) {
     let (dir, disk) = (tempfile::tempdir().unwrap(), || Arc::new(RealDisk));
     let metadata = MetadataStore::new(Arc::new(EmbeddedCoordinator::open(disk(), &dir.path().join("metadata")).unwrap()));
     let store = Arc::new(SegmentStore::open(StoreOptions::new(dir.path()), Arc::new(SystemClock::default()), disk()).unwrap());
     let identity = BrokerIdentity { name: "test".to_owned(), address: "localhost:1".to_owned(), data: ".".into() };
-    let memory = MemoryBudgets::new(None, &crate::Options::default());
     let services = Services::start(
         identity,
         access,
         metadata.clone(),
         store,
         Placement::Standalone,
-        &memory,
+        memory,
         Default::default(),
         &TaskScope::current(),
     )

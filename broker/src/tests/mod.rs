@@ -3,3 +3,4 @@
 mod api;
 mod layering;
 mod limits;
+mod small_batches;

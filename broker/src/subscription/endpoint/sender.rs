@@ -194,7 +194,14 @@ async fn prepare(
         let (memory, mut rooms) = endpoint.closed.run_until_cancelled(acquire).await?;
         let [_, wide] = &rooms;
         (capacity.messages, capacity.bytes) = (wide.messages(), wide.bytes());
-        let batch = Arc::clone(source).next_batch(capacity, Arc::clone(&endpoint.address), memory).await?;
+        let max_bytes = memory.max_bytes();
+        let allowed = Capacity { bytes: capacity.bytes.min(max_bytes), ..capacity };
+        let batch = Arc::clone(source).next_batch(allowed, Arc::clone(&endpoint.address), memory).await?;
+        context.turn.set_batch_bytes(batch.bytes);
+        if batch.bytes > max_bytes {
+            Arc::clone(source).cancel(batch, None);
+            continue;
+        }
         rooms.iter_mut().for_each(|room| room.fit(batch.messages, batch.bytes));
         let wait = if is_paid { Duration::ZERO } else { context.limits.pace(batch.messages, batch.bytes) };
         if wait.is_zero() {

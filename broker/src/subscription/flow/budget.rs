@@ -5,7 +5,7 @@
 //! * **Transit** covers a batch from the read until it is written to the socket. Senders hold it only briefly: a slow handler's
 //!   batch is freed, and a blocked write is abandoned when others are waiting. Subscriptions take turns for it, and all those with
 //!   slow calls share one turn, as do those whose endpoints are not known to read. Those whose endpoints read slowly but steadily get
-//!   two thirds of it together.
+//!   two thirds of it together. While it is used up, small batches take the [`SmallLane`].
 //! * **Cache** covers messages that were read ahead. Nobody waits for it: what does not fit is dropped and read again. The state of
 //!   unfinished messages takes up to half of it, and extra connections up to a quarter.
 
@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore};
 
 use super::quota::Quota;
+use super::small_lane::{SMALL_BATCH_BYTES, SMALL_READ_BYTES, SmallLane, SmallPermit};
 use crate::pool::{Pool, Tenant};
 
 /// Bytes per semaphore permit.
@@ -31,6 +32,7 @@ pub struct DeliveryBudget {
     transit: Arc<Semaphore>,
     /// The part of `transit` for subscriptions whose endpoints read gradually.
     gradual: Arc<Semaphore>,
+    small: SmallLane,
     /// One place each, for which queues take turns.
     slow_turn: Pool,
     unproven_turn: Pool,
@@ -40,7 +42,7 @@ pub struct DeliveryBudget {
     cached: AtomicUsize,
     pub(super) lookahead: Quota,
     pub(super) connections: Quota,
-    /// Each endpoint's first connection is always allowed, but leaves less for the cache.
+    /// Each endpoint's first connection is always allowed, but leaves less for the cache. Beyond the quota it is not kept idle.
     pub(super) first_connections: Quota,
     /// Dead letters that are being stored, in addition to the two halves. Never wait for it while holding transit memory.
     pub(crate) letters: Pool,
@@ -56,6 +58,7 @@ impl DeliveryBudget {
             half: units * UNIT,
             transit,
             gradual: Arc::new(Semaphore::new(gradual_units(units))),
+            small: SmallLane::new(bytes / 64),
             slow_turn: Pool::new(1, 1),
             unproven_turn: Pool::new(1, 1),
             prompt_waiters: 0.into(),
@@ -63,7 +66,7 @@ impl DeliveryBudget {
             cached: 0.into(),
             lookahead: Quota::new(bytes / 4),
             connections: Quota::new(bytes / 8),
-            first_connections: Quota::new(usize::MAX),
+            first_connections: Quota::new(bytes / 4),
             letters: Pool::new(letters, letters / 2),
         })
     }
@@ -72,7 +75,7 @@ impl DeliveryBudget {
     #[must_use]
     pub fn used(&self) -> usize {
         let cache = self.cached.load(Relaxed) + self.lookahead.used() + self.connections.used();
-        self.half - self.transit.available_permits() * UNIT + cache
+        self.half - self.transit.available_permits() * UNIT + self.small.used() + cache
     }
 
     /// What the cache half has for messages: at least an eighth of it.
@@ -83,22 +86,40 @@ impl DeliveryBudget {
 
     /// Waits for enough memory to read `bytes`. Cancel-safe.
     pub async fn reserve(&self, bytes: usize) -> TransitPermit {
-        TransitPermit { transit: Arc::clone(&self.transit).acquire_many_owned(self.units(bytes)).await.ok(), gradual: None }
+        let transit = Arc::clone(&self.transit).acquire_many_owned(self.units(bytes)).await.ok();
+        TransitPermit { transit, ..TransitPermit::default() }
     }
 
     /// Like [`reserve`](Self::reserve), but only if nobody has to wait for it.
     pub fn try_reserve(&self, bytes: usize) -> Option<TransitPermit> {
         let permit = Arc::clone(&self.transit).try_acquire_many_owned(self.units(bytes)).ok()?;
-        Some(TransitPermit { transit: Some(permit), gradual: None })
+        Some(TransitPermit { transit: Some(permit), ..TransitPermit::default() })
     }
 
-    /// Like [`reserve`](Self::reserve), for one of the many senders of a subscription.
+    /// Like [`reserve`](Self::reserve), for one of the many senders of a subscription. The permit may have a lower
+    /// [`max_bytes`](TransitPermit::max_bytes).
     pub async fn reserve_in_turn(&self, turn: &TransitTurn, bytes: usize) -> TransitPermit {
         if !turn.is_gradual.load(Relaxed)
             && let Some(permit) = self.try_reserve(bytes)
         {
             return permit;
         }
+        Box::pin(self.wait_in_either_lane(turn, bytes)).await
+    }
+
+    async fn wait_in_either_lane(&self, turn: &TransitTurn, bytes: usize) -> TransitPermit {
+        let small = async {
+            let may_fit = !turn.is_large.load(Relaxed);
+            if may_fit { self.small.enter(turn.tenant()).await } else { None }
+        };
+        tokio::select! {
+            biased;
+            permit = self.wait_in_turn(turn, bytes) => permit,
+            Some(small) = small => TransitPermit { small: Some(Box::new(small)), ..TransitPermit::default() },
+        }
+    }
+
+    async fn wait_in_turn(&self, turn: &TransitTurn, bytes: usize) -> TransitPermit {
         let _own = turn.lock.lock().await;
         let mut gradual = None;
         if turn.is_gradual.load(Relaxed) {
@@ -106,7 +127,7 @@ impl DeliveryBudget {
             gradual = Arc::clone(&self.gradual).acquire_many_owned(units).await.ok();
         }
         let _waiting = gradual.is_none().then(|| Waiting::among(&self.prompt_waiters));
-        let queue = Tenant::anonymous(None, turn.queue.as_bytes());
+        let queue = turn.tenant();
         let is_proven = gradual.is_some() || turn.is_proven.load(Relaxed);
         let _unproven = if is_proven { None } else { self.unproven_turn.take(queue, 1, || ()).await };
         let _slow = if turn.is_slow.load(Relaxed) { self.slow_turn.take(queue, 1, || ()).await } else { None };
@@ -162,11 +183,21 @@ pub struct TransitTurn {
     is_slow: AtomicBool,
     is_gradual: AtomicBool,
     is_proven: AtomicBool,
+    is_large: AtomicBool,
 }
 
 impl TransitTurn {
     pub fn new(queue: String) -> Self {
         Self { queue, ..Self::default() }
+    }
+
+    fn tenant(&self) -> Tenant {
+        Tenant::anonymous(None, self.queue.as_bytes())
+    }
+
+    /// Records the size of the subscription's latest batch.
+    pub fn set_batch_bytes(&self, bytes: usize) {
+        self.is_large.store(bytes > SMALL_BATCH_BYTES, Relaxed);
     }
 
     /// Records whether the subscription's latest call was slow.
@@ -185,10 +216,11 @@ impl TransitTurn {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct TransitPermit {
     transit: Option<OwnedSemaphorePermit>,
     gradual: Option<OwnedSemaphorePermit>,
+    small: Option<Box<SmallPermit>>,
 }
 
 impl TransitPermit {
@@ -198,6 +230,12 @@ impl TransitPermit {
             .iter()
             .chain(&self.gradual)
             .any(|permit| permit.num_permits() > 0 && permit.semaphore().available_permits() == 0)
+            || self.small.as_ref().is_some_and(|small| small.is_contended())
+    }
+
+    /// A larger batch must not be sent with this permit.
+    pub const fn max_bytes(&self) -> usize {
+        if self.small.is_some() { SMALL_READ_BYTES } else { usize::MAX }
     }
 
     /// Whether it is within the share for gradual writes, and so leaves room for others.
@@ -206,6 +244,7 @@ impl TransitPermit {
     }
 
     pub fn shrink_to(&mut self, bytes: usize) {
+        self.small.iter_mut().for_each(|small| small.shrink_to(bytes));
         for permit in self.transit.iter_mut().chain(&mut self.gradual) {
             drop(permit.split(permit.num_permits().saturating_sub(bytes.div_ceil(UNIT))));
         }
@@ -258,6 +297,30 @@ mod tests {
 
     const MIB: usize = 1 << 20;
 
+    /// The turn of a subscription with large batches.
+    fn large(queue: &str) -> TransitTurn {
+        let turn = TransitTurn::new(queue.to_owned());
+        turn.set_batch_bytes(MIB);
+        turn
+    }
+
+    #[test]
+    fn small_batches_pass_the_large_ones_with_one_read_at_a_time() {
+        let (budget, large, small) = (DeliveryBudget::new(32 * MIB), large("q"), TransitTurn::default());
+        let reserve = |turn| budget.reserve_in_turn(turn, MIB).now_or_never();
+        assert_eq!(reserve(&small).unwrap().max_bytes(), usize::MAX);
+        let held = budget.try_reserve(32 * MIB);
+        assert!(reserve(&large).is_none());
+        let mut first = reserve(&small).unwrap();
+        assert!(first.max_bytes() == SMALL_READ_BYTES && reserve(&small).is_none());
+        first.shrink_to(100);
+        let mut oversized = reserve(&small).unwrap();
+        oversized.shrink_to(MIB);
+        assert!(reserve(&small).is_none());
+        drop((held, oversized));
+        assert_eq!(budget.used(), 100);
+    }
+
     #[test]
     fn a_full_cache_does_not_block_senders() {
         let budget = DeliveryBudget::new(64 * MIB);
@@ -274,7 +337,7 @@ mod tests {
     #[test]
     fn a_fast_subscription_waits_for_one_slow_and_one_unproven_sender_at_most() {
         let budget = DeliveryBudget::new(2 * MIB);
-        let (slow, fast) = ([(); 10].map(|()| TransitTurn::default()), TransitTurn::default());
+        let (slow, fast) = ([""; 10].map(large), large(""));
         slow[..5].iter().chain([&fast]).for_each(|turn| turn.set_proven(true));
         slow[..5].iter().for_each(|turn| turn.set_slow(true));
         let held = budget.try_reserve(1);
@@ -289,7 +352,7 @@ mod tests {
     #[test]
     fn a_first_call_does_not_wait_for_all_subscribers_of_another_queue() {
         let budget = DeliveryBudget::new(2 * MIB);
-        let turns: Vec<_> = ["busy"; 10].into_iter().chain(["other"]).map(|queue| TransitTurn::new(queue.to_owned())).collect();
+        let turns: Vec<_> = ["busy"; 10].into_iter().chain(["other"]).map(large).collect();
         let held = budget.try_reserve(1);
         let mut senders: Vec<_> = turns.iter().map(|turn| Box::pin(budget.reserve_in_turn(turn, 1))).collect();
         assert!(senders.iter_mut().all(|sender| sender.now_or_never().is_none()));
@@ -301,7 +364,7 @@ mod tests {
     #[test]
     fn endpoints_that_read_slowly_leave_room_for_a_prompt_one() {
         let budget = DeliveryBudget::new(32 * MIB);
-        let (gradual, prompt) = ([(); 6].map(|()| TransitTurn::default()), TransitTurn::default());
+        let (gradual, prompt) = ([""; 6].map(large), large(""));
         gradual.iter().for_each(|turn| turn.set_gradual(true));
         let mut senders = gradual.each_ref().map(|turn| Box::pin(budget.reserve_in_turn(turn, MIB)));
         let held: Vec<_> = senders.iter_mut().filter_map(FutureExt::now_or_never).collect();

@@ -9,6 +9,7 @@ mod limits;
 mod lookahead;
 mod quota;
 mod rate;
+mod small_lane;
 mod window;
 
 pub use batch_size::BatchSizer;
