@@ -12,6 +12,7 @@ mod dead_letters;
 mod delayed;
 mod descriptors;
 mod explain;
+mod footprint;
 mod gateway;
 mod http;
 mod identity;

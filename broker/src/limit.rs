@@ -25,6 +25,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 pub enum Limit {
     Queues,
     Subscribers,
+    Footprint,
     Topics,
     Headers,
     RequestSize,
@@ -52,9 +53,10 @@ static TALLIES: [Tally; Limit::ALL.len()] =
 
 impl Limit {
     /// In the order of declaration, with their labels.
-    const ALL: [(Self, &str); 15] = [
+    const ALL: [(Self, &str); 16] = [
         (Self::Queues, "queues"),
         (Self::Subscribers, "subscribers"),
+        (Self::Footprint, "footprint"),
         (Self::Topics, "topics"),
         (Self::Headers, "headers"),
         (Self::RequestSize, "request_size"),

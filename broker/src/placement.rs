@@ -24,6 +24,11 @@ impl Placement {
         }
     }
 
+    /// How many of these partitions one broker gets, since the balancer keeps the brokers even.
+    pub fn share_of(&self, partitions: usize) -> usize {
+        partitions.div_ceil(self.cluster().map_or(1, |cluster| cluster.members.brokers().len().max(1)))
+    }
+
     /// Fails unless every broker supports the features.
     pub async fn require(&self, features: &[Feature]) -> Result<(), Refusal> {
         let Some(cluster) = self.cluster() else { return Ok(()) };

@@ -42,7 +42,7 @@ impl Services {
         scope: &TaskScope,
     ) -> Result<Self, CoordinationError> {
         retry_startup(|| metadata.create_node(paths::QUEUES, &[])).await?;
-        let registry = Arc::new(QueueRegistry::new(metadata.clone()));
+        let registry = Arc::new(QueueRegistry::new(metadata.clone(), Arc::clone(&memory.footprint)));
         let router = Arc::new(Router::new(Arc::clone(&registry), placement.clone(), Lease::new(&**metadata.coordinator())));
         let checkpoints =
             Arc::new(CheckpointUpdater::new(Arc::clone(metadata.coordinator()), placement.cluster().is_some(), scope.clone()));

@@ -28,6 +28,7 @@ mod explain_waiting;
 mod failing;
 mod fair;
 mod fd_limit;
+mod footprint;
 mod graceful_stop;
 mod groups;
 mod hostile_clients;

@@ -57,7 +57,7 @@ impl Enrollment {
         let (name, mut added) = (&wanted.name, queue.partitions_or_all(&wanted.record.partitions));
         let position_of = |partition| wanted.partition_starts.get(&partition).copied().unwrap_or(wanted.start);
         let Some(stored) = self.records.stored(queue, name).await? else {
-            return self.positions.create_subscriber(queue, name, &wanted.record, position_of).await;
+            return self.positions.create_subscriber(queue, name, &wanted.record, position_of).await.map(drop);
         };
         if !stored.addresses.is_empty() {
             let (queue, addresses) = (&queue.name, stored.addresses.join(", "));
@@ -67,6 +67,7 @@ impl Enrollment {
             return Err(Refusal::new(TErrorCode::EXISTS, message));
         }
         added.retain(|p| !stored.reads(*p));
+        let _memory = self.positions.admit(queue, name, &added, 0)?;
         self.positions.initialize(queue, name, &added, position_of).await?;
         let all: BTreeSet<i16> = added.into_iter().chain(stored.partitions).collect();
         let extend = |record: &mut SubscriptionRecord| {

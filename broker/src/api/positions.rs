@@ -16,6 +16,7 @@ use hqueue_protocol::rpc;
 use super::subscriber_records::SubscriberRecords;
 use super::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::{Queue, QueueRegistry};
+use crate::footprint::{Charge, Size};
 use crate::limit;
 use crate::refusal::Refusal;
 use crate::routing::{Access, Route, Router};
@@ -50,10 +51,11 @@ impl Positions {
         name: &str,
         record: &SubscriptionRecord,
         position_of: impl Fn(i16) -> Position,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Charge, Refusal> {
         check_size(record)?;
         let (partitions, is_unused) =
             (queue.partitions_or_all(&record.partitions), self.records.find(queue, name).await?.is_none());
+        let memory = self.admit(queue, name, &partitions, record.addresses.len())?;
         let mut created = self.initialize(queue, name, &partitions, position_of).await;
         if created.is_ok() {
             created = self.records.create(queue, name, record).await;
@@ -65,7 +67,18 @@ impl Positions {
         {
             tracing::warn!(queue = %queue.name, subscriber = name, "not added, but some of its checkpoints remain: {refusal}");
         }
-        created
+        created.map(|()| memory)
+    }
+
+    /// Checks that a subscriber may start to read these partitions and call more endpoints, and reserves its memory.
+    pub(super) fn admit(&self, queue: &Queue, name: &str, partitions: &[i16], endpoints: usize) -> Result<Charge, Refusal> {
+        let size = if let Ok(running) = queue.subscription(name) {
+            Size::workers(partitions.iter().filter(|p| queue.owns(**p) && running.worker(**p).is_none()).count())
+        } else {
+            limit::check_subscribers(queue.subscription_count() + 1)?;
+            Size::SUBSCRIBER + Size::workers(self.router.placement().share_of(partitions.len()))
+        };
+        self.registry.footprint.admit(&format!("subscriber {name} of queue {}", queue.name), size + Size::endpoints(endpoints))
     }
 
     /// Gives each partition a checkpoint unless it has one. The caller holds the subscriber's lock.
@@ -76,9 +89,6 @@ impl Positions {
         partitions: &[i16],
         position_of: impl Fn(i16) -> Position,
     ) -> Result<(), Refusal> {
-        if queue.subscription(name).is_err() {
-            limit::check_subscribers(queue.subscription_count() + 1)?;
-        }
         let _suspended = queue.inbox.suspend(name);
         let now = Moment::now();
         let (mut local, mut remote, mut offline) = (Vec::new(), BTreeMap::<_, Vec<i16>>::new(), Vec::new());

@@ -16,6 +16,7 @@ use super::leftovers::Leftovers;
 use crate::catalog::letter_format::{dead_letter_queue, is_dead_letter_queue};
 use crate::catalog::{QueueRegistry, Unavailable, check_ownership_quota, create_queue, queue_exists, wait_until_served};
 use crate::cluster::Feature;
+use crate::footprint::Size;
 use crate::limit;
 use crate::placement::Placement;
 use crate::reconcile::truncate_shared;
@@ -70,6 +71,8 @@ impl QueueAdmin {
             return Err(queue_exists(name));
         }
         limit::check_queues(self.registry.queues().iter().filter(|queue| queue.letters.is_none()).count() + 1)?;
+        let size = Size::QUEUE + Size::partitions(record.partitions);
+        let _memory = self.registry.footprint.admit(&format!("queue {name}"), size)?;
         check_ownership_quota(&self.metadata, self.router.placement(), name, 0..record.partitions)?;
         let letters = dead_letter_queue(name);
         let (of_queue, of_letters) = tokio::join!(self.leftovers.check_absent(name), self.leftovers.check_absent(&letters));

@@ -24,6 +24,8 @@ use crate::webhook::{FixedHeaders, HEADERS_OPTION};
 
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const RESUME_TIMEOUT: Duration = Duration::from_secs(10);
+/// Twice the default session timeout.
+const DEPARTURE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Includes the time that another broker needs to drain the subscriber's calls.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -79,7 +81,7 @@ impl SubscriptionAdmin {
         if record.secrets.is_some() {
             self.endpoints.prune(queue.name.as_str(), &name).await;
         }
-        added?;
+        let _memory = added?;
         self.settle(&queue, &name).await;
         Ok(())
     }
@@ -150,6 +152,8 @@ impl SubscriptionAdmin {
         features.extend((!only_options).then_some(Feature::ENDPOINT_CHANGES));
         features.extend(headers.iter().filter(|headers| !headers.is_empty()).map(|_| Feature::WEBHOOK_HEADERS));
         self.router.placement().require(&features).await?;
+        let added = addresses.as_ref().map_or(0, Vec::len).saturating_sub(next.addresses.len());
+        let _memory = (added > 0).then(|| self.positions.admit(&queue, name, &[], added)).transpose()?;
         self.endpoints.prepare(queue.name.as_str(), name, &mut next, addresses, secrets, headers).await?;
         let change = |record: &mut SubscriptionRecord| {
             (record.addresses, record.secrets) = (next.addresses.clone(), next.secrets);
@@ -196,13 +200,27 @@ impl SubscriptionAdmin {
     pub async fn resume(&self, context: RequestContext, args: rpc::ResumeSubscriberArgs) -> Result<(), Refusal> {
         self.set_paused(&args.queue_name, &args.subscriber, false).await?;
         self.resume_local(context, args.clone()).await?;
-        // A broker that has just died is still a member. Whoever delivers its partitions next starts with nothing blocked.
-        let results = self.router.broadcast::<rpc::ResumeSubscriber>(&args, RESUME_TIMEOUT).await;
-        results
-            .into_iter()
-            .filter_map(|(_, result)| result.err())
-            .find(|refusal| refusal.code != TErrorCode::OFFLINE)
-            .map_or(Ok(()), Err)
+        let Some(cluster) = self.router.placement().cluster() else { return Ok(()) };
+        let (queue, members) = (self.registry.find(&args.queue_name).await?, cluster.members.brokers());
+        let mut silent = Vec::new();
+        for (broker, result) in self.router.broadcast::<rpc::ResumeSubscriber>(&args, RESUME_TIMEOUT).await {
+            match result {
+                Err(refusal) if refusal.code == TErrorCode::OFFLINE => silent.push((broker, refusal)),
+                other => other?,
+            }
+        }
+        // A broker that has just died is a member until its session ends. Whoever delivers its partitions next starts with nothing blocked.
+        let may_be_blocked = |(broker, _): &&(String, Refusal)| {
+            let current = cluster.members.brokers();
+            current.get(broker).zip(members.get(broker)).is_some_and(|(now, before)| now.session == before.session)
+                && queue.assignment().is_some_and(|assignment| assignment.partitions_of(broker).next().is_some())
+        };
+        self.registry.wait_until(DEPARTURE_TIMEOUT, || !silent.iter().any(|peer| may_be_blocked(&peer))).await;
+        let Some((broker, why)) = silent.iter().find(may_be_blocked) else { return Ok(()) };
+        let name = String::from_utf8_lossy(&args.subscriber);
+        Err(Refusal::offline(format!(
+            "subscriber {name} is resumed, but may still be blocked on {broker}; repeat the command: {why}"
+        )))
     }
 
     pub async fn resume_local(&self, _: RequestContext, args: rpc::ResumeSubscriberArgs) -> Result<(), Refusal> {

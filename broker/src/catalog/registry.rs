@@ -10,6 +10,7 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 
 use super::Queue;
+use crate::footprint::Footprint;
 use crate::refusal::Refusal;
 
 /// How long a request waits for a queue that is being opened.
@@ -37,14 +38,15 @@ pub struct Unavailable {
 /// Holds the open queues and signals the end of every reconciliation pass.
 #[derive(Debug)]
 pub struct QueueRegistry {
+    pub footprint: Arc<Footprint>,
     metadata: MetadataStore,
     entries: RwLock<BTreeMap<String, Entry>>,
     changed: watch::Sender<()>,
 }
 
 impl QueueRegistry {
-    pub fn new(metadata: MetadataStore) -> Self {
-        Self { metadata, entries: RwLock::default(), changed: watch::Sender::default() }
+    pub fn new(metadata: MetadataStore, footprint: Arc<Footprint>) -> Self {
+        Self { footprint, metadata, entries: RwLock::default(), changed: watch::Sender::default() }
     }
 
     /// Returns the queue if it is ready for requests. Never waits.

@@ -13,6 +13,7 @@ use hqueue_storage::dedup;
 pub use self::plan::{MIN_MEMORY_LIMIT, MemoryPlan};
 pub use self::replies::{ReadAhead, ReplyBudget, Reservation};
 pub use self::retained::Retained;
+use crate::footprint::Footprint;
 use crate::options::{Options, ProcessOptions};
 pub use crate::pool::{Grant, Pool, Tenant};
 use crate::subscription::DeliveryBudget;
@@ -31,6 +32,7 @@ pub struct MemoryBudgets {
     pub replies: Arc<ReplyBudget>,
     pub retained: Arc<Retained>,
     pub deliveries: Arc<DeliveryBudget>,
+    pub footprint: Arc<Footprint>,
 }
 
 impl MemoryBudgets {
@@ -49,16 +51,18 @@ impl MemoryBudgets {
             requests,
             retained: Arc::new(Retained::new(&plan)),
             deliveries: DeliveryBudget::new(plan.deliveries),
+            footprint: Footprint::new(plan.footprint),
         }
     }
 
     /// The name, used bytes and size of each budget.
-    pub fn usage(&self) -> [(&'static str, usize, usize); 4] {
+    pub fn usage(&self) -> [(&'static str, usize, usize); 5] {
         [
             ("requests", self.requests.used(), self.plan.requests),
             ("replies", self.replies.used(), self.plan.replies + self.plan.relayed_replies() + self.plan.read_ahead),
             ("deliveries", self.deliveries.used(), self.plan.deliveries),
             ("deduplication", dedup::memory_used(), self.plan.idempotency_keys() / 4 * 5),
+            ("footprint", self.footprint.used(), self.plan.footprint),
         ]
     }
 }

@@ -9,7 +9,7 @@ pub const MIN_MEMORY_LIMIT: usize = 64 * MIB;
 /// Beyond this, memory is more useful as page cache.
 const MAX_DEFAULT_LIMIT: usize = 2048 * MIB;
 
-/// The size of each share, in bytes. About a third of the limit is left for the program, metadata, copies and allocator overhead.
+/// The size of each share, in bytes. What is not in use is left for the program, copies and allocator overhead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryPlan {
     pub limit: usize,
@@ -24,6 +24,8 @@ pub struct MemoryPlan {
     pub read_ahead: usize,
     /// Messages that are buffered for subscribers, in flight, or waiting for a retry.
     pub deliveries: usize,
+    /// The state of queues, partitions and subscribers, with one connection to each endpoint.
+    pub footprint: usize,
 }
 
 impl MemoryPlan {
@@ -32,6 +34,8 @@ impl MemoryPlan {
     pub fn new(limit: Option<usize>, available: Option<usize>, tail_cache: usize) -> Self {
         let default = available.map_or(MAX_DEFAULT_LIMIT, |bytes| (bytes / 4 * 3).min(MAX_DEFAULT_LIMIT));
         let total = limit.unwrap_or(default).max(MIN_MEMORY_LIMIT);
+        // Only caches are the reason to cap the default, so the cap refuses no queue.
+        let footprint = available.filter(|_| limit.is_none()).map_or(0, |bytes| bytes / 4).max(total / 3);
         let (limit, tail_cache) = match limit {
             _ if tail_cache == DEFAULT_TAIL_CACHE => (total, tail_cache.min(total / 8)),
             Some(_) => (total, tail_cache.min(total / 2)),
@@ -47,6 +51,7 @@ impl MemoryPlan {
             replies: eighth,
             read_ahead: eighth / 4,
             deliveries: eighth * 2,
+            footprint,
         }
     }
 
@@ -119,6 +124,12 @@ mod tests {
             let plan = MemoryPlan::new(None, available.map(|mib| mib * MIB), TAIL);
             assert_eq!((plan.limit, plan.tail_cache), (limit * MIB, tail * MIB));
         }
+    }
+
+    #[test]
+    fn without_a_limit_queues_may_take_a_quarter_of_the_machine() {
+        let footprint = |limit| MemoryPlan::new(limit, Some(64_000 * MIB), TAIL).footprint;
+        assert_eq!([None, Some(300 * MIB)].map(footprint), [16_000 * MIB, 100 * MIB]);
     }
 
     #[test]

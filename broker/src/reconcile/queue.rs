@@ -18,6 +18,7 @@ use super::subscribers::Subscribers;
 use super::{Reconciler, drain, exclusive};
 use crate::catalog::{Change, Inbox, Queue, StopRequest, store_spec};
 use crate::cluster::Pace;
+use crate::footprint::{Charge, Size};
 use crate::partition::CommitWaiters;
 use crate::placement::Placement;
 use crate::refusal::Refusal;
@@ -36,6 +37,7 @@ pub(super) struct QueueReconciler<'a> {
     dropping: Option<Arc<Queue>>,
     /// The result of the last pass over the queue's own znodes.
     outcome: Result<(), Refusal>,
+    memory: Charge,
 }
 
 impl<'a> QueueReconciler<'a> {
@@ -45,7 +47,8 @@ impl<'a> QueueReconciler<'a> {
         let mut watched = parent.watched();
         watched.wake_on_change(inbox.waker(Change::Queue));
         inbox.push(Change::Queue);
-        Self { parent, name, watched, inbox, stop_requests, open: None, dropping: None, outcome: Ok(()) }
+        let memory = parent.registry.footprint.charge();
+        Self { parent, name, watched, inbox, stop_requests, open: None, dropping: None, outcome: Ok(()), memory }
     }
 
     /// Runs until the broker stops, or until the queue is both closed and `unlisted`. Returns the queue's name.
@@ -152,6 +155,7 @@ impl<'a> QueueReconciler<'a> {
                 self.open.insert((Arc::clone(&queue), Subscribers::new(self.parent, queue)))
             }
         };
+        self.memory.set(Size::QUEUE + Size::partitions(count));
         let (served, claimed) = self.parent.partitions(queue).reconcile(&mut self.watched).await?;
         subscribers.set_partitions(served);
         claimed
@@ -222,6 +226,7 @@ impl<'a> QueueReconciler<'a> {
     /// Stops serving the queue and keeps its messages. Returns it if it was open.
     async fn close(&mut self) -> Option<Arc<Queue>> {
         let (queue, _) = self.open.take()?;
+        self.memory.set(Size::default());
         self.parent.registry.remove(&self.name);
         queue.delayed.close().await;
         self.parent.partitions(&queue).hand_over_all().await;

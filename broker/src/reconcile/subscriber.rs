@@ -15,6 +15,7 @@ use super::Reconciler;
 use super::checkpoint::{CheckpointSlot, Target};
 use super::members::{Members, TopicSelector};
 use crate::catalog::{Change, Queue};
+use crate::footprint::{Charge, Size};
 use crate::refusal::Refusal;
 use crate::subscription::{EndpointSpec, QueueParts, Retention, Subscription, Takes};
 use crate::time::Moment;
@@ -73,6 +74,7 @@ pub(super) struct Subscriber<'a> {
     is_configured: bool,
     /// [`Listed::is_inherited`], kept until the record can be read.
     is_inherited: bool,
+    memory: Charge,
 }
 
 impl<'a> Subscriber<'a> {
@@ -88,6 +90,7 @@ impl<'a> Subscriber<'a> {
             had_topics: false,
             is_configured: false,
             is_inherited: false,
+            memory: parent.registry.footprint.charge(),
         }
     }
 
@@ -140,6 +143,7 @@ impl<'a> Subscriber<'a> {
         let is_attached = |id| self.parent.subscriptions.attached.get(id, self.queue.name.as_str(), &self.name).is_some();
         let endpoints = if fixed.is_empty() { members.into_endpoints(is_attached) } else { fixed };
         subscription.set_endpoints(if is_readable { endpoints } else { Vec::new() });
+        self.memory.set(Size::SUBSCRIBER + Size::workers(self.slots.len()) + Size(subscription.connection_bytes()));
         for worker in subscription.workers().iter().filter(|worker| !self.slots.contains_key(&worker.partition())) {
             subscription.end(worker.partition());
         }

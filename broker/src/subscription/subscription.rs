@@ -391,6 +391,12 @@ impl Subscription {
         addresses
     }
 
+    /// The memory of one connection to each endpoint, which is always allowed.
+    #[must_use]
+    pub fn connection_bytes(&self) -> usize {
+        self.group().endpoints().iter().map(|endpoint| endpoint.connection_bytes()).sum()
+    }
+
     /// Open connections to the endpoints that are up.
     #[must_use]
     pub fn connections(&self) -> u32 {

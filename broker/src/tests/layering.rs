@@ -20,7 +20,7 @@ const LAYERS: &[&str] = &[
     "subscription delayed placement",
     "cluster",
     "partition",
-    "advertised webhook wire",
+    "advertised footprint webhook wire",
     "options data_folder limit",
     "descriptors permissions pool refusal tasks time trace",
 ];

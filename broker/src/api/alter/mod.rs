@@ -22,6 +22,7 @@ use super::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::letter_format::dead_letter_queue;
 use crate::catalog::{Queue, QueueRegistry, check_ownership_quota, wait_for_owners};
 use crate::cluster::Feature;
+use crate::footprint::{Charge, Size};
 use crate::refusal::Refusal;
 use crate::routing::Router;
 use crate::time::Moment;
@@ -62,6 +63,7 @@ impl QueueAlter {
         let new = self.altered(&old, &args.changes)?;
         self.router.placement().require(&[Feature::ALTER]).await?;
         check_ownership_quota(&self.metadata, self.router.placement(), name, old.partitions..new.partitions)?;
+        let _memory = self.admit(&queue, new.partitions - old.partitions)?;
         let mut consequences = consequences::of_settings(&old, &new, self.router.placement().cluster().is_some());
         let preview = self.on_all_brokers(context, AlterQueueArgs { dry_run: true, ..args.clone() }).await;
         consequences.extend(preview.map_err(|error| {
@@ -79,6 +81,14 @@ impl QueueAlter {
             })?;
         }
         Ok(consequences)
+    }
+
+    /// Reserves the memory of added partitions, and of the subscribers that will read them.
+    fn admit(&self, queue: &Queue, added: i16) -> Result<Charge, Refusal> {
+        let readers = queue.subscriptions().iter().filter(|subscription| subscription.record().partitions.is_empty()).count();
+        let workers = readers * self.router.placement().share_of(added.unsigned_abs().into());
+        let what = format!("the growth of queue {}", queue.name);
+        self.registry.footprint.admit(&what, Size::partitions(added) + Size::workers(workers))
     }
 
     /// A dry run returns the effect on this broker's messages. Otherwise waits until this broker has applied the changes.

@@ -204,7 +204,7 @@ impl Pool {
                 return Some((job, Connection { is_new: false, ..connection }));
             }
             let now = Instant::now();
-            if self.open() <= self.ceiling(now) {
+            if self.open() <= self.ceiling(now) && (self.multiplexing == Multiplexing::Stream || self.memory.may_idle()) {
                 self.idle.push((connection, now));
             }
         }

@@ -69,6 +69,10 @@ impl Endpoint {
         health.needs_ping() && health.is_failing()
     }
 
+    pub fn connection_bytes(&self) -> usize {
+        self.connector.connection_bytes()
+    }
+
     pub fn open_connections(&self) -> u32 {
         self.pool().open()
     }

@@ -25,6 +25,11 @@ impl ConnectionAccount {
         u32::try_from(1 + quota.left_of(quota.capacity, self.held) / 2 / self.connection_bytes).unwrap_or(u32::MAX)
     }
 
+    /// Whether the connections of all endpoints leave the memory to keep one open between calls.
+    pub fn may_idle(&self) -> bool {
+        self.budget.first_connections.used() <= self.budget.first_connections.capacity
+    }
+
     pub fn set_open(&mut self, connections: u32) {
         self.budget.first_connections.resize(&mut self.first, connections.min(1) as usize * self.connection_bytes);
         self.budget.connections.resize(&mut self.held, connections.saturating_sub(1) as usize * self.connection_bytes);
