@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use zookeeper_async::{Acl, Permission, ZkError};
 
@@ -14,17 +15,22 @@ use crate::{CoordinationError as E, ROOT, child_of};
 const CONCURRENT_NODES: usize = 16;
 
 /// Visits parents before their children, so that nobody can add an open node behind the walk. Returns how many nodes changed.
-pub(super) async fn restrict_tree(connection: &Connection, top_level: &'static [&'static str]) -> Result<usize, E> {
-    connection.call(|wire| check_root(wire, top_level)).await?;
-    let mut changed = usize::from(connection.call(|wire| restrict(wire, ROOT.to_owned())).await?.0);
-    let mut level: Vec<String> = top_level.iter().chain(&[SESSIONS]).map(|path| (*path).to_owned()).collect();
-    while !level.is_empty() {
-        let visits = stream::iter(level).map(|path| connection.call(|wire| restrict(wire, path)));
-        let visited: Vec<_> = visits.buffer_unordered(CONCURRENT_NODES).try_collect().await?;
-        changed += visited.iter().filter(|(changed, _)| *changed).count();
-        level = visited.into_iter().flat_map(|(_, children)| children).collect();
-    }
-    Ok(changed)
+pub(super) fn restrict_tree<'a>(
+    connection: &'a Connection,
+    top_level: &'static [&'static str],
+) -> BoxFuture<'a, Result<usize, E>> {
+    Box::pin(async move {
+        connection.call(|wire| check_root(wire, top_level)).await?;
+        let mut changed = usize::from(connection.call(|wire| restrict(wire, ROOT.to_owned())).await?.0);
+        let mut level: Vec<String> = top_level.iter().chain(&[SESSIONS]).map(|path| (*path).to_owned()).collect();
+        while !level.is_empty() {
+            let visits = stream::iter(level).map(|path| connection.call(|wire| restrict(wire, path)));
+            let visited: Vec<_> = visits.buffer_unordered(CONCURRENT_NODES).try_collect().await?;
+            changed += visited.iter().filter(|(changed, _)| *changed).count();
+            level = visited.into_iter().flat_map(|(_, children)| children).collect();
+        }
+        Ok(changed)
+    })
 }
 
 /// Changing the ACL of a root that other applications use would lock them out.

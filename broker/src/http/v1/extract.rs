@@ -1,7 +1,6 @@
 //! What handlers take from a request: the authenticated client, and parsed paths, queries and bodies.
 
 use std::fmt::Display;
-use std::marker::PhantomData;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -14,7 +13,7 @@ use serde::de::DeserializeOwned;
 use tokio_util::sync::CancellationToken;
 use utoipa::IntoParams;
 
-use super::invalid_body::{Example, invalid_body, json_text};
+use super::invalid_body::{Example, parse_command};
 use crate::api::{Api, Caller};
 use crate::http::body::{BodyBudget, Reserved};
 use crate::http::guard::bearer_token;
@@ -105,9 +104,7 @@ impl<T: DeserializeOwned + Example> FromRequest<Arc<Backend>> for JsonBody<T> {
     type Rejection = Problem;
 
     async fn from_request(request: Request, backend: &Arc<Backend>) -> Result<Self> {
-        let body = read_command(request, backend).await?;
-        let text = json_text::<T>(&body.bytes)?;
-        serde_json::from_str(text).map(Self).map_err(|error| invalid_body::<T>(text, PhantomData::<T>, &error))
+        parse_command(&read_command(request, backend).await?.bytes).map(Self)
     }
 }
 

@@ -1,7 +1,8 @@
 //! Errors for JSON bodies, which name the field and show a valid body.
 
 use hqueue_json::{BalancerState, NewQueue, NewSubscriber, QueueChanges, SubscriberChanges};
-use serde::de::DeserializeSeed;
+use serde::de::{DeserializeOwned, DeserializeSeed};
+use serde_path_to_error::{Deserializer, Track};
 
 use crate::http::problem::Problem;
 
@@ -41,14 +42,26 @@ pub(super) fn json_text<T: Example>(body: &[u8]) -> Result<&str, Problem> {
     Ok(text)
 }
 
+/// Parses a small body in one pass that tracks fields, so that only one parser is compiled for it.
+pub(super) fn parse_command<T: DeserializeOwned + Example>(body: &[u8]) -> Result<T, Problem> {
+    let text = json_text::<T>(body)?;
+    let (mut json, mut track) = (serde_json::Deserializer::from_str(text), Track::new());
+    let command = T::deserialize(Deserializer::new(&mut json, &mut track)).and_then(|command| json.end().map(|()| command));
+    command.map_err(|error| with_example::<T>(&describe(text, track, &error)))
+}
+
 /// Describes the `error` of parsing `text`. Tracking fields is slow, so it is done here, in a second pass with a new `seed`.
 pub(super) fn invalid_body<'de, T: Example>(
     text: &'de str,
     seed: impl DeserializeSeed<'de>,
     error: &serde_json::Error,
 ) -> Problem {
-    let (mut json, mut track) = (serde_json::Deserializer::from_str(text), serde_path_to_error::Track::new());
-    drop(seed.deserialize(serde_path_to_error::Deserializer::new(&mut json, &mut track)));
+    let (mut json, mut track) = (serde_json::Deserializer::from_str(text), Track::new());
+    drop(seed.deserialize(Deserializer::new(&mut json, &mut track)));
+    with_example::<T>(&describe(text, track, error))
+}
+
+fn describe(text: &str, track: Track, error: &serde_json::Error) -> String {
     let path = track.path().to_string();
     let path = path.trim_end_matches(['.', '?']);
     let place = if path.is_empty() { String::new() } else { format!("`{path}`: ") };
@@ -57,7 +70,7 @@ pub(super) fn invalid_body<'de, T: Example>(
     let is_curly =
         error.is_syntax() && rest.is_some_and(|rest| rest.starts_with(['\u{201c}', '\u{201d}', '\u{2018}', '\u{2019}']));
     let hint = if is_curly { " (a curly quote, where JSON needs a straight one)" } else { "" };
-    with_example::<T>(&format!("invalid body: {place}{reason}{hint}"))
+    format!("invalid body: {place}{reason}{hint}")
 }
 
 /// Serde quotes a string of the wrong type, which may be a secret or megabytes long.
