@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use hqueue_protocol::generated::{TBrokerStatus, TClusterStatus, TQueueSummary};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::subscriber::Subscription;
 use crate::text::{list, name};
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ClusterStatus {
     brokers: Vec<Broker>,
     queues: Vec<QueueSummary>,
@@ -31,7 +31,8 @@ impl From<TClusterStatus> for ClusterStatus {
     }
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Broker {
     name: String,
     address: String,
@@ -63,7 +64,8 @@ impl From<TBrokerStatus> for Broker {
     }
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct QueueSummary {
     name: String,
     partitions: i32,
@@ -85,7 +87,8 @@ impl From<TQueueSummary> for QueueSummary {
     }
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Overview {
     /// The broker's clock, for computing rates from two samples.
     time_ms: i64,
@@ -106,7 +109,8 @@ impl Overview {
     }
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct QueueOverview {
     state: String,
     /// The age of the oldest message that any subscriber has yet to consume.
@@ -137,14 +141,16 @@ impl From<TQueueSummary> for QueueOverview {
     }
 }
 
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct BalancerState {
-    #[schema(inline)]
+    #[cfg_attr(feature = "openapi", schema(inline))]
     balancer: Switch,
 }
 
-#[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 enum Switch {
     On,
@@ -161,7 +167,8 @@ impl BalancerState {
     }
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Decommissioned {
     pub broker: String,
     pub dry_run: bool,

@@ -2,11 +2,11 @@
 
 use hqueue_protocol::generated::{TCallDetails, TExplanation, TMessageID, TMessageStanding};
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::text::{id, list, name, text_or_base64};
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Explanation {
     queue: String,
     partition: i16,
@@ -35,7 +35,8 @@ impl From<TExplanation> for Explanation {
     }
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DeliveryStatus {
     name: String,
     state: String,
@@ -85,7 +86,8 @@ impl From<TMessageStanding> for DeliveryStatus {
     }
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Call {
     time: String,
     endpoint: String,

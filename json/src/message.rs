@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use hqueue_protocol::generated::{TDelayedPut, TMessage, TPublishResult};
 use hqueue_protocol::id::MessageId;
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::text::{escaped, id, rfc3339, text_or_base64};
 
 /// A stored message. A topic, value or header that is not UTF-8 is in the `_base64` field instead.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Message<'a> {
     partition: i16,
     /// `milliseconds:sequence`
@@ -61,7 +61,8 @@ impl<'a> From<&'a TMessage> for Message<'a> {
 }
 
 /// A message that a subscriber could not consume, with its original partition and id.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DeadLetter<'a> {
     #[serde(flatten)]
     message: Message<'a>,
@@ -77,7 +78,8 @@ impl<'a> DeadLetter<'a> {
     }
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Published {
     partition: i16,
     /// In the order of the messages. Empty for a delayed put.
@@ -104,7 +106,8 @@ impl From<TPublishResult> for Published {
 }
 
 /// A delayed put that is not due yet.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct DelayedPut {
     handle: String,
     partition: i16,

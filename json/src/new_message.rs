@@ -10,13 +10,13 @@ use hqueue_protocol::limits::MAX_TOPIC_BYTES;
 use serde::de::{Error, IgnoredAny, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
-use utoipa::ToSchema;
 
 /// A parsed header takes several times the memory of its JSON.
 const MAX_HEADERS: usize = 100_000;
 
 /// A message to store. It needs `topic` or `topic_base64`, and `value` or `value_base64`.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 #[serde(expecting = "an object with a topic and a value")]
 pub struct NewMessage<'a> {
@@ -24,27 +24,27 @@ pub struct NewMessage<'a> {
     partition: Option<i16>,
     /// Ignored: the broker assigns ids.
     #[serde(rename = "id")]
-    #[schema(value_type = Option<String>)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>))]
     _id: Option<IgnoredAny>,
     #[serde(borrow)]
-    #[schema(value_type = Option<String>, example = "created")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, example = "created"))]
     topic: Option<Text<'a>>,
     #[serde(borrow)]
-    #[schema(value_type = Option<String>)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>))]
     topic_base64: Option<Text<'a>>,
     /// A string is stored as its text, and any other JSON value as it is written.
     #[serde(borrow)]
-    #[schema(value_type = Option<serde_json::Value>, example = "order 17")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<serde_json::Value>, example = "order 17"))]
     value: Option<AnyValue<'a>>,
     #[serde(borrow)]
-    #[schema(value_type = Option<String>)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>))]
     value_base64: Option<Text<'a>>,
     /// Each is stored like `value`.
     #[serde(borrow)]
-    #[schema(value_type = Option<BTreeMap<String, serde_json::Value>>)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<BTreeMap<String, serde_json::Value>>))]
     headers: Option<Headers<'a, AnyValue<'a>>>,
     #[serde(borrow)]
-    #[schema(value_type = Option<BTreeMap<String, String>>)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<BTreeMap<String, String>>))]
     headers_base64: Option<Headers<'a, Text<'a>>>,
 }
 

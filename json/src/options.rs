@@ -5,9 +5,6 @@ use std::fmt;
 
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer};
-use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
-use utoipa::openapi::{RefOr, Schema};
-use utoipa::{PartialSchema, ToSchema};
 
 /// The option that carries fixed webhook headers over Thrift, one `Name: value` per line.
 const HEADERS_OPTION: &str = "webhook-headers";
@@ -21,13 +18,16 @@ impl<'de> Deserialize<'de> for OptionValue {
     }
 }
 
-impl PartialSchema for OptionValue {
-    fn schema() -> RefOr<Schema> {
+#[cfg(feature = "openapi")]
+impl utoipa::PartialSchema for OptionValue {
+    fn schema() -> utoipa::openapi::RefOr<utoipa::openapi::Schema> {
+        use utoipa::openapi::schema::{ObjectBuilder, SchemaType, Type};
         ObjectBuilder::new().schema_type(SchemaType::from_iter([Type::String, Type::Number])).into()
     }
 }
 
-impl ToSchema for OptionValue {}
+#[cfg(feature = "openapi")]
+impl utoipa::ToSchema for OptionValue {}
 
 struct ValueVisitor;
 

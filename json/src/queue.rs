@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use hqueue_protocol::generated::{TPartitionStatus, TQueueChanges, TQueueDescription, TQueueSpec, TQueueStatus};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::patch::not_null;
 use crate::subscriber::Subscription;
 use crate::text::{list, name, rfc3339};
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct QueueList {
     queues: Vec<Queue>,
 }
@@ -21,7 +21,8 @@ impl From<Vec<TQueueDescription>> for QueueList {
     }
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Queue {
     name: String,
     partitions: i32,
@@ -41,7 +42,8 @@ impl From<TQueueDescription> for Queue {
     }
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct QueueDescription {
     #[serde(flatten)]
     queue: Queue,
@@ -75,7 +77,8 @@ impl From<TQueueDescription> for QueueDescription {
     }
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct QueueStatus {
     name: String,
     state: String,
@@ -103,7 +106,8 @@ impl From<TQueueStatus> for QueueStatus {
     }
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Partition {
     partition: i16,
     owner: String,
@@ -133,7 +137,8 @@ impl From<TPartitionStatus> for Partition {
     }
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Locations {
     /// The address of each partition's owner. Empty for an offline partition.
     pub locations: Vec<String>,
@@ -144,22 +149,24 @@ pub struct Locations {
     pub region_servers: Vec<String>,
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct OfflinePartition {
     pub partition: i16,
     /// The broker that it is assigned to, or empty.
     pub broker: String,
 }
 
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewQueue {
-    #[schema(example = "orders")]
+    #[cfg_attr(feature = "openapi", schema(example = "orders"))]
     name: String,
-    #[schema(minimum = 1, maximum = 32767, default = 4)]
+    #[cfg_attr(feature = "openapi", schema(minimum = 1, maximum = 32767, default = 4))]
     partitions: Option<i32>,
     /// The default is 7 days.
-    #[schema(minimum = 1, example = 86400)]
+    #[cfg_attr(feature = "openapi", schema(minimum = 1, example = 86400))]
     ttl_seconds: Option<i64>,
     max_bytes: Option<i64>,
     /// `reject` or `drop_oldest`
@@ -188,7 +195,8 @@ impl From<NewQueue> for TQueueSpec {
 }
 
 /// Absent fields keep their values.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct QueueChanges {
     /// Can only grow.
@@ -196,12 +204,12 @@ pub struct QueueChanges {
     ttl_seconds: Option<i64>,
     /// 0 removes the limit.
     #[serde(default, deserialize_with = "not_null")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     max_bytes: Option<i64>,
     when_full: Option<String>,
     keep_unread: Option<bool>,
     #[serde(default, deserialize_with = "not_null")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     dedup_window_ms: Option<i64>,
 }
 

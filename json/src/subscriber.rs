@@ -6,13 +6,13 @@ use hqueue_protocol::generated::{
     TCheckpoint, TRedriven, TSeekPreview, TSubscriberChanges, TSubscriberSpec, TSubscriptionStatus,
 };
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use crate::options::{self, OptionValue, header_lines};
 use crate::patch::not_null;
 use crate::text::{escaped, list, name};
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SubscriberList {
     subscribers: Vec<Subscription>,
 }
@@ -24,7 +24,8 @@ impl From<Vec<TSubscriptionStatus>> for SubscriberList {
 }
 
 /// A subscriber's status. Counters start at zero when a broker starts.
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Subscription {
     name: String,
     /// `active`, `waiting`, `retrying`, `failing`, `blocked`, `paused` or `broken`
@@ -81,7 +82,8 @@ impl From<TSubscriptionStatus> for Subscription {
     }
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Checkpoint {
     partition: i16,
     id: String,
@@ -93,7 +95,8 @@ impl From<TCheckpoint> for Checkpoint {
     }
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SubscriberDetails {
     options: BTreeMap<String, String>,
     /// The endpoints that were configured, as opposed to registered.
@@ -118,7 +121,8 @@ impl SubscriberDetails {
     }
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct SeekPreview {
     /// Messages that would be delivered again.
     replayed: i64,
@@ -138,7 +142,8 @@ impl From<TSeekPreview> for SeekPreview {
     }
 }
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Redriven {
     accepted: i32,
     /// More dead letters remain, and none has failed.
@@ -165,11 +170,12 @@ impl From<TRedriven> for Redriven {
     }
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 #[expect(missing_debug_implementations, reason = "holds secrets")]
 pub struct NewSubscriber {
-    #[schema(example = "mailer")]
+    #[cfg_attr(feature = "openapi", schema(example = "mailer"))]
     name: String,
     /// `host:port`, `tls://host:port` or webhook URLs. None for a pull consumer, or one that registers.
     addresses: Option<Vec<String>>,
@@ -183,7 +189,7 @@ pub struct NewSubscriber {
     secrets: Option<Vec<String>>,
     /// Headers for every webhook request, such as an API key. They are never returned.
     #[serde(default, deserialize_with = "header_lines")]
-    #[schema(value_type = Option<BTreeMap<String, OptionValue>>, nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<BTreeMap<String, OptionValue>>, nullable = false))]
     headers: Option<String>,
 }
 
@@ -202,23 +208,24 @@ impl From<NewSubscriber> for TSubscriberSpec {
 }
 
 /// Absent fields and options keep their values. A list replaces the old one.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 #[expect(missing_debug_implementations, reason = "holds secrets")]
 pub struct SubscriberChanges {
     #[serde(default, deserialize_with = "not_null")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     addresses: Option<Vec<String>>,
     #[serde(default, deserialize_with = "not_null")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     topics: Option<Vec<String>>,
     options: Option<BTreeMap<String, OptionValue>>,
     #[serde(default, deserialize_with = "not_null")]
-    #[schema(nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
     secrets: Option<Vec<String>>,
     /// Replaces all fixed webhook headers. `{}` removes them.
     #[serde(default, deserialize_with = "header_lines")]
-    #[schema(value_type = Option<BTreeMap<String, OptionValue>>, nullable = false)]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<BTreeMap<String, OptionValue>>, nullable = false))]
     headers: Option<String>,
 }
 

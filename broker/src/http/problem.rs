@@ -10,13 +10,13 @@ use axum::response::{IntoResponse, Response};
 use hqueue_protocol::generated::{TErrorCode, TErrorReason};
 use hqueue_protocol::text::{MAX_ERROR_BYTES, sanitized};
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::refusal::Refusal;
 
 pub(super) const MEDIA_TYPE: &str = "application/problem+json";
 
-#[derive(Debug, Serialize, ToSchema)]
+#[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct Problem {
     r#type: &'static str,
     title: &'static str,

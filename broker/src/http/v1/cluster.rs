@@ -1,32 +1,29 @@
 //! The session, the status of the cluster, and partition assignment.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use hqueue_json::{BalancerState, ClusterStatus, Decommissioned, Overview};
 use hqueue_protocol::rpc;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
-use super::extract::{Backend, Client, DryRun, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, call};
+#[cfg(test)]
+use super::extract::QueuePath;
+use super::extract::{Client, DryRun, JsonBody, NoBody, NoQuery, Query, Result, call};
 use super::invalid_body::Example;
 use crate::time::Moment;
 
-pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
-    OpenApiRouter::default()
-        .routes(routes!(session))
-        .routes(routes!(cluster_status))
-        .routes(routes!(overview))
-        .routes(routes!(balancer, switch_balancer))
-        .routes(routes!(move_partition))
-        .routes(routes!(decommission))
+routes! {
+    "/session" => get(session),
+    "/status" => get(cluster_status),
+    "/overview" => get(overview),
+    "/balancer" => get(balancer).put(switch_balancer),
+    "/queues/{queue}/partitions/{partition}/move" => post(move_partition),
+    "/brokers/{broker}/decommission" => post(decommission),
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Session {
     secured: bool,
     principal: Option<String>,
@@ -37,7 +34,7 @@ struct Session {
 }
 
 /// Show the caller and its grants
-#[utoipa::path(get, path = "/session", responses((status = 200, body = Session)))]
+#[cfg_attr(test, utoipa::path(get, path = "/session", responses((status = 200, body = Session))))]
 async fn session(client: Client, _: NoQuery) -> Result<Json<Session>> {
     let api = &client.backend.api;
     Ok(Json(Session {
@@ -50,32 +47,33 @@ async fn session(client: Client, _: NoQuery) -> Result<Json<Session>> {
 }
 
 /// Show brokers and queues
-#[utoipa::path(get, path = "/status", responses((status = 200, body = ClusterStatus)))]
+#[cfg_attr(test, utoipa::path(get, path = "/status", responses((status = 200, body = ClusterStatus))))]
 async fn cluster_status(client: Client, _: NoQuery) -> Result<Json<ClusterStatus>> {
     Ok(Json(call!(client.status.cluster(rpc::ClusterStatusArgs {}))?.into()))
 }
 
 /// Show the problems and counters of all queues
-#[utoipa::path(get, path = "/overview", responses((status = 200, body = Overview)))]
+#[cfg_attr(test, utoipa::path(get, path = "/overview", responses((status = 200, body = Overview))))]
 async fn overview(client: Client, _: NoQuery) -> Result<Json<Overview>> {
     Ok(Json(Overview::new(call!(client.status.cluster(rpc::ClusterStatusArgs {}))?, Moment::now().0)))
 }
 
 /// Show whether the balancer is on (PostgreSQL or HBase)
-#[utoipa::path(get, path = "/balancer", responses((status = 200, body = BalancerState)))]
+#[cfg_attr(test, utoipa::path(get, path = "/balancer", responses((status = 200, body = BalancerState))))]
 async fn balancer(client: Client, _: NoQuery) -> Result<Json<BalancerState>> {
     Ok(Json(BalancerState::new(call!(client.cluster.is_balancer_on(rpc::IsBalancerOnArgs {}))?)))
 }
 
 /// Turn the balancer on or off (PostgreSQL or HBase)
-#[utoipa::path(put, path = "/balancer", request_body = BalancerState, responses((status = 204)))]
+#[cfg_attr(test, utoipa::path(put, path = "/balancer", request_body = BalancerState, responses((status = 204))))]
 async fn switch_balancer(client: Client, _: NoQuery, JsonBody(body): JsonBody<BalancerState>) -> Result<StatusCode> {
     let args = rpc::SwitchBalancerArgs { on: body.is_on() };
     call!(client.cluster.switch_balancer(args))?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct Move {
     /// A name or `host:port`.
@@ -87,13 +85,13 @@ impl Example for Move {
 }
 
 /// Move a partition to another broker (PostgreSQL or HBase)
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/queues/{queue}/partitions/{partition}/move",
     params(QueuePath, ("partition" = i16, Path)),
     request_body = Move,
     responses((status = 204))
-)]
+))]
 async fn move_partition(
     client: Client,
     Path((queue, partition)): Path<(String, i16)>,
@@ -106,12 +104,12 @@ async fn move_partition(
 }
 
 /// Remove a broker that is permanently down, losing its messages (log store)
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/brokers/{broker}/decommission",
     params(("broker" = String, Path), DryRun),
     responses((status = 200, body = Decommissioned))
-)]
+))]
 async fn decommission(
     client: Client,
     Path(broker): Path<String>,

@@ -1,7 +1,5 @@
 //! Listing, redriving and dropping a subscriber's dead letters.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
@@ -9,11 +7,8 @@ use hqueue_json::{DeadLetter, Redriven};
 use hqueue_protocol::generated::TDeadLetterID;
 use hqueue_protocol::rpc;
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
-use super::extract::{Backend, Client, JsonBody, NoQuery, Query, Result, SubscriberPath, call, page_size, parse};
+use super::extract::{Client, JsonBody, NoQuery, Query, Result, SubscriberPath, call, page_size, parse};
 use super::invalid_body::Example;
 use super::messages::{Order, browse};
 use super::subscribers::details;
@@ -22,24 +17,28 @@ use crate::catalog::letter_format;
 use crate::http::problem::Problem;
 use crate::wire::wire_id;
 
-pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
-    OpenApiRouter::default().routes(routes!(list_dead_letters)).routes(routes!(redrive)).routes(routes!(drop_dead_letters))
+routes! {
+    "/queues/{queue}/subscribers/{subscriber}/dead-letters" => get(list_dead_letters),
+    "/queues/{queue}/subscribers/{subscriber}/dead-letters/redrive" => post(redrive),
+    "/queues/{queue}/subscribers/{subscriber}/dead-letters/drop" => post(drop_dead_letters),
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[cfg_attr(test, into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 struct PageQuery {
     #[serde(default)]
-    #[param(inline)]
+    #[cfg_attr(test, param(inline))]
     order: Order,
-    #[param(minimum = 1, maximum = 1000, default = 100)]
+    #[cfg_attr(test, param(minimum = 1, maximum = 1000, default = 100))]
     limit: Option<u16>,
     /// From the previous page. Keep the other parameters the same.
     cursor: Option<String>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct DeadLetterPage<'a> {
     dead_letters: Vec<DeadLetter<'a>>,
     cursor: String,
@@ -50,12 +49,12 @@ struct DeadLetterPage<'a> {
 }
 
 /// Read a page of dead letters
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/queues/{queue}/subscribers/{subscriber}/dead-letters",
     params(SubscriberPath, PageQuery),
     responses((status = 200, body = DeadLetterPage))
-)]
+))]
 async fn list_dead_letters(client: Client, Path(path): Path<SubscriberPath>, Query(query): Query<PageQuery>) -> Result<Response> {
     let is_first_page = query.cursor.is_none();
     let query = BrowseQuery {
@@ -86,7 +85,8 @@ async fn list_dead_letters(client: Client, Path(path): Path<SubscriberPath>, Que
 }
 
 /// Either `ids` or `all`.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct Selection {
     #[serde(default)]
@@ -95,11 +95,12 @@ struct Selection {
     all: bool,
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct DeadLetterId {
     partition: i16,
-    #[schema(pattern = "^[0-9]{1,19}:[0-9]{1,5}$")]
+    #[cfg_attr(test, schema(pattern = "^[0-9]{1,19}:[0-9]{1,5}$"))]
     id: String,
 }
 
@@ -117,23 +118,24 @@ impl Selection {
     }
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[cfg_attr(test, into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 struct RedriveQuery {
     /// From the previous response. Keep the body the same.
-    #[param(pattern = "^[0-9]{1,19}:[0-9]{1,5}$")]
+    #[cfg_attr(test, param(pattern = "^[0-9]{1,19}:[0-9]{1,5}$"))]
     cursor: Option<String>,
 }
 
 /// Deliver dead letters again, and remove those that the subscriber accepts
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/queues/{queue}/subscribers/{subscriber}/dead-letters/redrive",
     params(SubscriberPath, RedriveQuery),
     request_body = Selection,
     responses((status = 200, body = Redriven))
-)]
+))]
 async fn redrive(
     client: Client,
     Path(path): Path<SubscriberPath>,
@@ -150,19 +152,20 @@ async fn redrive(
     Ok(Json(result?.into()))
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Dropped {
     dropped: i32,
 }
 
 /// Delete dead letters permanently
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/queues/{queue}/subscribers/{subscriber}/dead-letters/drop",
     params(SubscriberPath),
     request_body = Selection,
     responses((status = 200, body = Dropped))
-)]
+))]
 async fn drop_dead_letters(
     client: Client,
     Path(path): Path<SubscriberPath>,

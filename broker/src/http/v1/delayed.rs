@@ -1,36 +1,36 @@
 //! Listing, reading and cancelling delayed puts.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
-use hqueue_json::{DelayedPut, Message, NewMessage};
+#[cfg(test)]
+use hqueue_json::NewMessage;
+use hqueue_json::{DelayedPut, Message};
 use hqueue_protocol::rpc;
 use hqueue_security::Action;
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
-use super::extract::{Backend, Client, NoBody, NoQuery, Query, QueuePath, Result, call, page_size};
+use super::extract::{Client, NoBody, NoQuery, Query, QueuePath, Result, call, page_size};
 use crate::api::ReadDelayed;
 use crate::refusal::Refusal;
 
-pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
-    OpenApiRouter::default().routes(routes!(list_delayed)).routes(routes!(read_delayed, cancel_delayed))
+routes! {
+    "/queues/{queue}/delayed" => get(list_delayed),
+    "/queues/{queue}/delayed/{handle}" => get(read_delayed).delete(cancel_delayed),
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[cfg_attr(test, into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 struct PageQuery {
-    #[param(minimum = 1, maximum = 1000, default = 100)]
+    #[cfg_attr(test, param(minimum = 1, maximum = 1000, default = 100))]
     limit: Option<u16>,
     cursor: Option<String>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct DelayedPage {
     delayed: Vec<DelayedPut>,
     cursor: Option<String>,
@@ -38,12 +38,12 @@ struct DelayedPage {
 }
 
 /// List pending delayed puts, earliest first
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/queues/{queue}/delayed",
     params(QueuePath, PageQuery),
     responses((status = 200, body = DelayedPage))
-)]
+))]
 async fn list_delayed(client: Client, Path(path): Path<QueuePath>, Query(query): Query<PageQuery>) -> Result<Json<DelayedPage>> {
     let (limit, after_handle) = (page_size(query.limit)?, query.cursor.unwrap_or_default());
     let args = rpc::ListDelayedArgs { queue_name: path.queue.into(), after_handle, limit: i32::from(limit) + 1 };
@@ -54,30 +54,32 @@ async fn list_delayed(client: Client, Path(path): Path<QueuePath>, Query(query):
     Ok(Json(DelayedPage { delayed: puts.into_iter().map(DelayedPut::from).collect(), cursor, more }))
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[cfg_attr(test, into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 struct ReadQuery {
-    #[param(minimum = 1, maximum = 1000, default = 100)]
+    #[cfg_attr(test, param(minimum = 1, maximum = 1000, default = 100))]
     limit: Option<u16>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct DelayedMessages {
     /// They get their ids when they are released.
-    #[schema(value_type = Vec<NewMessage>)]
+    #[cfg_attr(test, schema(value_type = Vec<NewMessage>))]
     messages: Vec<serde_json::Value>,
     /// The put has further messages, beyond `limit` or 1 MiB.
     more: bool,
 }
 
 /// Read the first messages of a delayed put
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/queues/{queue}/delayed/{handle}",
     params(QueuePath, ("handle" = String, Path), ReadQuery),
     responses((status = 200, body = DelayedMessages))
-)]
+))]
 async fn read_delayed(
     client: Client,
     Path((queue, handle)): Path<(String, String)>,
@@ -98,12 +100,12 @@ async fn read_delayed(
 }
 
 /// Cancel a delayed put
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     delete,
     path = "/queues/{queue}/delayed/{handle}",
     params(QueuePath, ("handle" = String, Path)),
     responses((status = 204))
-)]
+))]
 async fn cancel_delayed(
     client: Client,
     Path((queue, handle)): Path<(String, String)>,

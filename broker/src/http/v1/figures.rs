@@ -1,32 +1,33 @@
 //! Recent history, lag per partition, and the disk and memory of brokers.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Json;
 use axum::extract::Path;
 use hqueue_security::Action::Monitor;
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
-use super::extract::{Backend, Client, NoQuery, Query, QueuePath, Result};
+use super::extract::{Client, NoQuery, Query, QueuePath, Result};
 use crate::api::{INTERVAL_MS, ReadHistory, ReadLag};
 
-pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
-    OpenApiRouter::default().routes(routes!(history)).routes(routes!(queue_history)).routes(routes!(lag)).routes(routes!(usage))
+routes! {
+    "/history" => get(history),
+    "/queues/{queue}/history" => get(queue_history),
+    "/queues/{queue}/lag" => get(lag),
+    "/usage" => get(usage),
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[cfg_attr(test, into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 struct SubscriberQuery {
     /// The default is the sum of all subscribers.
     subscriber: Option<String>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct History {
     interval_ms: i64,
     /// Oldest first. Intervals whose figures are unknown are absent.
@@ -35,7 +36,8 @@ struct History {
     warnings: Vec<String>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Sample {
     /// The end of the interval.
     time_ms: i64,
@@ -47,13 +49,13 @@ struct Sample {
 }
 
 /// Show the last hour's throughput and lag over all queues
-#[utoipa::path(get, path = "/history", responses((status = 200, body = History)))]
+#[cfg_attr(test, utoipa::path(get, path = "/history", responses((status = 200, body = History))))]
 async fn history(client: Client, _: NoQuery) -> Result<Json<History>> {
     read_history(&client, ReadHistory { queue: None, subscriber: None }).await
 }
 
 /// Show the last hour's throughput and lag of a queue or a subscriber
-#[utoipa::path(get, path = "/queues/{queue}/history", params(QueuePath, SubscriberQuery), responses((status = 200, body = History)))]
+#[cfg_attr(test, utoipa::path(get, path = "/queues/{queue}/history", params(QueuePath, SubscriberQuery), responses((status = 200, body = History))))]
 async fn queue_history(
     client: Client,
     Path(path): Path<QueuePath>,
@@ -74,7 +76,8 @@ async fn read_history(client: &Client, question: ReadHistory) -> Result<Json<His
     Ok(Json(History { interval_ms: INTERVAL_MS, samples: samples.collect(), warnings }))
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Lag {
     /// Partitions that are offline or have no subscriber are absent.
     partitions: Vec<PartitionLag>,
@@ -82,7 +85,8 @@ struct Lag {
     warnings: Vec<String>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct PartitionLag {
     partition: i16,
     lag_messages: u64,
@@ -93,7 +97,7 @@ struct PartitionLag {
 }
 
 /// Show the lag in each partition
-#[utoipa::path(get, path = "/queues/{queue}/lag", params(QueuePath, SubscriberQuery), responses((status = 200, body = Lag)))]
+#[cfg_attr(test, utoipa::path(get, path = "/queues/{queue}/lag", params(QueuePath, SubscriberQuery), responses((status = 200, body = Lag))))]
 async fn lag(client: Client, Path(path): Path<QueuePath>, Query(query): Query<SubscriberQuery>) -> Result<Json<Lag>> {
     let context = client.caller.authorize_read("readLag", Monitor, Some(&path.queue))?;
     let question = ReadLag { queue: path.queue, subscriber: query.subscriber };
@@ -107,14 +111,16 @@ async fn lag(client: Client, Path(path): Path<QueuePath>, Query(query): Query<Su
     Ok(Json(Lag { partitions: partitions.collect(), warnings }))
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Usage {
     brokers: Vec<BrokerUsage>,
     /// Brokers that did not answer.
     warnings: Vec<String>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct BrokerUsage {
     name: String,
     /// The size of the data directory's file system.
@@ -126,7 +132,7 @@ struct BrokerUsage {
 }
 
 /// Show the disk and memory of each running broker
-#[utoipa::path(get, path = "/usage", responses((status = 200, body = Usage)))]
+#[cfg_attr(test, utoipa::path(get, path = "/usage", responses((status = 200, body = Usage))))]
 async fn usage(client: Client, _: NoQuery) -> Result<Json<Usage>> {
     let context = client.caller.authorize_read("readUsage", Monitor, None)?;
     let (brokers, warnings) = client.backend.api.figures().usage(context).await?;

@@ -1,7 +1,5 @@
 //! Reading messages without consuming them.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
@@ -10,20 +8,20 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc;
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
-use super::extract::{Backend, Client, NoQuery, Query, QueuePath, Result, call, page_size, parse, restore_offset};
+use super::extract::{Client, NoQuery, Query, QueuePath, Result, call, page_size, parse, restore_offset};
 use crate::api::{BrowseQuery, Browsed};
 use crate::refusal::Refusal;
 use crate::wire::wire_id;
 
-pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
-    OpenApiRouter::default().routes(routes!(browse_messages)).routes(routes!(get_message)).routes(routes!(explain))
+routes! {
+    "/queues/{queue}/messages" => get(browse_messages),
+    "/queues/{queue}/partitions/{partition}/messages/{id}" => get(get_message),
+    "/queues/{queue}/partitions/{partition}/messages/{id}/explain" => get(explain),
 }
 
-#[derive(Default, PartialEq, Deserialize, ToSchema)]
+#[derive(Default, PartialEq, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Order {
     #[default]
@@ -31,8 +29,9 @@ pub(super) enum Order {
     Newest,
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[cfg_attr(test, into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 struct MessageQuery {
     /// Inclusive: an id, milliseconds since 1970, an RFC 3339 time, `-10m`, `earliest` or `latest`.
@@ -48,15 +47,16 @@ struct MessageQuery {
     /// Text in the value, or in the name or value of a header. Letter case matters.
     contains: Option<String>,
     #[serde(default)]
-    #[param(inline)]
+    #[cfg_attr(test, param(inline))]
     order: Order,
-    #[param(minimum = 1, maximum = 1000, default = 100)]
+    #[cfg_attr(test, param(minimum = 1, maximum = 1000, default = 100))]
     limit: Option<u16>,
     /// From the previous page. Keep the other parameters the same.
     cursor: Option<String>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct MessagePage<'a> {
     messages: Vec<Message<'a>>,
     cursor: String,
@@ -70,12 +70,12 @@ struct MessagePage<'a> {
 }
 
 /// Read a page of messages, merged over partitions by id
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/queues/{queue}/messages",
     params(QueuePath, MessageQuery),
     responses((status = 200, body = MessagePage))
-)]
+))]
 async fn browse_messages(client: Client, Path(path): Path<QueuePath>, Query(query): Query<MessageQuery>) -> Result<Response> {
     let query = BrowseQuery {
         queue: path.queue,
@@ -100,22 +100,23 @@ pub(super) async fn browse(client: &Client, query: BrowseQuery) -> Result<Browse
     client.caller.run(scan, |context, _| client.backend.api.browser().browse(context, query)).await
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Path)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[cfg_attr(test, into_params(parameter_in = Path))]
 struct MessagePath {
     queue: String,
     partition: i16,
-    #[param(pattern = "^[0-9]{1,19}:[0-9]{1,5}$")]
+    #[cfg_attr(test, param(pattern = "^[0-9]{1,19}:[0-9]{1,5}$"))]
     id: String,
 }
 
 /// Read one message
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/queues/{queue}/partitions/{partition}/messages/{id}",
     params(MessagePath),
     responses((status = 200, body = Message))
-)]
+))]
 async fn get_message(client: Client, Path(path): Path<MessagePath>, _: NoQuery) -> Result<Response> {
     let (id, partition) = (parse::<MessageId>("id", &path.id)?, path.partition);
     let (from, to) = (Some(Position::Id(id)), Some(Position::Id(id.successor())));
@@ -126,8 +127,9 @@ async fn get_message(client: Client, Path(path): Path<MessagePath>, _: NoQuery) 
     }
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[cfg_attr(test, into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 struct ExplainQuery {
     /// The default is all subscribers.
@@ -135,12 +137,12 @@ struct ExplainQuery {
 }
 
 /// Show a message's delivery status for each subscriber
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/queues/{queue}/partitions/{partition}/messages/{id}/explain",
     params(MessagePath, ExplainQuery),
     responses((status = 200, body = Explanation))
-)]
+))]
 async fn explain(client: Client, Path(path): Path<MessagePath>, Query(query): Query<ExplainQuery>) -> Result<Json<Explanation>> {
     let (id, subscriber) = (wire_id(parse("id", &path.id)?), query.subscriber.unwrap_or_default().into());
     let args = rpc::ExplainMessageArgs { queue_name: path.queue.into(), partition: path.partition, id, subscriber };

@@ -1,7 +1,6 @@
 //! Puts. Each message goes from the request body straight into the batch that the store appends.
 
 use std::fmt;
-use std::sync::Arc;
 
 use axum::Json;
 use axum::body::Body;
@@ -13,11 +12,8 @@ use hqueue_protocol::limits::{MAX_REQUEST_BYTES, MAX_STORED_MESSAGE_BYTES};
 use hqueue_protocol::stored::{PublishOptions, PutBatch, PutError, PutRequest};
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-use utoipa::ToSchema;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
-use super::extract::{Backend, Client, NoQuery, QueuePath, Result, invalid_field};
+use super::extract::{Client, NoQuery, QueuePath, Result, invalid_field};
 use super::invalid_body::{Example, invalid_body, json_text};
 use super::trace_context::TraceContext;
 use crate::http::problem::Problem;
@@ -27,18 +23,18 @@ use crate::wire::to_i64;
 /// The batch must fit in a Thrift request, in case it is forwarded.
 const MAX_BATCH_BYTES: usize = MAX_REQUEST_BYTES - (64 << 10);
 
-pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
-    OpenApiRouter::default().routes(routes!(publish))
+routes! {
+    "/queues/{queue}/messages" => post(publish),
 }
 
 /// Store messages in one partition, in order
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/queues/{queue}/messages",
     params(QueuePath, ("Idempotency-Key" = Option<String>, Header, nullable = false, description = "Deduplicates retries of this request")),
     request_body = PublishRequest,
     responses((status = 200, body = Published))
-)]
+))]
 async fn publish(
     client: Client,
     Path(path): Path<QueuePath>,
@@ -65,9 +61,10 @@ pub(super) fn json_trace<'a>(client: &Client, headers: &'a HeaderMap, body: &[u8
     TraceContext::of(client, headers, body.len(), MAX_BATCH_BYTES.saturating_sub(2 * body.len()))
 }
 
-#[derive(Default, ToSchema)]
+#[derive(Default)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct PublishRequest<'t> {
-    #[schema(value_type = Vec<NewMessage>)]
+    #[cfg_attr(test, schema(value_type = Vec<NewMessage>))]
     pub messages: BatchBuilder<'t>,
     /// The default is chosen by `key`, then by the idempotency key, and otherwise at random.
     pub partition: Option<i16>,

@@ -1,7 +1,6 @@
 //! Several puts in one HTTP request.
 
 use std::fmt;
-use std::sync::Arc;
 
 use axum::Json;
 use axum::body::Body;
@@ -13,29 +12,26 @@ use hqueue_protocol::limits::{MAX_PUBLISH_REQUESTS, MAX_REQUEST_BYTES};
 use hqueue_protocol::stored::{PublishOutcome, PublishPart};
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
-use utoipa::ToSchema;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
-use super::extract::{Backend, Client, NoQuery, QueuePath, Result};
+use super::extract::{Client, NoQuery, QueuePath, Result};
 use super::invalid_body::{Example, invalid_body, json_text};
 use super::publish::{PublishRequest, json_trace};
 use super::trace_context::TraceContext;
 use crate::http::problem::Problem;
 use crate::refusal::Refusal;
 
-pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
-    OpenApiRouter::default().routes(routes!(publish_many))
+routes! {
+    "/queues/{queue}/batch" => post(publish_many),
 }
 
 /// Store messages in several partitions, with an outcome for each request
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/queues/{queue}/batch",
     params(QueuePath),
     request_body = PublishBatch,
     responses((status = 200, body = Outcomes))
-)]
+))]
 async fn publish_many(
     client: Client,
     Path(path): Path<QueuePath>,
@@ -56,7 +52,8 @@ async fn publish_many(
     Ok(Json(Outcomes { failed: outcomes.iter().filter(|outcome| outcome.error.is_some()).count(), outcomes }))
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Outcomes {
     /// How many outcomes have an error.
     failed: usize,
@@ -65,7 +62,8 @@ struct Outcomes {
 }
 
 /// Has either `result` or `error`.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Outcome {
     #[serde(skip_serializing_if = "Option::is_none")]
     result: Option<Published>,
@@ -89,10 +87,10 @@ impl From<PublishOutcome> for Outcome {
     }
 }
 
-#[derive(ToSchema)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct PublishBatch<'t> {
     /// Requests for one partition are stored in order. Once one of them fails, so do the later ones.
-    #[schema(value_type = Vec<PublishRequest>)]
+    #[cfg_attr(test, schema(value_type = Vec<PublishRequest>))]
     requests: Requests<'t>,
 }
 

@@ -1,7 +1,6 @@
 //! A put whose body is the value of one message. It reads the headers that a webhook request has.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use axum::Json;
 use axum::body::Body;
@@ -12,21 +11,19 @@ use hqueue_protocol::limits::{MAX_STORED_MESSAGE_BYTES, MAX_TOPIC_BYTES};
 use hqueue_protocol::stored::{PublishOptions, PutBatch, PutRequest};
 use percent_encoding::percent_decode;
 use serde::Deserialize;
-use utoipa::IntoParams;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
-use super::extract::{Backend, Client, Query, QueuePath, Result, invalid_field, restore_offset};
+use super::extract::{Client, Query, QueuePath, Result, invalid_field, restore_offset};
 use super::publish::PublishRequest;
 use super::trace_context::TraceContext;
 use crate::http::problem::Problem;
 
-pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
-    OpenApiRouter::default().routes(routes!(publish_raw))
+routes! {
+    "/queues/{queue}/raw" => post(publish_raw),
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[cfg_attr(test, into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 struct RawQuery {
     /// Required, unless the request has an `hq-topic` header.
@@ -41,7 +38,7 @@ struct RawQuery {
 }
 
 /// Store the body as one message
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/queues/{queue}/raw",
     params(
@@ -54,7 +51,7 @@ struct RawQuery {
     ),
     request_body(content = String, content_type = "application/octet-stream", description = "The value, of any content type"),
     responses((status = 200, body = Published))
-)]
+))]
 async fn publish_raw(
     client: Client,
     Path(path): Path<QueuePath>,

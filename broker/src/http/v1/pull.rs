@@ -1,7 +1,5 @@
 //! Fetch and commit for pull consumers.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
@@ -10,37 +8,37 @@ use hqueue_json::Message;
 use hqueue_protocol::generated::{TErrorCode, TFetch};
 use hqueue_protocol::{duration, rpc};
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use super::extract::{
-    Backend, Client, JsonBody, NoQuery, Query, Result, SubscriberPath, call, invalid_field, page_size, parse, restore_offset,
+    Client, JsonBody, NoQuery, Query, Result, SubscriberPath, call, invalid_field, page_size, parse, restore_offset,
 };
 use super::invalid_body::Example;
 use crate::api::Polled;
 use crate::refusal::Refusal;
 use crate::wire::{read_id, to_i64, wire_id};
 
-pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
-    OpenApiRouter::default().routes(routes!(fetch)).routes(routes!(commit))
+routes! {
+    "/queues/{queue}/subscribers/{subscriber}/messages" => get(fetch),
+    "/queues/{queue}/subscribers/{subscriber}/commit" => post(commit),
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[cfg_attr(test, into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 struct FetchQuery {
     /// The default is any partition that has messages.
     partition: Option<i16>,
     /// A position in `partition`. The default is the subscriber's last commit.
     from: Option<String>,
-    #[param(minimum = 1, maximum = 1000, default = 100)]
+    #[cfg_attr(test, param(minimum = 1, maximum = 1000, default = 100))]
     limit: Option<u16>,
     /// How long to wait for a first message, up to `30s`. The default is not to wait.
     wait: Option<String>,
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Fetched<'a> {
     messages: Vec<Message<'a>>,
     /// Commit this after processing the messages.
@@ -59,12 +57,12 @@ struct Fetched<'a> {
 }
 
 /// Fetch a subscriber's next messages, from one partition at a time
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/queues/{queue}/subscribers/{subscriber}/messages",
     params(SubscriberPath, FetchQuery),
     responses((status = 200, body = Fetched))
-)]
+))]
 async fn fetch(client: Client, Path(path): Path<SubscriberPath>, Query(query): Query<FetchQuery>) -> Result<Response> {
     let wait =
         query.wait.as_deref().map(duration::parse).transpose().map_err(|error| invalid_field("wait", error))?.unwrap_or_default();
@@ -93,14 +91,15 @@ async fn fetch(client: Client, Path(path): Path<SubscriberPath>, Query(query): Q
     Ok(Json(Fetched { messages, next_id, committed_id, damaged: fetched.damaged, partition, warnings }).into_response())
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct Commit {
     partition: i16,
-    #[schema(pattern = "^[0-9]{1,19}:[0-9]{1,5}$")]
+    #[cfg_attr(test, schema(pattern = "^[0-9]{1,19}:[0-9]{1,5}$"))]
     next_id: String,
     /// From the fetch. If a seek has moved the subscriber back since, the commit fails with 409.
-    #[schema(pattern = "^[0-9]{1,19}:[0-9]{1,5}$")]
+    #[cfg_attr(test, schema(pattern = "^[0-9]{1,19}:[0-9]{1,5}$"))]
     committed_id: Option<String>,
 }
 
@@ -109,13 +108,13 @@ impl Example for Commit {
 }
 
 /// Mark every message before `next_id` as consumed
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/queues/{queue}/subscribers/{subscriber}/commit",
     params(SubscriberPath),
     request_body = Commit,
     responses((status = 204))
-)]
+))]
 async fn commit(
     client: Client,
     Path(path): Path<SubscriberPath>,

@@ -1,64 +1,59 @@
 //! Creating, changing and inspecting queues.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use hqueue_json::{Locations, NewQueue, OfflinePartition, QueueChanges, QueueDescription, QueueList, QueueStatus};
 use hqueue_protocol::rpc;
 use serde::Serialize;
-use utoipa::ToSchema;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
-use super::extract::{Backend, Client, DryRun, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, call};
+use super::extract::{Client, DryRun, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, call};
 
-pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
-    OpenApiRouter::default()
-        .routes(routes!(list_queues, create_queue))
-        .routes(routes!(describe_queue, alter_queue, drop_queue))
-        .routes(routes!(enable_queue))
-        .routes(routes!(disable_queue))
-        .routes(routes!(truncate_queue))
-        .routes(routes!(queue_status))
-        .routes(routes!(locations))
+routes! {
+    "/queues" => get(list_queues).post(create_queue),
+    "/queues/{queue}" => get(describe_queue).patch(alter_queue).delete(drop_queue),
+    "/queues/{queue}/enable" => post(enable_queue),
+    "/queues/{queue}/disable" => post(disable_queue),
+    "/queues/{queue}/truncate" => post(truncate_queue),
+    "/queues/{queue}/status" => get(queue_status),
+    "/queues/{queue}/locations" => get(locations),
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Notices {
     /// Consequences of the request, and settings that have no effect.
     notices: Vec<String>,
 }
 
 /// List the queues
-#[utoipa::path(get, path = "/queues", responses((status = 200, body = QueueList)))]
+#[cfg_attr(test, utoipa::path(get, path = "/queues", responses((status = 200, body = QueueList))))]
 async fn list_queues(client: Client, _: NoQuery) -> Result<Json<QueueList>> {
     Ok(Json(call!(client.queues.list(rpc::ListQueuesArgs {}))?.into()))
 }
 
 /// Create a queue
-#[utoipa::path(post, path = "/queues", request_body = NewQueue, responses((status = 201, body = Notices)))]
+#[cfg_attr(test, utoipa::path(post, path = "/queues", request_body = NewQueue, responses((status = 201, body = Notices))))]
 async fn create_queue(client: Client, _: NoQuery, JsonBody(body): JsonBody<NewQueue>) -> Result<(StatusCode, Json<Notices>)> {
     let notices = call!(client.queues.create(rpc::CreateQueueArgs { spec: body.into() }))?;
     Ok((StatusCode::CREATED, Json(Notices { notices })))
 }
 
 /// Show a queue's settings
-#[utoipa::path(get, path = "/queues/{queue}", params(QueuePath), responses((status = 200, body = QueueDescription)))]
+#[cfg_attr(test, utoipa::path(get, path = "/queues/{queue}", params(QueuePath), responses((status = 200, body = QueueDescription))))]
 async fn describe_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery) -> Result<Json<QueueDescription>> {
     let args = rpc::DescribeQueueArgs { queue_name: path.queue.into() };
     Ok(Json(call!(client.queues.describe(args))?.into()))
 }
 
 /// Change a queue's settings
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     patch,
     path = "/queues/{queue}",
     params(QueuePath, DryRun),
     request_body = QueueChanges,
     responses((status = 200, body = Notices))
-)]
+))]
 async fn alter_queue(
     client: Client,
     Path(path): Path<QueuePath>,
@@ -70,7 +65,7 @@ async fn alter_queue(
 }
 
 /// Delete a disabled queue with its messages and subscribers
-#[utoipa::path(delete, path = "/queues/{queue}", params(QueuePath), responses((status = 204)))]
+#[cfg_attr(test, utoipa::path(delete, path = "/queues/{queue}", params(QueuePath), responses((status = 204))))]
 async fn drop_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery, _: NoBody) -> Result<StatusCode> {
     let args = rpc::DropQueueArgs { queue_name: path.queue.into() };
     call!(client.queues.drop_queue(args))?;
@@ -78,7 +73,7 @@ async fn drop_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery, _: 
 }
 
 /// Resume puts and delivery
-#[utoipa::path(post, path = "/queues/{queue}/enable", params(QueuePath), responses((status = 204)))]
+#[cfg_attr(test, utoipa::path(post, path = "/queues/{queue}/enable", params(QueuePath), responses((status = 204))))]
 async fn enable_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery, _: NoBody) -> Result<StatusCode> {
     let args = rpc::EnableQueueArgs { queue_name: path.queue.into() };
     call!(client.queues.enable(args))?;
@@ -86,7 +81,7 @@ async fn enable_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery, _
 }
 
 /// Reject puts and suspend delivery
-#[utoipa::path(post, path = "/queues/{queue}/disable", params(QueuePath), responses((status = 204)))]
+#[cfg_attr(test, utoipa::path(post, path = "/queues/{queue}/disable", params(QueuePath), responses((status = 204))))]
 async fn disable_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery, _: NoBody) -> Result<StatusCode> {
     let args = rpc::DisableQueueArgs { queue_name: path.queue.into() };
     call!(client.queues.disable(args))?;
@@ -94,7 +89,7 @@ async fn disable_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery, 
 }
 
 /// Delete all messages
-#[utoipa::path(post, path = "/queues/{queue}/truncate", params(QueuePath), responses((status = 204)))]
+#[cfg_attr(test, utoipa::path(post, path = "/queues/{queue}/truncate", params(QueuePath), responses((status = 204))))]
 async fn truncate_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery, _: NoBody) -> Result<StatusCode> {
     let args = rpc::TruncateQueueArgs { queue_name: path.queue.into() };
     call!(client.queues.truncate(args))?;
@@ -102,14 +97,14 @@ async fn truncate_queue(client: Client, Path(path): Path<QueuePath>, _: NoQuery,
 }
 
 /// Show a queue's partitions and subscribers
-#[utoipa::path(get, path = "/queues/{queue}/status", params(QueuePath), responses((status = 200, body = QueueStatus)))]
+#[cfg_attr(test, utoipa::path(get, path = "/queues/{queue}/status", params(QueuePath), responses((status = 200, body = QueueStatus))))]
 async fn queue_status(client: Client, Path(path): Path<QueuePath>, _: NoQuery) -> Result<Json<QueueStatus>> {
     let args = rpc::QueueStatusArgs { queue_name: path.queue.into() };
     Ok(Json(call!(client.status.queue(args))?.into()))
 }
 
 /// Show which broker owns each partition
-#[utoipa::path(get, path = "/queues/{queue}/locations", params(QueuePath), responses((status = 200, body = Locations)))]
+#[cfg_attr(test, utoipa::path(get, path = "/queues/{queue}/locations", params(QueuePath), responses((status = 200, body = Locations))))]
 async fn locations(client: Client, Path(path): Path<QueuePath>, _: NoQuery) -> Result<Json<Locations>> {
     let name = || path.queue.clone().into_bytes();
     let texts = |hosts: Vec<Vec<u8>>| hosts.iter().map(|host| String::from_utf8_lossy(host).into_owned()).collect::<Vec<_>>();

@@ -1,49 +1,41 @@
 //! Adding, changing and inspecting subscribers.
 
-use std::sync::Arc;
-
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use hqueue_json::{NewSubscriber, SeekPreview, SubscriberChanges, SubscriberDetails, SubscriberList};
 use hqueue_protocol::rpc;
 use serde::{Deserialize, Serialize};
-use utoipa::{IntoParams, ToSchema};
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
-use super::extract::{
-    Backend, Client, DryRun, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, SubscriberPath, call, restore_offset,
-};
+use super::extract::{Client, DryRun, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, SubscriberPath, call, restore_offset};
 use super::invalid_body::Example;
 use crate::refusal::Refusal;
 use crate::wire::read_id;
 
-pub(super) fn routes() -> OpenApiRouter<Arc<Backend>> {
-    OpenApiRouter::default()
-        .routes(routes!(list_subscribers, add_subscriber))
-        .routes(routes!(describe_subscriber, update_subscriber, delete_subscriber))
-        .routes(routes!(pause))
-        .routes(routes!(resume))
-        .routes(routes!(preview_seek, seek))
-        .routes(routes!(skip))
+routes! {
+    "/queues/{queue}/subscribers" => get(list_subscribers).post(add_subscriber),
+    "/queues/{queue}/subscribers/{subscriber}" => get(describe_subscriber).patch(update_subscriber).delete(delete_subscriber),
+    "/queues/{queue}/subscribers/{subscriber}/pause" => post(pause),
+    "/queues/{queue}/subscribers/{subscriber}/resume" => post(resume),
+    "/queues/{queue}/subscribers/{subscriber}/seek" => get(preview_seek).post(seek),
+    "/queues/{queue}/subscribers/{subscriber}/skip" => post(skip),
 }
 
 /// List a queue's subscribers
-#[utoipa::path(get, path = "/queues/{queue}/subscribers", params(QueuePath), responses((status = 200, body = SubscriberList)))]
+#[cfg_attr(test, utoipa::path(get, path = "/queues/{queue}/subscribers", params(QueuePath), responses((status = 200, body = SubscriberList))))]
 async fn list_subscribers(client: Client, Path(path): Path<QueuePath>, _: NoQuery) -> Result<Json<SubscriberList>> {
     let args = rpc::ListSubscribersArgs { queue_name: path.queue.into() };
     Ok(Json(call!(client.status.subscribers(args))?.into()))
 }
 
 /// Add a subscriber
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/queues/{queue}/subscribers",
     params(QueuePath),
     request_body = NewSubscriber,
     responses((status = 201))
-)]
+))]
 async fn add_subscriber(
     client: Client,
     Path(path): Path<QueuePath>,
@@ -56,12 +48,12 @@ async fn add_subscriber(
 }
 
 /// Show a subscriber's status and settings
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/queues/{queue}/subscribers/{subscriber}",
     params(SubscriberPath),
     responses((status = 200, body = SubscriberDetails))
-)]
+))]
 async fn describe_subscriber(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery) -> Result<Json<SubscriberDetails>> {
     Ok(Json(details(&client, &path).await?))
 }
@@ -78,13 +70,13 @@ pub(super) async fn details(client: &Client, SubscriberPath { queue, subscriber 
 }
 
 /// Change a subscriber's settings, keeping its checkpoints
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     patch,
     path = "/queues/{queue}/subscribers/{subscriber}",
     params(SubscriberPath),
     request_body = SubscriberChanges,
     responses((status = 204))
-)]
+))]
 async fn update_subscriber(
     client: Client,
     Path(path): Path<SubscriberPath>,
@@ -98,7 +90,7 @@ async fn update_subscriber(
 }
 
 /// Delete a subscriber and its checkpoints
-#[utoipa::path(delete, path = "/queues/{queue}/subscribers/{subscriber}", params(SubscriberPath), responses((status = 204)))]
+#[cfg_attr(test, utoipa::path(delete, path = "/queues/{queue}/subscribers/{subscriber}", params(SubscriberPath), responses((status = 204))))]
 async fn delete_subscriber(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery, _: NoBody) -> Result<StatusCode> {
     let args = rpc::DeleteSubscriberArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into() };
     call!(client.subscriptions.delete(args))?;
@@ -106,7 +98,7 @@ async fn delete_subscriber(client: Client, Path(path): Path<SubscriberPath>, _: 
 }
 
 /// Suspend delivery
-#[utoipa::path(post, path = "/queues/{queue}/subscribers/{subscriber}/pause", params(SubscriberPath), responses((status = 204)))]
+#[cfg_attr(test, utoipa::path(post, path = "/queues/{queue}/subscribers/{subscriber}/pause", params(SubscriberPath), responses((status = 204))))]
 async fn pause(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery, _: NoBody) -> Result<StatusCode> {
     let args = rpc::PauseSubscriberArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into() };
     call!(client.subscriptions.pause(args))?;
@@ -114,30 +106,31 @@ async fn pause(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery, _: 
 }
 
 /// Resume delivery, and retry a message that blocks it
-#[utoipa::path(post, path = "/queues/{queue}/subscribers/{subscriber}/resume", params(SubscriberPath), responses((status = 204)))]
+#[cfg_attr(test, utoipa::path(post, path = "/queues/{queue}/subscribers/{subscriber}/resume", params(SubscriberPath), responses((status = 204))))]
 async fn resume(client: Client, Path(path): Path<SubscriberPath>, _: NoQuery, _: NoBody) -> Result<StatusCode> {
     let args = rpc::ResumeSubscriberArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into() };
     call!(client.subscriptions.resume(args))?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[cfg_attr(test, into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 struct SeekQuery {
-    #[param(example = "-10m")]
+    #[cfg_attr(test, param(example = "-10m"))]
     position: String,
     #[serde(default)]
     partition: Vec<i16>,
 }
 
 /// Count the messages that a seek would replay and skip
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     get,
     path = "/queues/{queue}/subscribers/{subscriber}/seek",
     params(SubscriberPath, SeekQuery),
     responses((status = 200, body = SeekPreview))
-)]
+))]
 async fn preview_seek(
     client: Client,
     Path(path): Path<SubscriberPath>,
@@ -152,10 +145,11 @@ async fn preview_seek(
     Ok(Json(call!(client.seeks.preview_seek(args))?.into()))
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct Seek {
-    #[schema(example = "-10m")]
+    #[cfg_attr(test, schema(example = "-10m"))]
     position: String,
     /// The default is all.
     partitions: Option<Vec<i16>>,
@@ -166,13 +160,13 @@ impl Example for Seek {
 }
 
 /// Move a subscriber to the first message at or after a position
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/queues/{queue}/subscribers/{subscriber}/seek",
     params(SubscriberPath),
     request_body = Seek,
     responses((status = 204))
-)]
+))]
 async fn seek(
     client: Client,
     Path(path): Path<SubscriberPath>,
@@ -192,12 +186,13 @@ async fn seek(
     Ok(StatusCode::NO_CONTENT)
 }
 
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 struct Skip {
     partition: i16,
     /// Skip only if this is the blocking message, which makes the request safe to repeat.
-    #[schema(pattern = "^[0-9]{1,19}:[0-9]{1,5}$")]
+    #[cfg_attr(test, schema(pattern = "^[0-9]{1,19}:[0-9]{1,5}$"))]
     id: Option<String>,
 }
 
@@ -205,20 +200,21 @@ impl Example for Skip {
     const EXAMPLE: &'static str = r#"{"partition": 0}"#;
 }
 
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 struct Skipped {
     partition: i16,
     id: String,
 }
 
 /// Dead-letter the message that blocks a partition
-#[utoipa::path(
+#[cfg_attr(test, utoipa::path(
     post,
     path = "/queues/{queue}/subscribers/{subscriber}/skip",
     params(SubscriberPath, DryRun),
     request_body = Skip,
     responses((status = 200, body = Skipped))
-)]
+))]
 async fn skip(
     client: Client,
     Path(path): Path<SubscriberPath>,
