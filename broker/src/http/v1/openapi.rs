@@ -21,6 +21,7 @@ fn complete(document: &mut utoipa::openapi::OpenApi) {
     let error = ResponseBuilder::new().description("An error").content(problem::MEDIA_TYPE, content).build();
     for path in document.paths.paths.values_mut() {
         for operation in [&mut path.get, &mut path.post, &mut path.put, &mut path.patch, &mut path.delete].into_iter().flatten() {
+            operation.tags = None;
             operation.responses.responses.insert("default".to_owned(), error.clone().into());
         }
     }
@@ -45,7 +46,9 @@ fn the_committed_document_describes_the_routes() {
         super::dead_letters::Document::openapi(),
         super::figures::Document::openapi(),
     ];
-    let mut document = groups.into_iter().fold(Document::openapi(), |all, group| all.nest("/api/v1", group));
+    // Unlike nesting, merging keeps the operations of two groups that share a path.
+    let all = groups.into_iter().reduce(utoipa::openapi::OpenApi::merge_from).unwrap();
+    let mut document = Document::openapi().nest("/api/v1", all);
     complete(&mut document);
     let (path, fresh) = (concat!(env!("CARGO_MANIFEST_DIR"), "/src/http/v1/openapi.json"), document.to_pretty_json().unwrap());
     if std::env::var_os("HQUEUE_WRITE_DOCS").is_some() {
