@@ -53,7 +53,7 @@ const MORE_SCENARIOS: &[(&str, &str)] = &[
     ("headline", "The published comparison: the SDK against warm, tuned peers"),
     ("features", "The cost of TLS, idempotency keys, HTTP puts and webhooks"),
     ("postgres", "A broker on the server of --postgres, against direct inserts and a SKIP LOCKED table"),
-    ("spread", "Latency of keyed messages on 1, 32 and 256 partitions"),
+    ("spread", "Latency of keyed messages on 1, 32 and 256 partitions, and on 128 queues"),
     ("delayed", "A million pending delayed messages"),
     ("soak", "One broker at full speed with retention active"),
 ];

@@ -72,7 +72,7 @@ fn spread_compares_partition_counts_within_each_round() {
     succeed(run.arg("--hqueue").arg(&binary).arg("--other").arg(&binary));
 
     let report = Report::read_all(&directory.path().join("run.json")).unwrap().remove(0);
-    let [one, _, many] = report.scenarios.as_slice() else { panic!("{:?}", report.scenarios) };
+    let [one, _, many, queues] = report.scenarios.as_slice() else { panic!("{:?}", report.scenarios) };
     for scenario in &report.scenarios {
         assert_eq!(scenario.failures, [""; 0]);
         assert_eq!(scenario.sides(), ["hqueue-sdk", "other"]);
@@ -80,6 +80,7 @@ fn spread_compares_partition_counts_within_each_round() {
             assert_eq!(figures.get("messages"), Some(300.0), "{side} in {}", scenario.name);
         }
     }
+    assert_eq!(queues.name, "spread, 128 queues, sync");
     let goal = many.ratios.iter().find(|ratio| ratio.goal == "at most 2").unwrap();
     assert_eq!(goal.values.len(), 2);
     for ((one, many), ratio) in one.rounds.iter().zip(&many.rounds).zip(&goal.values) {

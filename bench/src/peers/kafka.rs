@@ -116,17 +116,17 @@ impl Adapter for Kafka {
         Box::pin(async move { link(address, load, Some(keys), setting) })
     }
 
-    fn add_queue<'a>(
+    fn add_queues<'a>(
         &'a self,
         address: SocketAddr,
-        queue: u16,
+        queues: Range<u16>,
         plan: &'a Plan,
         intake: &'a Arc<Intake>,
     ) -> BoxFuture<'a, Outcome<Hearing>> {
         Box::pin(async move {
-            create_topics(address, queue..queue + 1, plan).await?;
-            let places: Vec<_> = (0..plan.load.partitions).map(|partition| (queue, partition)).collect();
-            consume(address, &places, queue.into(), intake)
+            create_topics(address, queues.clone(), plan).await?;
+            let places: Vec<_> = plan.load.places().map(|(queue, partition)| (queues.start + queue, partition)).collect();
+            consume(address, &places, queues.start.into(), intake)
         })
     }
 
@@ -255,7 +255,7 @@ impl fmt::Debug for KafkaLink {
 impl Link for KafkaLink {
     fn send(&mut self, place: Place, first: Stamp) -> BoxFuture<'_, Outcome<()>> {
         Box::pin(async move {
-            let topic = queue_name(self.keys.as_ref().map_or(place.queue, |keys| keys.queue));
+            let topic = queue_name(self.keys.as_ref().map_or(0, |keys| keys.queues.start) + place.queue);
             let values = self.values.stamped(first);
             let (sender, done) = oneshot::channel();
             let put = Arc::new(Put { left: AtomicUsize::new(values.len()), done: Mutex::new(Some(sender)) });

@@ -17,6 +17,7 @@ mod rocketmq;
 
 use std::fmt::Debug;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -74,11 +75,11 @@ trait Adapter: Debug + Send + Sync {
         intakes: &'a [Arc<Intake>],
     ) -> BoxFuture<'a, Outcome<Vec<Hearing>>>;
 
-    /// Creates one more queue, and consumes all its partitions with one client.
-    fn add_queue<'a>(
+    /// Creates more queues, and consumes all their partitions with one client.
+    fn add_queues<'a>(
         &'a self,
         _address: SocketAddr,
-        _queue: u16,
+        _queues: Range<u16>,
         _plan: &'a Plan,
         _intake: &'a Arc<Intake>,
     ) -> BoxFuture<'a, Outcome<Hearing>> {
@@ -270,14 +271,14 @@ pub(crate) async fn connect(peer: Peer, running: &Running, load: &Load, setting:
     peer.adapter()?.connect(running.address, load, setting).await
 }
 
-pub(crate) async fn add_queue(
+pub(crate) async fn add_queues(
     peer: Peer,
     address: SocketAddr,
-    queue: u16,
+    queues: Range<u16>,
     plan: &Plan,
     intake: &Arc<Intake>,
 ) -> Outcome<Hearing> {
-    peer.adapter()?.add_queue(address, queue, plan, intake).await
+    peer.adapter()?.add_queues(address, queues, plan, intake).await
 }
 
 pub(crate) async fn connect_keyed(

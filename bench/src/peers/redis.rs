@@ -1,6 +1,7 @@
 //! Redis Streams.
 
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -115,16 +116,16 @@ impl Adapter for Redis {
         Box::pin(link(address, load, Some(keys), setting))
     }
 
-    fn add_queue<'a>(
+    fn add_queues<'a>(
         &'a self,
         address: SocketAddr,
-        queue: u16,
+        queues: Range<u16>,
         plan: &'a Plan,
         intake: &'a Arc<Intake>,
     ) -> BoxFuture<'a, Outcome<Hearing>> {
         Box::pin(async move {
             let mut connection = connection(address).await?;
-            let streams: Vec<_> = (0..plan.load.partitions).map(|partition| key(queue, partition)).collect();
+            let streams: Vec<_> = plan.load.places().map(|(queue, partition)| key(queues.start + queue, partition)).collect();
             for stream in &streams {
                 create_group(&mut connection, stream, 0).await?;
             }
@@ -201,7 +202,7 @@ struct RedisLink {
 impl Link for RedisLink {
     fn send(&mut self, place: Place, first: Stamp) -> BoxFuture<'_, Outcome<()>> {
         Box::pin(async move {
-            let key = key(self.keys.as_ref().map_or(place.queue, |keys| keys.queue), place.partition);
+            let key = key(self.keys.as_ref().map_or(0, |keys| keys.queues.start) + place.queue, place.partition);
             let field = self.keys.as_ref().and_then(|keys| keys.of(place.partition)).map_or(b"v".as_slice(), |key| key);
             let mut puts = Pipeline::new();
             if self.is_atomic {

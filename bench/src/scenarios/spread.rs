@@ -1,4 +1,4 @@
-//! Latency of keyed messages against the number of partitions.
+//! Latency of keyed messages against the number of partitions and queues.
 //!
 //! Each side keeps its processes for all rounds of a durability class, because Kafka takes longer to warm up than to measure.
 
@@ -17,7 +17,8 @@ use crate::report::{Bound, Figures, Goal, ScenarioReport};
 use crate::setting::Durability;
 use crate::sides::{Live, Side};
 
-const PARTITIONS: [u16; 3] = [1, 32, 256];
+/// Queues, and partitions of each.
+const SIZES: [(u16, u16); 4] = [(1, 1), (1, 32), (1, 256), (128, 1)];
 const SHAPE: PutShape = PutShape { messages: 1, value_bytes: 1024 };
 const SDK: &str = Side::Sdk.name();
 const MEDIAN: &str = "age p50 us";
@@ -36,8 +37,8 @@ pub async fn run_spread(bench: &Bench, prefix: &str, rate: u32) -> Outcome<Vec<S
 }
 
 async fn run_class(bench: &Bench, durability: Durability, rate: u32) -> Outcome<Vec<ScenarioReport>> {
-    let flows = PARTITIONS.map(|partitions| {
-        let load = Load { queues: 1, partitions, producers: 1, in_flight: 1, shape: SHAPE };
+    let flows = SIZES.map(|(queues, partitions)| {
+        let load = Load { queues, partitions, producers: 1, in_flight: 1, shape: SHAPE };
         Flow { load, durability, pace: Pace::Open(rate), subscribers: 1, endpoints: 1 }
     });
     let other = bench.places.other.is_some().then_some(Side::Other);
@@ -75,29 +76,33 @@ async fn run_class(bench: &Bench, durability: Durability, rate: u32) -> Outcome<
     }
     let report = |(flow, (rounds, best)): (&Flow, (Rounds, Vec<String>))| {
         let settings = json!({
-            "durability": durability, "partitions": flow.load.partitions, "producers": flow.load.producers,
-            "messages_per_second": rate, "value_bytes": SHAPE.value_bytes, "seconds": bench.time.as_secs_f64(),
+            "durability": durability, "queues": flow.load.queues, "partitions": flow.load.partitions,
+            "producers": flow.load.producers, "messages_per_second": rate, "value_bytes": SHAPE.value_bytes, "seconds": bench.time.as_secs_f64(),
             "best_settings": best,
         });
-        ScenarioReport::new(&name(flow), settings, rounds.rounds, rounds.failures, &wanted(bench, flow.load.partitions))
+        ScenarioReport::new(&name(flow), settings, rounds.rounds, rounds.failures, &wanted(bench, &flow.load))
     };
     Ok(flows.iter().zip(results).map(report).collect())
 }
 
 fn name(flow: &Flow) -> String {
-    let partitions = flow.load.partitions;
-    format!("spread, {partitions} partition{}, {}", if partitions == 1 { "" } else { "s" }, flow.durability.name())
+    let size = match (flow.load.queues, flow.load.partitions) {
+        (1, 1) => "1 partition".to_owned(),
+        (1, partitions) => format!("{partitions} partitions"),
+        (queues, _) => format!("{queues} queues"),
+    };
+    format!("spread, {size}, {}", flow.durability.name())
 }
 
-fn wanted(bench: &Bench, partitions: u16) -> Vec<Goal> {
-    let at_most = |bound| if PARTITIONS.last() == Some(&partitions) { Bound::AtMost(bound) } else { Bound::None };
+fn wanted(bench: &Bench, load: &Load) -> Vec<Goal> {
+    let at_most = |bound| if load.all_partitions() >= 128 { Bound::AtMost(bound) } else { Bound::None };
     let mut wanted = goals::of_side_over_peers(bench, SDK, &[(MEDIAN, at_most(1.0)), ("age p99 us", Bound::None)]);
-    wanted.push(Goal { side: SDK, figure: MEDIAN, over: Some((SDK, BASELINE)), bound: at_most(2.0) });
+    wanted.push(Goal { side: SDK, figure: MEDIAN, over: Some((SDK, BASELINE)), bound: at_most(if load.queues > 1 { 4.0 } else { 2.0 }) });
     wanted.push(Goal { side: SDK, ..Goal::over_other(MEDIAN) });
     wanted
 }
 
-/// The clients of one queue, and the producer setting that was best for it.
+/// The clients of one load, and the producer setting that was best for it.
 #[derive(Debug)]
 struct QueueClients {
     producers: Producers,
@@ -105,7 +110,7 @@ struct QueueClients {
     setting: Option<&'static str>,
 }
 
-/// A side with one queue per partition count.
+/// A side with the queues of every load.
 #[derive(Debug)]
 struct WarmSide {
     side: Side,
@@ -118,11 +123,11 @@ impl WarmSide {
         let mut live = Live::start_keyed(side, &bench.places, durability).await?;
         let mut queues = Vec::new();
         for flow in flows {
-            let intake = live.add_keyed_queue(&flow.plan()).await?;
+            let intake = live.add_keyed_queues(&flow.plan()).await?;
             live.watch(&intake)?;
             let mut producers = live.producers(&flow.load).await?;
             // One put per partition, in turn: Kafka can reorder pipelined puts while a new partition has no leader.
-            let first = producers.run(Until::Puts(flow.load.partitions.into())).await;
+            let first = producers.run(Until::Puts(flow.load.all_partitions().into())).await;
             let first = live.explained(first)?.messages;
             flow::wait_all_taken(&live, first).await?;
             let mut warm_up = WarmUp { live: &mut live, producers: &mut producers, bench, flow };

@@ -118,16 +118,20 @@ impl Live {
         Ok(Self { is_keyed: true, ..Self::start(side, &places, &plan).await? })
     }
 
-    /// Creates the keyed queue of a plan, with one subscriber.
-    pub(crate) async fn add_keyed_queue(&mut self, plan: &Plan) -> Outcome<Arc<Intake>> {
+    /// Creates the keyed queues of a plan, with one subscriber.
+    pub(crate) async fn add_keyed_queues(&mut self, plan: &Plan) -> Outcome<Arc<Intake>> {
         let (address, partitions) = (self.running.address, plan.load.partitions);
-        let queue = Keys::new(partitions).queue;
-        let intake = Arc::new(Intake::new(Ledger::new(plan.load.producers as usize, partitions.into()), self.clock, plan.ages));
+        let queues = Keys::new(plan.load.queues, partitions).queues;
+        let ledger = Ledger::new(plan.load.producers as usize, plan.load.all_partitions().into());
+        let intake = Arc::new(Intake::new(ledger, self.clock, plan.ages));
         let client = if let Side::Peer(peer) = self.side {
-            peers::add_queue(peer, address, queue, plan, &intake).await
+            peers::add_queues(peer, address, queues, plan, &intake).await
         } else {
-            Admin::connect(address).await?.create_queue(&queue_name(queue), partitions).await?;
-            sdk::consume(address, queue..queue + 1, 0, &intake).await
+            let mut admin = Admin::connect(address).await?;
+            for queue in queues.clone() {
+                admin.create_queue(&queue_name(queue), partitions).await?;
+            }
+            sdk::consume(address, queues, 0, &intake).await
         };
         let client = self.explained(client)?;
         self.ears.push(Ear::Client { _client: client });
@@ -182,7 +186,7 @@ impl Live {
     pub(crate) async fn links(&self, load: &Load, setting: Option<&'static str>) -> Outcome<Vec<Box<dyn Link>>> {
         let mut links: Vec<Box<dyn Link>> = Vec::new();
         for _ in 0..load.producers {
-            links.push(match (self.side, self.is_keyed.then(|| Keys::new(load.partitions))) {
+            links.push(match (self.side, self.is_keyed.then(|| Keys::new(load.queues, load.partitions))) {
                 (Side::Peer(peer), Some(keys)) => peers::connect_keyed(peer, self.running.address, load, keys, setting).await?,
                 (Side::Peer(peer), None) => peers::connect(peer, &self.running, load, setting).await?,
                 (Side::Sdk, keys) => sdk::connect(self.running.address, load, keys).await?,

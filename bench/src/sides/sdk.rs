@@ -35,7 +35,7 @@ fn failed(doing: &'static str) -> impl Fn(hqueue::Error) -> Failure {
 
 pub(super) async fn connect(broker: SocketAddr, load: &Load, keys: Option<Keys>) -> Outcome<Box<dyn Link>> {
     let hqueue = HQueue::connect(&format!("hqueue://{broker}")).await.map_err(failed("connecting"))?;
-    let first = keys.as_ref().map_or(0, |keys| keys.queue);
+    let first = keys.as_ref().map_or(0, |keys| keys.queues.start);
     let queues = (first..first + load.queues).map(|number| {
         let queue = hqueue.queue(&queue_name(number)).map_err(failed("opening a queue"))?;
         let producer = queue.producer(ProducerOptions::default()).map_err(failed("making a producer"))?;
