@@ -146,6 +146,10 @@ impl Connection {
         self.requests.is_closed() || self.is_given_up.load(Ordering::Relaxed)
     }
 
+    pub(super) fn is_full(&self) -> bool {
+        self.permits.available_permits() == 0
+    }
+
     /// Whether to replace it now. Never with a call in flight, which a call on the new connection could overtake.
     pub(super) fn is_expired(&self) -> bool {
         self.permits.available_permits() == MAX_OUTSTANDING

@@ -223,6 +223,13 @@ impl RpcClient {
         self.shared.health.patience.get_or_init(|| patience);
     }
 
+    /// Whether a new call would have to wait for a reply to an earlier one. This is only a hint.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.shared.slot.try_lock().is_ok_and(|slot| slot.connection.as_ref().is_some_and(|connection| connection.is_full()))
+    }
+
     /// The same connection with another time for a call.
     #[must_use]
     pub fn with_call_timeout(&self, call_timeout: Duration) -> Self {

@@ -117,7 +117,12 @@ impl Sender {
             ANY_PARTITION => *requested == ANY_PARTITION,
             _ => self.routes.owner(*chosen) == self.routes.owner(partition),
         };
-        self.busy.iter().filter(competes).count() < MAX_IN_FLIGHT
+        match self.busy.iter().filter(competes).count() {
+            0 => true,
+            MAX_IN_FLIGHT.. => false,
+            // When many producers fill the connection, messages are better off waiting in a batch that can still grow.
+            _ => !self.routes.client(partition).is_full(),
+        }
     }
 
     /// Without sequence numbers, a broker would store a batch although the one in flight before it fails.
