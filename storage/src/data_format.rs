@@ -6,9 +6,12 @@ use std::path::Path;
 
 use crate::disk::{Disk, read_file, write_file_atomically};
 
-/// The version that this release writes, and the newest that it reads. Raise it before storing anything that a release
-/// of the current version would mishandle.
+/// The version of a directory that this release has closed. Raise it before storing anything that a release of the current version
+/// would mishandle.
 pub const VERSION: u32 = 1;
+
+/// The version while the log has a journal, without which an older release would lose puts. The newest that this release reads.
+const JOURNAL_VERSION: u32 = 2;
 
 /// The file whose first line is the broker's name.
 pub const BROKER_NAME_FILE: &str = "broker-name";
@@ -23,7 +26,7 @@ const FENCE: &[u8] = b"\n\xff Keep this line: it stops releases that cannot read
 /// Returns the version of a data directory.
 ///
 /// # Errors
-/// `InvalidData` if it is newer than [`VERSION`] or is not a number.
+/// `InvalidData` if it is newer than this release reads, or is not a number.
 pub fn check(disk: &dyn Disk, data: &Path) -> io::Result<u32> {
     let path = data.join(FORMAT_FILE);
     let bytes = match read_file(disk, &path, MAX_FILE_BYTES) {
@@ -32,9 +35,11 @@ pub fn check(disk: &dyn Disk, data: &Path) -> io::Result<u32> {
     };
     let text = String::from_utf8_lossy(&bytes);
     match text.trim_start_matches('\u{feff}').trim().parse() {
-        Ok(version @ 1..=VERSION) => Ok(version),
+        Ok(version @ 1..=JOURNAL_VERSION) => Ok(version),
         Ok(0) | Err(_) => Err(invalid(format!("{} must contain a format version, found {text:?}", path.display()))),
-        Ok(version) => Err(unsupported(format_args!("data directory format version {version} (supported: {VERSION})"))),
+        Ok(version) => {
+            Err(unsupported(format_args!("data directory format version {version} (supported: 1 to {JOURNAL_VERSION})")))
+        }
     }
 }
 
@@ -49,6 +54,23 @@ pub fn upgrade(disk: &dyn Disk, data: &Path, version: u32) -> io::Result<()> {
     }
     fence(disk, data)?;
     write_file_atomically(disk, &data.join(FORMAT_FILE), format!("{version}\n").as_bytes())
+}
+
+/// Raises a directory that is already fenced, before its first journal file is created.
+pub(crate) fn begin_journal(disk: &dyn Disk, data: &Path) -> io::Result<()> {
+    if check(disk, data)? == JOURNAL_VERSION {
+        // An earlier attempt may have ended before this sync.
+        return disk.sync_dir(data);
+    }
+    write_file_atomically(disk, &data.join(FORMAT_FILE), format!("{JOURNAL_VERSION}\n").as_bytes())
+}
+
+/// Returns a directory to version 1, after its last journal file is durably deleted.
+pub(crate) fn end_journal(disk: &dyn Disk, data: &Path) -> io::Result<()> {
+    if check(disk, data)? == JOURNAL_VERSION {
+        disk.remove_file(&data.join(FORMAT_FILE))?;
+    }
+    disk.sync_dir(data)
 }
 
 /// Stops the first release from starting on a directory.
@@ -90,7 +112,8 @@ mod tests {
             check(&disk, data).map_err(|error| error.to_string())
         };
         assert_eq!(check_text("\u{feff}1\r\n"), Ok(1));
-        assert!(check_text("2\n").unwrap_err().contains("version 2"));
+        assert_eq!(check_text("2\n"), Ok(2));
+        assert!(check_text("3\n").unwrap_err().contains("version 3"));
         for text in ["", "0", "two"] {
             assert!(check_text(text).unwrap_err().contains("must contain"), "{text}");
         }
@@ -102,11 +125,11 @@ mod tests {
             let (disk, data) = (SimulatedDisk::new(), Path::new("/"));
             write_file_atomically(&disk, &data.join(BROKER_NAME_FILE), b"one").unwrap();
             disk.cut_power_after(Some(cut));
-            let finished = upgrade(&disk, data, VERSION + 1).is_ok();
+            let finished = upgrade(&disk, data, JOURNAL_VERSION + 1).is_ok();
             let disk = disk.power_cut(PowerCut::Random(cut));
             if check(&disk, data).is_ok() {
                 assert!(!finished, "cut {cut}");
-                upgrade(&disk, data, VERSION + 1).unwrap();
+                upgrade(&disk, data, JOURNAL_VERSION + 1).unwrap();
             }
             assert_eq!(read_file(&disk, &data.join(BROKER_NAME_FILE), 200).unwrap(), [b"one", FENCE].concat(), "cut {cut}");
         }

@@ -97,7 +97,12 @@ fn name(flow: &Flow) -> String {
 fn wanted(bench: &Bench, load: &Load) -> Vec<Goal> {
     let at_most = |bound| if load.all_partitions() >= 128 { Bound::AtMost(bound) } else { Bound::None };
     let mut wanted = goals::of_side_over_peers(bench, SDK, &[(MEDIAN, at_most(1.0)), ("age p99 us", Bound::None)]);
-    wanted.push(Goal { side: SDK, figure: MEDIAN, over: Some((SDK, BASELINE)), bound: at_most(if load.queues > 1 { 4.0 } else { 2.0 }) });
+    wanted.push(Goal {
+        side: SDK,
+        figure: MEDIAN,
+        over: Some((SDK, BASELINE)),
+        bound: at_most(if load.queues > 1 { 4.0 } else { 2.0 }),
+    });
     wanted.push(Goal { side: SDK, ..Goal::over_other(MEDIAN) });
     wanted
 }

@@ -8,6 +8,7 @@
 //! * After a `sync_data` that failed nobody knows which of the bytes written since the last one that succeeded are there, and trying
 //!   again tells nothing.
 
+mod aligned;
 mod real;
 mod reserve;
 #[cfg(any(test, feature = "testing"))]
@@ -21,6 +22,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+pub(crate) use aligned::AlignedBuffer;
 pub use real::RealDisk;
 pub use reserve::Reserve;
 #[cfg(any(test, feature = "testing"))]
@@ -46,6 +48,17 @@ pub trait Disk: Debug + Send + Sync + 'static {
     /// Opens an existing file for reading. Needs no write permission.
     fn open_read_only(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         self.open(path)
+    }
+
+    /// Opens an existing file for writes that bypass the page cache. Their memory, offset and length are multiples of 4096, and
+    /// they still need a sync. This or the first write fails with `Unsupported` or `InvalidInput` where that is not available.
+    fn open_direct(&self, _path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Whether two existing paths are on the same file system.
+    fn is_same_volume(&self, _one: &Path, _other: &Path) -> bool {
+        true
     }
 
     /// Gives a file or folder another name, in place of what may have that name.

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{AcqRel, Relaxed, Release};
-use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::{Duration, Instant};
 
 use hqueue_protocol::id::MessageId;
@@ -12,16 +11,18 @@ use hqueue_protocol::stored::PutBatch;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 
-use super::intake::{Intake, Waiting, WaitingPart};
+use super::folder;
+use super::intake::{Intake, Waiting};
+use super::journal::Round;
+use super::lane::{Finish, MAX_GROUP_BYTES, Participant};
+use super::pipeline::{Pipeline, Recycled};
 use super::receipts::Receipts;
 use super::recovery::Recovered;
-use super::retention::{Admission, Command, Eviction, Retention, is_expiry_due, split_for_limit};
-use super::screen;
-use super::shared::Shared;
+use super::retention::{Command, is_expiry_due};
 use super::state::LogState;
-use super::writer::{LogWriter, contributions};
-use crate::dedup::{Identity, Receipt, Skipped, Tag};
-use crate::store::{Append, CommitListener, Durability, IdRuns, SizeLimit, StoreError};
+use super::writer::LogWriter;
+use crate::dedup::{Skipped, Tag};
+use crate::store::{Append, CommitListener, Durability, IdRuns, StoreError};
 
 /// The largest group that is committed inline, and an upper bound for its size with block headers.
 const INLINE_BYTES: usize = 16 << 10;
@@ -40,16 +41,9 @@ pub(super) struct Committer {
     pipeline: Mutex<Pipeline>,
     /// How many of the queue's partitions are in this store, and out of how many.
     share: Mutex<(i16, i16)>,
-    /// Copied from the recycler after each commit, for callers that must not wait for the disk.
-    recycled_bytes: AtomicU64,
-    has_retired: AtomicBool,
-}
-
-/// What the committing thread works with.
-#[derive(Debug)]
-struct Pipeline {
-    writer: LogWriter,
-    retention: Retention,
+    recycled: Recycled,
+    /// Whether small groups may go through the lane. A queue on a volume of its own could stall the others.
+    may_share: bool,
 }
 
 impl Committer {
@@ -61,13 +55,16 @@ impl Committer {
             last_ids.fill(highest);
         }
         let mut writer = LogWriter::new(Arc::clone(&log), listener, recovered, receipts);
+        let (intake, recycled, shared) = (Intake::new(last_ids), Recycled::default(), &log.shared);
+        recycled.update(&mut writer);
         Self {
-            intake: Mutex::new(Intake::new(last_ids)),
+            pipeline: Mutex::new(Pipeline::new(Arc::clone(&log), writer, intake.unanswered.clone())),
+            intake: Mutex::new(intake),
             idle: Condvar::new(),
             share: Mutex::new((1, 1)),
-            recycled_bytes: AtomicU64::new(writer.recycler().bytes()),
-            has_retired: AtomicBool::new(false),
-            pipeline: Mutex::new(Pipeline { writer, retention: Retention::new(Arc::clone(&log)) }),
+            recycled,
+            may_share: shared.options.durability == Durability::Sync
+                && shared.disk.is_same_volume(&log.dir, &folder::queues_dir(&shared.options.data)),
             log,
         }
     }
@@ -89,9 +86,9 @@ impl Committer {
             let _ = answer.send(Ok(()));
             return Ok(Append { ids: IdRuns::default(), done });
         }
-        let limit = shared.options.waiting_bytes;
-        if intake.waiting_bytes > 0 && intake.waiting_bytes.saturating_add(batch.byte_len()) > limit {
-            return Err(StoreError::Busy { waiting_bytes: intake.waiting_bytes as u64, limit_bytes: limit as u64 });
+        let (waiting_bytes, limit) = (intake.unanswered.bytes(), shared.options.waiting_bytes);
+        if waiting_bytes > 0 && waiting_bytes.saturating_add(batch.byte_len()) > limit {
+            return Err(StoreError::Busy { waiting_bytes: waiting_bytes as u64, limit_bytes: limit as u64 });
         }
         // Read under the lock, so that times and ids rise together.
         let now_ms = shared.clock.now_ms();
@@ -149,7 +146,7 @@ impl Committer {
         }
         if is_expiry_due(&self.log) {
             drop(self.submit(Command::Expire));
-        } else if self.has_retired.load(Relaxed) {
+        } else if self.recycled.has_retired() {
             drop(self.submit(Command::Reclaim));
         }
     }
@@ -173,7 +170,7 @@ impl Committer {
     }
 
     pub(super) fn recycled_bytes(&self) -> u64 {
-        self.recycled_bytes.load(Relaxed)
+        self.recycled.bytes()
     }
 
     /// Prepares a poisoned log for recovery, and returns the listener for its successor. No write is in flight afterwards.
@@ -217,7 +214,7 @@ impl Committer {
         }
         let (mut intake, now) = (self.intake.lock(), Instant::now());
         let is_isolated = intake.last_look.replace(now).is_none_or(|last| now - last >= INLINE_GAP);
-        if is_isolated && intake.waiting_bytes <= INLINE_BYTES {
+        if is_isolated && intake.unanswered.bytes() <= INLINE_BYTES {
             let parts = std::mem::take(&mut intake.waiting.parts);
             drop(intake);
             self.commit(Waiting { parts, commands: Vec::new() });
@@ -227,24 +224,34 @@ impl Committer {
         self.finish_if_empty(&mut intake)
     }
 
-    /// Hands the queued work to an I/O thread. The caller has set `committing`.
+    /// Hands the queued work to the lane or to an I/O thread. The caller has set `committing`.
     fn schedule(self: &Arc<Self>) {
-        let committer = Arc::clone(self);
-        if !self.log.shared.io.submit(move || committer.run()) {
-            while let Some(Waiting { parts, commands }) = self.next_group() {
-                self.reject(parts, |_| StoreError::Closed);
-                commands.into_iter().for_each(|(_, answer)| drop(answer.send(Err(StoreError::Closed))));
-            }
+        if !self.join_lane() {
+            Arc::clone(self).commit_alone();
         }
     }
 
-    fn run(self: &Arc<Self>) {
-        while let Some(waiting) = self.next_group() {
+    fn join_lane(self: &Arc<Self>) -> bool {
+        let shared = &self.log.shared;
+        let is_eligible = self.may_share && is_small(&self.intake.lock());
+        is_eligible && shared.lane.offer(Arc::clone(self) as _, shared.committing_alone.load(Relaxed))
+    }
+
+    fn run(self: Arc<Self>) {
+        let shared = &self.log.shared;
+        loop {
+            let waiting = std::mem::take(&mut self.intake.lock().waiting);
             self.commit(waiting);
-            if self.log.shared.io.has_waiting() {
-                // Yield to other queues.
-                return self.schedule();
+            shared.committing_alone.fetch_sub(1, Relaxed);
+            let is_finished = self.finish_if_empty(&mut self.intake.lock());
+            if is_finished || self.join_lane() {
+                return;
             }
+            if shared.io.has_waiting() {
+                // Yield to other queues.
+                return self.commit_alone();
+            }
+            shared.committing_alone.fetch_add(1, Relaxed);
         }
     }
 
@@ -261,127 +268,50 @@ impl Committer {
         !intake.committing
     }
 
-    fn commit(&self, Waiting { parts, commands }: Waiting) {
-        let pipeline = &mut *self.pipeline.lock();
-        let health = &self.log.health;
-        match self.log.spec.limit() {
-            None => self.commit_screened(pipeline, parts, None),
-            Some(limit) => {
-                let (here, all) = *self.share.lock();
-                let limit = SizeLimit { max_bytes: limit.share(here, all), ..limit };
-                split_for_limit(parts, size, &limit)
-                    .into_iter()
-                    .for_each(|parts| self.commit_screened(pipeline, parts, Some(&limit)));
-            }
+    fn commit(&self, waiting: Waiting) {
+        let share = *self.share.lock();
+        self.pipeline.lock().commit(waiting, share, &self.recycled);
+    }
+}
+
+impl Participant for Committer {
+    fn stage(&self, round: &mut Round) -> Option<Finish<'_>> {
+        let mut pipeline = self.pipeline.try_lock()?;
+        let share = *self.share.lock();
+        let mut intake = self.intake.lock();
+        if !is_small(&intake) || !pipeline.is_plain(intake.unanswered.bytes() as u64, share) {
+            return None;
         }
-        let Pipeline { writer, retention } = pipeline;
-        for (command, answer) in commands {
-            let outcome = health.check().and_then(|()| retention.run(writer, &command).map_err(|failure| health.record(failure)));
-            self.reclaim(writer);
-            let _ = answer.send(outcome);
+        let mut parts = VecDeque::from(std::mem::take(&mut intake.waiting.parts));
+        drop(intake);
+        let pending = pipeline.stage(&mut parts, round);
+        if !parts.is_empty() {
+            self.intake.lock().waiting.parts.splice(..0, parts);
         }
-        self.reclaim(writer);
+        Some(Box::new(move |is_durable| pipeline.finish_staged(pending, is_durable)))
     }
 
-    fn reclaim(&self, writer: &mut LogWriter) {
-        // The files of a poisoned log belong to its successor.
-        if !self.log.health.is_poisoned() {
-            let recycler = writer.recycler();
-            recycler.reclaim();
-            self.recycled_bytes.store(recycler.bytes(), Relaxed);
-            self.has_retired.store(recycler.has_retired(), Relaxed);
-        }
-    }
-
-    fn commit_screened(&self, pipeline: &mut Pipeline, parts: Vec<WaitingPart>, limit: Option<&SizeLimit>) {
-        let mut waiting = VecDeque::from(parts);
-        while !waiting.is_empty() {
-            let (parts, skipped) = screen::next_group(&mut waiting, pipeline.writer.receipts());
-            self.skip(skipped);
-            match limit {
-                Some(limit) if !parts.is_empty() => self.commit_limited(pipeline, parts, limit),
-                _ => self.commit_group(pipeline, parts, None),
+    fn commit_alone(self: Arc<Self>) {
+        let (shared, committer) = (&self.log.shared, Arc::clone(&self));
+        shared.committing_alone.fetch_add(1, Relaxed);
+        if !shared.io.submit(move || committer.run()) {
+            let unanswered = self.intake.lock().unanswered.clone();
+            while let Some(Waiting { parts, commands }) = self.next_group() {
+                unanswered.reject(parts, |_| StoreError::Closed);
+                commands.into_iter().for_each(|(_, answer)| drop(answer.send(Err(StoreError::Closed))));
             }
         }
     }
 
-    fn commit_limited(&self, pipeline: &mut Pipeline, parts: Vec<WaitingPart>, limit: &SizeLimit) {
-        let log = &self.log;
-        let sizes: Vec<_> = parts.iter().map(size).collect();
-        let admit = |()| pipeline.retention.admit(&sizes, limit).map_err(|error| log.shared.error("read", &log.dir, &error));
-        let Admission { fits, eviction, keeps_unread } = match log.health.check().and_then(admit) {
-            Ok(admission) => admission,
-            Err(error) => {
-                screen::withdraw(&parts, Vec::new(), pipeline.writer.receipts().table());
-                return self.reject(parts, |_| error.clone());
-            }
-        };
-        let mut fits = fits.into_iter();
-        let (admitted, rejected): (Vec<_>, Vec<_>) = parts.into_iter().partition(|_| fits.next() == Some(true));
-        let (admitted, skipped) = screen::withdraw(&rejected, admitted, pipeline.writer.receipts().table());
-        self.skip(skipped);
-        self.reject(rejected, |put_bytes| StoreError::QueueFull {
-            queue: log.spec.name.clone(),
-            put_bytes,
-            used_bytes: log.live_bytes(),
-            limit_bytes: limit.max_bytes,
-            keeps_unread: keeps_unread && put_bytes <= limit.max_bytes,
-        });
-        self.commit_group(pipeline, admitted, eviction);
-    }
-
-    fn commit_group(&self, Pipeline { writer, retention }: &mut Pipeline, parts: Vec<WaitingPart>, eviction: Option<Eviction>) {
-        if parts.is_empty() && eviction.is_none() {
-            return;
-        }
-        let bytes: usize = parts.iter().map(|part| part.slice.bytes.len()).sum();
-        let receipts = screen::receipts_of(&parts);
-        let (blocks, answers) = contributions(parts);
-        let outcome = self.log.health.check().and_then(|()| {
-            if receipts.iter().any(|receipt| matches!(receipt.identity, Identity::Key { .. })) {
-                let Shared { downgrade, options, .. } = &*self.log.shared;
-                downgrade
-                    .close()
-                    .map_err(|error| self.log.health.record(self.log.rejected("write to", &options.data, &error)))?;
-            }
-            let control = eviction.as_ref().map(|eviction| eviction.control(writer.floor_epoch()));
-            let written = writer.write(control.as_ref(), blocks).map_err(|failure| self.log.health.record(failure))?;
-            if let Some(eviction) = eviction {
-                retention.evict(writer, eviction);
-            }
-            writer.publish(written);
-            Ok(())
-        });
-        let (epoch, table) = (writer.epoch(), writer.receipts().table());
-        for receipt in receipts {
-            match outcome {
-                Ok(()) => table.insert(Receipt { epoch, ..receipt }),
-                Err(_) => table.remove(&receipt),
-            }
-        }
-        self.intake.lock().waiting_bytes -= bytes;
-        answers.into_iter().for_each(|answer| drop(answer.send(outcome.clone())));
-    }
-
-    fn skip(&self, parts: Vec<(WaitingPart, Skipped)>) {
-        for (part, why) in parts {
-            self.intake.lock().waiting_bytes -= part.slice.bytes.len();
-            if let Some(tagged) = part.tagged {
-                let _ = tagged.skipped.send(why);
-            }
-            let _ = part.answer.send(Ok(()));
-        }
-    }
-
-    fn reject(&self, parts: Vec<WaitingPart>, error_for_size: impl Fn(u64) -> StoreError) {
-        self.intake.lock().waiting_bytes -= parts.iter().map(|part| part.slice.bytes.len()).sum::<usize>();
-        for part in parts {
-            let error = error_for_size(size(&part));
-            let _ = part.answer.send(Err(error));
+    fn resume(self: Arc<Self>) {
+        let mut intake = self.intake.lock();
+        if !self.finish_if_empty(&mut intake) {
+            drop(intake);
+            self.schedule();
         }
     }
 }
 
-fn size(part: &WaitingPart) -> u64 {
-    part.slice.bytes.len() as u64
+fn is_small(intake: &Intake) -> bool {
+    intake.waiting.commands.is_empty() && intake.unanswered.bytes() <= MAX_GROUP_BYTES
 }

@@ -7,6 +7,7 @@
 //! <data>/queues/<name>/delayed/                  delayed messages
 //! <data>/queues/<name>/<epoch, 16 hex digits>.receipts  the idempotency keys of a sealed segment
 //! <data>/queues/.removed-<number>/               what is being removed
+//! <data>/queues/.journal/                        recent writes whose segments are not synced yet
 //! <data>/queues/.reserve                         space for freeing a full disk
 //! ```
 
@@ -71,6 +72,10 @@ pub(super) fn queues_dir(data: &Path) -> PathBuf {
 /// It is among the queues because they can be on a volume of their own.
 pub(super) fn reserve_path(data: &Path) -> PathBuf {
     queues_dir(data).join(".reserve")
+}
+
+pub(super) fn journal_dir(data: &Path) -> PathBuf {
+    queues_dir(data).join(".journal")
 }
 
 pub(super) fn delayed_dir(dir: &Path) -> PathBuf {

@@ -1,5 +1,7 @@
 //! The front of a queue's log: gives ids, and gathers what waits for the next group.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Instant;
 
 use hqueue_protocol::id::MessageId;
@@ -23,8 +25,7 @@ pub(super) struct Intake {
     /// The last id given, committed or not, and the floor; by partition.
     last_ids: Vec<Option<MessageId>>,
     pub(super) waiting: Waiting,
-    /// Bytes that wait or are being written.
-    pub(super) waiting_bytes: usize,
+    pub(super) unanswered: Unanswered,
     /// A thread is at work on this log, or is about to be.
     pub(super) committing: bool,
     /// When it was last asked whether a group can be committed at once.
@@ -58,6 +59,37 @@ pub(super) struct Tagged {
     pub(super) skipped: oneshot::Sender<Skipped>,
 }
 
+/// Counts the bytes that wait or are being written. They are subtracted before the answer, so a caller that retries finds room.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Unanswered(Arc<AtomicUsize>);
+
+impl Unanswered {
+    pub(super) fn bytes(&self) -> usize {
+        self.0.load(Relaxed)
+    }
+
+    pub(super) fn answer(&self, bytes: usize, answers: impl IntoIterator<Item = Answer>, outcome: &Result<(), StoreError>) {
+        self.0.fetch_sub(bytes, Relaxed);
+        answers.into_iter().for_each(|answer| drop(answer.send(outcome.clone())));
+    }
+
+    pub(super) fn skip(&self, parts: Vec<(WaitingPart, Skipped)>) {
+        for (part, why) in parts {
+            if let Some(tagged) = part.tagged {
+                let _ = tagged.skipped.send(why);
+            }
+            self.answer(part.slice.bytes.len(), [part.answer], &Ok(()));
+        }
+    }
+
+    pub(super) fn reject(&self, parts: Vec<WaitingPart>, error_for_size: impl Fn(u64) -> StoreError) {
+        for part in parts {
+            let len = part.slice.bytes.len();
+            self.answer(len, [part.answer], &Err(error_for_size(len as u64)));
+        }
+    }
+}
+
 impl Waiting {
     pub(super) fn is_empty(&self) -> bool {
         self.parts.is_empty() && self.commands.is_empty()
@@ -70,7 +102,7 @@ impl Intake {
             is_closed: false,
             last_ids,
             waiting: Waiting::default(),
-            waiting_bytes: 0,
+            unanswered: Unanswered::default(),
             committing: false,
             last_look: None,
             clock_reported_ms: None,
@@ -111,7 +143,7 @@ impl Intake {
             id
         })?;
         *last = next;
-        self.waiting_bytes += slice.bytes.len();
+        self.unanswered.0.fetch_add(slice.bytes.len(), Relaxed);
         let tagged = tag.map(|(tag, window_start_ms, skipped)| {
             Box::new(Tagged { tag, receipt: tag.receipt(partition, slice.first, slice.count, window_start_ms), skipped })
         });

@@ -2,6 +2,7 @@
 //!
 //! An open queue (`queue`) consists of a `committer`, which batches appends and drives the `writer` and `retention`, and a `reader`.
 //! They share only `state`, the in-memory view of what is committed. `recovery` builds that view from the files.
+//! When many queues commit at once, their small groups share a sync through the `lane` and its `journal`.
 
 mod buffers;
 mod committer;
@@ -16,9 +17,12 @@ mod health;
 mod index;
 mod indexing;
 mod intake;
+mod journal;
+mod lane;
 mod manifest;
 mod options;
 mod partition;
+mod pipeline;
 mod pool;
 mod queue;
 mod queue_dirs;

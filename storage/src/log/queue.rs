@@ -44,9 +44,11 @@ impl QueueLog {
         let dirs = QueueDirs::new(&*shared.disk, &shared.options.data);
         let (dir, expected) = (dirs.path(&spec.name), shared.manifest.get(&spec.name, spec.uid));
         dirs.claim(&spec.name, spec.uid, expected)?;
+        shared.journal.redo(spec.uid)?;
         let scan = Scan::read(&*shared.disk, &dir, spec.uid, spec.partitions(), ending)?;
         scan.check_complete(expected.unwrap_or_default(), spec.expired_before(shared.now().earliest_ms))?;
         let recovered = scan.recover(&spec.snapshot())?;
+        shared.journal.release(spec.uid);
         // Before the manifest is updated, which removes the evidence.
         if shared.downgrade.suspects_truncation(expected, recovered.floor_epoch) {
             receipts::delete_below(&*shared.disk, &dir, recovered.floor_epoch)?;
@@ -146,6 +148,7 @@ impl QueueHandle {
         let log = self.state();
         log.close_files();
         if is_durable && let Some(newest) = log.segments.newest() {
+            log.shared.journal.release(log.spec.uid);
             log.shared.manifest.record(
                 &log.spec.name,
                 log.spec.uid,

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use super::counters::Counters;
 use super::delayed::TableMemory;
@@ -12,6 +12,8 @@ use super::files::OpenFiles;
 use super::folder;
 use super::format::header::{MAX_LEN, PAGE};
 use super::index::Index;
+use super::journal::Journal;
+use super::lane::Lane;
 use super::manifest::Manifest;
 use super::options::StoreOptions;
 use super::pool::Pool;
@@ -20,7 +22,7 @@ use super::state::LogState;
 use crate::clock::Clock;
 use crate::disk::{Disk, Reserve, is_no_space};
 use crate::expiry::{GuardedTime, SharedExpiryClock};
-use crate::store::{Durability, StoreError};
+use crate::store::StoreError;
 use crate::tails::Tails;
 
 #[derive(Debug)]
@@ -31,8 +33,12 @@ pub(super) struct Shared {
     expiry: SharedExpiryClock,
     /// Writes and syncs.
     pub(super) io: Pool,
-    /// Syncs of what was acknowledged when it was written, which no group waits for.
-    pub(super) syncs: Pool,
+    /// How many queues are being committed by `io`, or wait for it.
+    pub(super) committing_alone: AtomicUsize,
+    /// The background syncs of `Durability::Async`, or else the work of `lane`.
+    pub(super) syncs: Arc<Pool>,
+    pub(super) lane: Arc<Lane>,
+    pub(super) journal: Arc<Journal>,
     /// Reads of what memory does not hold, and opening queues.
     pub(super) readers: Pool,
     /// The sweep and the index.
@@ -43,7 +49,7 @@ pub(super) struct Shared {
     pub(super) files: OpenFiles,
     pub(super) index: Index,
     pub(super) manifest: Manifest,
-    pub(super) downgrade: DowngradeGuard,
+    pub(super) downgrade: Arc<DowngradeGuard>,
     /// Room for the header of the segment that replaces all others.
     pub(super) reserve: Reserve,
     pub(super) logs_opened: AtomicU64,
@@ -63,10 +69,16 @@ impl Shared {
         let manifest = Manifest::load(Arc::clone(&disk), &options.data)?;
         manifest.seed(index.queues())?;
         let reserve_bytes = (options.segment_bytes / 64).clamp(4 * PAGE, MAX_LEN);
+        let downgrade = Arc::new(DowngradeGuard::new(Arc::clone(&disk), &options.data)?);
+        let journal = Arc::new(Journal::open(Arc::clone(&disk), &options, &manifest, Arc::clone(&downgrade))?);
+        let syncs = Arc::new(Pool::start("hqueue-sync", 2)?);
         Ok(Self {
             expiry: SharedExpiryClock::starting(&*clock),
             io: Pool::start("hqueue-io", options.io_threads)?,
-            syncs: Pool::start("hqueue-sync", sync_threads(options.durability))?,
+            committing_alone: AtomicUsize::new(0),
+            lane: Arc::new(Lane::new(Arc::clone(&journal), Arc::clone(&syncs), Arc::clone(&counters))),
+            syncs,
+            journal,
             readers: Pool::start("hqueue-read", options.read_threads)?,
             upkeep: Pool::start("hqueue-upkeep", 1)?,
             tails: Tails::new(options.tail_cache_bytes),
@@ -75,7 +87,7 @@ impl Shared {
             files: OpenFiles::new(options.open_files),
             index,
             manifest,
-            downgrade: DowngradeGuard::new(Arc::clone(&disk), &options.data)?,
+            downgrade,
             reserve: Reserve::new(Arc::clone(&disk), folder::reserve_path(&options.data), reserve_bytes),
             logs_opened: AtomicU64::new(0),
             counters,
@@ -112,13 +124,5 @@ impl Shared {
             return StoreError::Damaged { path: path.to_owned(), reason: error.to_string() };
         }
         StoreError::Io { what, path: path.to_owned(), reason: error.to_string() }
-    }
-}
-
-/// None where groups are synced by who writes them.
-const fn sync_threads(durability: Durability) -> usize {
-    match durability {
-        Durability::Sync => 0,
-        Durability::Async => 2,
     }
 }

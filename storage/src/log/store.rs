@@ -58,7 +58,7 @@ impl SegmentStore {
             .and_then(|_| create_dir_durably(&*disk, &queues))
             .and_then(|()| folder::delete_removed(&*disk, &queues))
             .map_err(|error| failed("open the store in", error.to_string()))?;
-        let shared = Shared::start(options, clock, disk).map_err(|error| failed("start threads for", error.to_string()))?;
+        let shared = Shared::start(options, clock, disk).map_err(|error| failed("open the store in", error.to_string()))?;
         let core = Arc::new(Core {
             shared: Arc::new(shared),
             slots: Mutex::default(),
@@ -153,6 +153,7 @@ impl Core {
                 }
             }
         }
+        self.shared.lane.sweep();
         if has_queues {
             self.shared.reserve.refill();
         }
@@ -254,6 +255,7 @@ impl Core {
         self.shared.upkeep.submit(move || shared.index.remove_queue(uid));
         let dirs = self.dirs();
         let removed = self.shared.manifest.remove(name, uid).and_then(|()| dirs.delete(name, uid));
+        let removed = removed.map(|()| self.shared.journal.release(uid));
         removed.map_err(|error| self.shared.error("remove", &dirs.path(name), &error))
     }
 
@@ -270,6 +272,7 @@ impl Core {
             }
         }
         self.shared.stop();
+        self.shared.journal.close();
         self.shared.index.close(&closed);
     }
 }

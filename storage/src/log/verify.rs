@@ -1,5 +1,6 @@
 //! Checks a data directory offline, without writing to it.
 
+use std::collections::HashMap;
 use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,7 +13,7 @@ use super::recovery::{Ending, Scan};
 use super::scan::{block_at, body_of, next_block};
 use super::segment::Segment;
 use super::source::Source;
-use super::{delayed, folder};
+use super::{delayed, folder, journal};
 use crate::data_format;
 use crate::disk::Disk;
 use crate::store::StoredQueue;
@@ -77,7 +78,11 @@ pub fn verify(disk: &Arc<dyn Disk>, data: &Path, progress: &mut dyn FnMut(u64, u
         }
     }
     let total = queues.iter().map(|queue| queue.bytes).sum();
-    let mut verifier = Verifier { disk: &**disk, report, done: 0, progress: &mut |done| progress(done, total) };
+    let incomplete = journal::incomplete_segments(&**disk, data).unwrap_or_else(|error| {
+        report.problems.push(Finding::new(&folder::journal_dir(data), error));
+        HashMap::new()
+    });
+    let mut verifier = Verifier { disk: &**disk, incomplete, report, done: 0, progress: &mut |done| progress(done, total) };
     for stored in queues {
         let ending = if closed.contains(&stored.uid) { Ending::Clean } else { Ending::Killed };
         let expected = manifest.get(&stored.name, stored.uid).unwrap_or_default();
@@ -96,6 +101,8 @@ pub fn verify(disk: &Arc<dyn Disk>, data: &Path, progress: &mut dyn FnMut(u64, u
 
 struct Verifier<'a> {
     disk: &'a dyn Disk,
+    /// The segments that the next start completes from the journal, and from which offset.
+    incomplete: HashMap<PathBuf, u64>,
     report: Report,
     done: u64,
     progress: &'a mut dyn FnMut(u64),
@@ -139,7 +146,8 @@ impl Verifier<'_> {
     }
 
     fn check_segment(&mut self, stored: &StoredQueue, segment: &Segment) -> io::Result<()> {
-        let (path, end) = (&segment.path, segment.end());
+        let (path, journaled) = (&segment.path, self.incomplete.get(&segment.path).copied());
+        let end = segment.end().min(journaled.unwrap_or(u64::MAX));
         let mut source = Source::plain(self.disk.open_read_only(path)?, end);
         if let Some(header) =
             Segment::header(&mut source)?.filter(|header| (header.uid, header.epoch) != (stored.uid, segment.epoch))
@@ -166,6 +174,11 @@ impl Verifier<'_> {
                 offset = next;
             }
             (self.progress)(self.done + offset);
+        }
+        if let Some(offset) = journaled {
+            let text = format!("the next start completes this file from the journal, from byte {offset}");
+            self.report.notes.push(Finding::new(path, text));
+            return Ok(());
         }
         let mut rest = Source::plain(self.disk.open_read_only(path)?, segment.file_len());
         if let Some(header) = block_at(&mut rest, &segment.place, end)?

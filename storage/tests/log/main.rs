@@ -11,6 +11,7 @@ mod failed_writes;
 mod full_disk;
 mod gone;
 mod index_loss;
+mod journal;
 mod let_go;
 mod power_cut;
 mod recycling;

@@ -148,7 +148,7 @@ impl Retention {
     fn save_trims(&self, writer: &mut LogWriter, floor_epoch: u64) -> Result<(), Failure> {
         let control = Control { floor_epoch, trims: self.log.unsaved_trims() };
         if !control.trims.is_empty() || floor_epoch != writer.floor_epoch() {
-            let written = writer.write(Some(&control), Vec::new())?;
+            let written = writer.write(Some(&control), Vec::new(), None)?;
             writer.publish(written);
             self.log.apply_trims(control.trims);
         }

@@ -12,6 +12,7 @@ use crate::log::folder;
 use crate::log::format::header::{LogPosition, PAGE, SegmentHeader};
 use crate::log::format::table::PartitionMark;
 use crate::log::health::Failure;
+use crate::log::journal::{Destination, Round};
 use crate::log::manifest::Expected;
 use crate::log::segment::{Segment, SegmentIndex};
 use crate::log::state::LogState;
@@ -71,12 +72,18 @@ impl ActiveSegment {
         LogPosition { epoch: self.segment.epoch, offset: self.end }
     }
 
-    /// Appends a group and syncs it as the durability requires. Readers do not see it yet.
-    pub(super) fn write(&mut self, log: &LogState, syncer: &Arc<Syncer>, group: &Group) -> Result<(), Failure> {
+    /// Appends a group and syncs it as the durability requires, unless `round` takes it. Readers do not see it yet.
+    pub(super) fn write(
+        &mut self,
+        log: &LogState,
+        syncer: &Arc<Syncer>,
+        group: &Group,
+        round: Option<&mut Round>,
+    ) -> Result<(), Failure> {
         let path = &self.segment.path;
         let file = log.open_segment(&self.segment).map_err(|error| log.rejected("open", path, &error))?;
         let end = self.end + group.len();
-        let padding = self.padding(log, group, end);
+        let padding = if round.is_some() { self.page_rest(end) } else { self.padding(log, group, end) };
         let grows = end + padding > self.segment.file_len();
         let mut written = self.write_padded(log, &*file, group, padding);
         if grows && written.as_ref().is_err_and(is_no_space) {
@@ -88,8 +95,11 @@ impl ActiveSegment {
             Err(error) if is_no_space(&error) => return Err(log.rejected("write", path, &error)),
             Err(error) => return Err(Failure::Uncertain(format!("write to {}: {error}", path.display()))),
         }
+        let to = Destination { uid: log.spec.uid, name: &log.spec.name, at: self.end() };
+        let is_journaled = round.is_some_and(|round| round.add(to, &group.slices(0), Arc::downgrade(syncer) as _));
         match log.shared.options.durability {
-            Durability::Sync => syncer.sync(&*file, &self.segment, end)?,
+            Durability::Sync if is_journaled => syncer.note_journaled(&self.segment, end),
+            Durability::Sync => syncer.sync_group(&*file, &self.segment, end)?,
             Durability::Async => syncer.defer(file, &self.segment, self.end..end),
         }
         self.end = end;

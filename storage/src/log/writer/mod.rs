@@ -20,6 +20,7 @@ use super::format::header::{LogPosition, Previous, SegmentHeader};
 use super::format::table::PartitionMark;
 use super::health::Failure;
 use super::indexing;
+use super::journal::Round;
 use super::receipts::Receipts;
 use super::recovery::Recovered;
 use super::state::LogState;
@@ -105,19 +106,30 @@ impl LogWriter {
         !self.recycler.has_retired() && self.active.as_ref().is_some_and(fits)
     }
 
-    /// Writes a control record and message blocks as one group. A control record is synced whatever the durability.
-    pub(super) fn write(&mut self, control: Option<&Control>, blocks: Vec<Contribution>) -> Result<Written, Failure> {
+    /// Whether `len` bytes fit into the active segment.
+    pub(super) fn has_room(&self, len: u64) -> bool {
+        self.active.as_ref().is_some_and(|active| active.end().offset + len <= self.log.shared.options.segment_bytes)
+    }
+
+    /// Writes a control record and message blocks as one group. A control record is synced whatever the durability. With a `round`,
+    /// the group is durable only after its commit or a [`flush`](Self::flush).
+    pub(super) fn write(
+        &mut self,
+        control: Option<&Control>,
+        blocks: Vec<Contribution>,
+        round: Option<&mut Round>,
+    ) -> Result<Written, Failure> {
         let body = control.map(Control::encode);
         let control_len = body.as_ref().map_or(0, |body| (FIXED_LEN + body.len()) as u64);
         let start = self.reserve(control_len + blocks.iter().map(Contribution::disk_len).sum::<u64>())?;
         let arrival_ms = if blocks.is_empty() { self.last_arrival_ms } else { self.arrival_ms() };
         let mut group = self.encode(start, body, blocks, arrival_ms);
-        let start = match self.append(&group) {
+        let start = match self.append(&group, round) {
             Err(Failure::Rejected(StoreError::NoSpace { .. })) if self.recycler.has_spares() => {
                 // A spare file has its space already.
                 let start = self.roll(self.floor_epoch, &self.log.marks())?;
                 group.move_to(&Place::new(self.log.spec.uid, start.epoch), start);
-                self.append(&group).map(|()| start)
+                self.append(&group, None).map(|()| start)
             }
             written => written.map(|()| start),
         }?;
@@ -262,8 +274,8 @@ impl LogWriter {
         group
     }
 
-    fn append(&mut self, group: &Group) -> Result<(), Failure> {
+    fn append(&mut self, group: &Group, round: Option<&mut Round>) -> Result<(), Failure> {
         let active = self.active.as_mut().ok_or_else(|| Failure::Uncertain("no segment is open".to_owned()))?;
-        active.write(&self.log, &self.syncer, group)
+        active.write(&self.log, &self.syncer, group, round)
     }
 }

@@ -1,4 +1,4 @@
-//! Syncs written data: with its group, or later on a background thread for `Durability::Async`.
+//! Syncs written data: with its group, or later if the journal has it or the durability is `Async`.
 
 use std::io::{self, IoSlice};
 use std::ops::Range;
@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use crate::disk::{DiskFile, read_exact_at, write_all_at};
 use crate::log::format::header::LogPosition;
 use crate::log::health::Failure;
+use crate::log::journal::Journaled;
 use crate::log::segment::Segment;
 use crate::log::state::LogState;
 
@@ -22,9 +23,11 @@ const URGENT_BYTES: u64 = 16 << 20;
 #[derive(Debug)]
 pub(super) struct Syncer {
     log: Arc<LogState>,
-    /// Held during a deferred sync. Locked before `unsynced`.
+    /// Held during a sync, because only one of two concurrent syncs would see an error. Locked before the fields below.
     syncing: Mutex<()>,
     unsynced: Mutex<Option<Unsynced>>,
+    /// The active segment and its end, if its last bytes are durable only in the journal. No file is kept open for it.
+    journaled: Mutex<Option<(Arc<Segment>, u64)>>,
     evicted: Mutex<LogPosition>,
 }
 
@@ -39,11 +42,29 @@ struct Unsynced {
 
 impl Syncer {
     pub(super) fn new(log: Arc<LogState>) -> Self {
-        Self { log, syncing: Mutex::default(), unsynced: Mutex::default(), evicted: Mutex::default() }
+        Self {
+            log,
+            syncing: Mutex::default(),
+            unsynced: Mutex::default(),
+            journaled: Mutex::default(),
+            evicted: Mutex::default(),
+        }
     }
 
-    /// Syncs a segment that is written up to `end`.
-    pub(super) fn sync(&self, file: &dyn DiskFile, segment: &Segment, end: u64) -> Result<(), Failure> {
+    /// Syncs the active segment, which is written up to `end`, for the group that ends there.
+    pub(super) fn sync_group(&self, file: &dyn DiskFile, segment: &Segment, end: u64) -> Result<(), Failure> {
+        let _syncing = self.syncing.lock();
+        self.log.health.check().map_err(Failure::Rejected)?;
+        *self.journaled.lock() = None;
+        self.sync(file, segment, end).map_err(|failure| Failure::Rejected(self.log.health.record(failure)))
+    }
+
+    /// Leaves the sync of the active segment up to `end` to the next [`flush`](Self::flush).
+    pub(super) fn note_journaled(&self, segment: &Arc<Segment>, end: u64) {
+        *self.journaled.lock() = Some((Arc::clone(segment), end));
+    }
+
+    fn sync(&self, file: &dyn DiskFile, segment: &Segment, end: u64) -> Result<(), Failure> {
         let began = Instant::now();
         file.sync_data().map_err(|error| Failure::Uncertain(format!("sync of {}: {error}", segment.path.display())))?;
         self.log.shared.counters.synced(began.elapsed());
@@ -68,7 +89,16 @@ impl Syncer {
     /// Waits for a sync in flight, then syncs the rest.
     pub(super) fn flush(&self) -> Result<(), Failure> {
         let _syncing = self.syncing.lock();
-        self.sync_deferred()
+        self.sync_deferred()?;
+        let Some((segment, end)) = self.journaled.lock().take() else { return Ok(()) };
+        match self.log.open_segment(&segment) {
+            Ok(file) => self.sync(&*file, &segment, end).map_err(|failure| Failure::Rejected(self.log.health.record(failure))),
+            Err(error) => {
+                let failure = self.log.rejected("open", &segment.path, &error);
+                self.journaled.lock().get_or_insert((segment, end));
+                Err(failure)
+            }
+        }
     }
 
     /// Rewrites and syncs the acknowledged data of a poisoned log. A failed sync may have marked its pages clean without writing them.
@@ -126,5 +156,11 @@ impl Syncer {
             self.unsynced.lock().get_or_insert(taken).range.start = start;
             Failure::Rejected(self.log.health.record(failure))
         })
+    }
+}
+
+impl Journaled for Syncer {
+    fn sync_segment(&self) -> bool {
+        self.flush().is_ok()
     }
 }

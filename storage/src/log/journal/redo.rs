@@ -1,0 +1,134 @@
+//! Repeats the writes that journal files record. Doing so again is harmless, because a segment's bytes never change once they are committed.
+
+use std::collections::{HashMap, HashSet};
+use std::io::{self, ErrorKind, IoSlice};
+use std::path::{Path, PathBuf};
+
+use uuid::Uuid;
+
+use super::name::FileName;
+use super::record::{self, Destination};
+use crate::disk::{Disk, DiskFile, is_no_space, read_exact_at, write_all_at};
+use crate::log::folder;
+use crate::log::format::header::{FIXED_LEN, SegmentHeader};
+
+/// Decides whose records are repeated.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Scope {
+    /// No queue is open.
+    All,
+    /// This queue is not being written.
+    Queue(Uuid),
+}
+
+/// What became of the records of a file.
+#[derive(Debug, Default)]
+pub(super) struct Redone {
+    /// The queues whose segment is not there, and has no successor, with their names.
+    pub(super) missing: HashMap<Uuid, String>,
+    pub(super) failed: HashMap<Uuid, io::Error>,
+}
+
+/// Writes and syncs the records of a file. It fails only if the file itself cannot be read.
+pub(super) fn redo(disk: &dyn Disk, data: &Path, name: FileName, scope: Scope) -> io::Result<Redone> {
+    let mut redone = Redone::default();
+    let mut targets: HashMap<(Uuid, u64), Option<PathBuf>> = HashMap::new();
+    read(disk, data, name, &mut |to, bytes| {
+        if matches!(scope, Scope::Queue(uid) if uid != to.uid) || redone.failed.contains_key(&to.uid) {
+            return;
+        }
+        let target = targets.entry((to.uid, to.at.epoch)).or_insert_with(|| redone.find_target(disk, data, to));
+        if let Some(Err(error)) = target.as_ref().map(|path| write(&*disk.open(path)?, bytes, to.at.offset)) {
+            redone.failed.insert(to.uid, error);
+        }
+    })?;
+    for ((uid, _), path) in targets {
+        if let Some(Err(error)) = path.map(|path| disk.open(&path)?.sync_data()) {
+            redone.failed.entry(uid).or_insert(error);
+        }
+    }
+    Ok(redone)
+}
+
+/// The queues that have records in a file.
+pub(super) fn queues(disk: &dyn Disk, data: &Path, name: FileName) -> io::Result<HashSet<Uuid>> {
+    let mut queues = HashSet::new();
+    read(disk, data, name, &mut |to, _| queues.extend([to.uid]))?;
+    Ok(queues)
+}
+
+/// For each segment that lacks bytes of the journal, the offset of the first record that differs. Writes nothing.
+pub(in crate::log) fn incomplete_segments(disk: &dyn Disk, data: &Path) -> io::Result<HashMap<PathBuf, u64>> {
+    let mut incomplete = HashMap::new();
+    for name in FileName::list(disk, data)? {
+        read(disk, data, name, &mut |to, bytes| {
+            let path = segment_path(data, to);
+            let differs = |file: &dyn DiskFile| is_segment(file, to).unwrap_or(false) && !has(file, bytes, to.at.offset);
+            if disk.open_read_only(&path).is_ok_and(|file| differs(&*file)) {
+                let first = incomplete.entry(path).or_insert(u64::MAX);
+                *first = to.at.offset.min(*first);
+            }
+        })?;
+    }
+    Ok(incomplete)
+}
+
+impl Redone {
+    fn find_target(&mut self, disk: &dyn Disk, data: &Path, to: Destination<'_>) -> Option<PathBuf> {
+        let path = segment_path(data, to);
+        match disk.open_read_only(&path).and_then(|file| is_segment(&*file, to)) {
+            Ok(true) => return Some(path),
+            Err(error) if error.kind() != ErrorKind::NotFound => drop(self.failed.insert(to.uid, error)),
+            _ => {
+                let contents = path.parent().and_then(|dir| folder::contents(disk, dir).ok().flatten()).unwrap_or_default();
+                if !contents.segments.iter().any(|(epoch, uid)| *epoch > to.at.epoch && *uid == Some(to.uid)) {
+                    self.missing.insert(to.uid, to.name.to_owned());
+                }
+            }
+        }
+        None
+    }
+}
+
+fn read(disk: &dyn Disk, data: &Path, name: FileName, visit: &mut dyn FnMut(Destination<'_>, &[u8])) -> io::Result<()> {
+    let path = name.path(data);
+    let read = disk.open_read_only(&path).and_then(|file| {
+        record::read_all(&*file, name.tag, &mut |to, bytes| {
+            if folder::is_queue_name(to.name) {
+                visit(to, bytes);
+            }
+        })
+    });
+    read.map_err(|error| {
+        let advice = "Repair it, or delete it to give up the last puts before a power failure";
+        io::Error::new(error.kind(), format!("cannot read the journal {}: {error}. {advice}", path.display()))
+    })
+}
+
+fn segment_path(data: &Path, to: Destination<'_>) -> PathBuf {
+    folder::segment_path(&folder::queues_dir(data).join(to.name), to.at.epoch)
+}
+
+/// The name may belong to another queue by now, or the file to a later segment.
+fn is_segment(file: &dyn DiskFile, to: Destination<'_>) -> io::Result<bool> {
+    let mut bytes = [0; FIXED_LEN];
+    match read_exact_at(file, &mut bytes, 0) {
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(false),
+        read => {
+            read.map(|()| SegmentHeader::decode(&bytes).is_some_and(|header| (header.uid, header.epoch) == (to.uid, to.at.epoch)))
+        }
+    }
+}
+
+/// Writes even what seems to be there, because a failed sync may have marked those pages clean.
+fn write(file: &dyn DiskFile, bytes: &[u8], offset: u64) -> io::Result<()> {
+    match write_all_at(file, &mut [IoSlice::new(bytes)], offset) {
+        Err(error) if is_no_space(&error) && has(file, bytes, offset) => Ok(()),
+        written => written,
+    }
+}
+
+fn has(file: &dyn DiskFile, bytes: &[u8], offset: u64) -> bool {
+    let mut found = vec![0; bytes.len()];
+    read_exact_at(file, &mut found, offset).is_ok() && found == bytes
+}
