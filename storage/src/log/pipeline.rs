@@ -82,7 +82,7 @@ impl Pipeline {
     /// Whether puts of this size need only a write: no new segment and no eviction.
     pub(super) fn is_plain(&self, bytes: u64, share: (i16, i16)) -> bool {
         // The rest is an estimate for the block headers.
-        self.writer.has_room(2 * bytes + 256)
+        self.writer.may_journal(2 * bytes + 256)
             && self.limit(share).is_none_or(|limit| self.log.live_bytes() + bytes <= limit.max_bytes)
     }
 
@@ -92,7 +92,7 @@ impl Pipeline {
         self.write(parts, None, Some(round))
     }
 
-    /// Syncs the group itself if the round has failed.
+    /// Syncs the group itself if the round has failed. If that fails too, the log is poisoned.
     pub(super) fn finish_staged(&mut self, pending: Option<Pending>, is_durable: bool) {
         let Some(mut pending) = pending else { return };
         if !is_durable {

@@ -9,7 +9,7 @@ use hqueue_storage::data_format;
 use hqueue_storage::dedup::Tag;
 use hqueue_storage::disk::{Disk, PowerCut, SimulatedDisk};
 use hqueue_storage::log::{SegmentStore, verify};
-use hqueue_storage::store::{MessageStore, QueueSpec};
+use hqueue_storage::store::{MessageStore, QueueSpec, StoreError};
 use uuid::Uuid;
 
 use crate::support::{Lab, Ledger, has_power, run, with_seeds};
@@ -133,10 +133,8 @@ fn the_journal_is_deleted_by_a_stop_by_idleness_and_by_a_full_disk() {
 
         crowd.share().await;
         crowd.disk.set_free_bytes(Some(1 << 20));
-        while crowd.has_journal() {
-            crowd.store.sweep();
-            assert_eq!(crowd.burst(0).await, 0);
-        }
+        crowd.sweep_until("the journal keeps its space", |crowd| !crowd.has_journal()).await;
+        assert_eq!(crowd.burst(0).await, 0);
 
         crowd.disk.set_free_bytes(None);
         crowd.share().await;
@@ -165,6 +163,9 @@ fn records_wait_for_a_queue_whose_directory_is_missing() {
             assert_eq!(crowd.version(), 2);
         }
         crowd.disk.rename(away, Path::new(&here)).unwrap();
+        // Restored files have to stay unchanged for a while.
+        assert!(Queue::open(&crowd.store, crowd.spec(last)).await.is_err());
+        crowd.lab.clock.advance(3000);
         crowd.open_and_check(last..QUEUES).await;
         crowd.sweep_until("the file stays", |crowd| !crowd.has_journal()).await;
     });
@@ -178,13 +179,17 @@ fn records_do_not_reach_a_truncated_or_recreated_queue() {
         crowd.queues[truncated].store.truncate().await.unwrap();
         crowd.ledgers[truncated].all_gone();
         crowd.store.remove_queue(&dropped.name, dropped.uid).await.unwrap();
-        let spec = QueueSpec { uid: Uuid::new_v4(), ..dropped };
-        let ids = Queue::open(&crowd.store, spec.clone()).await.unwrap().put(1, &["new"]).await;
+        // With the same uid, as `create --adopt` does it.
+        crowd.lab.clock.advance(1);
+        let adopted = Queue::open(&crowd.store, dropped.clone()).await.unwrap();
+        // Too large for the journal, so nothing would write it again.
+        let ids = adopted.put(1, &[&"x".repeat(200_000)]).await;
         crowd.end(PowerCut::LoseUnsynced);
         crowd.store = open_store(&crowd.lab, &crowd.disk);
         crowd.open_and_check(0..QUEUES - 1).await;
-        let found = Queue::open(&crowd.store, spec).await.unwrap().all(1).await;
-        assert_eq!((found.ids(), found.missing.len(), crowd.has_journal()), (ids, 0, false));
+        let found = Queue::open(&crowd.store, dropped).await.unwrap().all(1).await;
+        assert_eq!((found.ids(), found.missing.len()), (ids, 0));
+        crowd.sweep_until("a file stays", |crowd| !crowd.has_journal()).await;
     });
 }
 
@@ -193,11 +198,15 @@ fn a_failed_sync_of_a_segment_stops_one_queue_and_loses_nothing() {
     for heals in [false, true] {
         run(async {
             let mut crowd = Crowd::start().await;
-            // A truncation begins by syncing the segment.
-            while crowd.failed_queues() == 0 {
-                crowd.share().await;
+            // A truncation begins by syncing the segment. The fault may hit the creation of a journal file instead.
+            loop {
                 crowd.disk.fail_syncs(0, 1);
-                assert!(crowd.queues[QUEUES - 1].store.truncate().await.is_err());
+                match crowd.queues[QUEUES - 1].store.truncate().await {
+                    Ok(()) => crowd.ledgers[QUEUES - 1].all_gone(),
+                    Err(StoreError::Poisoned { .. }) => break,
+                    Err(_) => {}
+                }
+                crowd.share().await;
             }
             for _ in 0..3 {
                 assert_eq!(crowd.burst(10).await, 1);

@@ -40,8 +40,8 @@ pub(super) struct Journal {
     /// Never held during I/O.
     files: Arc<Mutex<Files>>,
     upkeep: Mutex<Upkeep>,
-    /// Held while files are read, which keeps two recoveries from adopting the same one.
-    redoing: Mutex<()>,
+    /// Keeps two recoveries from adopting the same file.
+    adopting: Mutex<()>,
 }
 
 impl Journal {
@@ -65,7 +65,7 @@ impl Journal {
         let files = Arc::new(Mutex::new(files));
         let mut upkeep = Upkeep::new(Arc::clone(&disk), data.clone(), downgrade, Arc::clone(&files), tag, file_len);
         upkeep.close();
-        Ok(Self { disk, data, tag, file_len, files, upkeep: Mutex::new(upkeep), redoing: Mutex::default() })
+        Ok(Self { disk, data, tag, file_len, files, upkeep: Mutex::new(upkeep), adopting: Mutex::default() })
     }
 
     pub(super) fn new_round(&self) -> Round {
@@ -94,7 +94,7 @@ impl Journal {
 
     /// Writes the records of a queue to its segments and syncs them. The queue must not be writable meanwhile.
     pub(super) fn redo(&self, uid: Uuid) -> io::Result<()> {
-        let _redoing = self.redoing.lock();
+        let adopting = self.adopting.lock();
         // A volume that was mounted after the start brings its own files.
         for name in FileName::list(&*self.disk, &self.data)? {
             if name.tag != self.tag && !self.files.lock().contains(name) {
@@ -108,6 +108,7 @@ impl Journal {
                 }
             }
         }
+        drop(adopting);
         let held = self.files.lock().held_by(uid);
         for name in held {
             match redo::redo(&*self.disk, &self.data, name, Scope::Queue(uid)) {

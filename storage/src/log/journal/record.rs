@@ -7,7 +7,8 @@
 //!     16    16  uid of the queue
 //!     32     8  epoch of the segment
 //!     40     8  offset in the segment
-//!     48     2  length of the queue's name, which follows
+//!     48     8  when the segment was created
+//!     56     2  length of the queue's name, which follows
 //!      …     …  the bytes that were written
 //! ```
 //!
@@ -24,7 +25,7 @@ use crate::log::format::header::LogPosition;
 
 /// No record is longer.
 pub(super) const MAX_LEN: usize = 1 << 20;
-const FIXED_LEN: usize = 50;
+const FIXED_LEN: usize = 58;
 const CHECKED_FROM: usize = 12;
 
 /// Where the bytes of a record belong.
@@ -33,6 +34,8 @@ pub(in crate::log) struct Destination<'a> {
     pub(in crate::log) uid: Uuid,
     pub(in crate::log) name: &'a str,
     pub(in crate::log) at: LogPosition,
+    /// From the segment's header. A queue that is dropped and then adopted again repeats its uid and its epochs.
+    pub(in crate::log) created_ms: i64,
 }
 
 pub(super) fn encoded_len(to: Destination<'_>, bytes: &[IoSlice<'_>]) -> usize {
@@ -48,6 +51,7 @@ pub(super) fn encode(tag: u64, to: Destination<'_>, bytes: &[IoSlice<'_>], out: 
     out.push(to.uid.as_bytes());
     out.push(&to.at.epoch.to_be_bytes());
     out.push(&to.at.offset.to_be_bytes());
+    out.push(&to.created_ms.to_be_bytes());
     out.push(&u16::try_from(to.name.len()).unwrap_or(u16::MAX).to_be_bytes());
     out.push(to.name.as_bytes());
     bytes.iter().for_each(|slice| out.push(slice));
@@ -85,9 +89,9 @@ fn decode(tag: u64, bytes: &[u8]) -> Option<(Destination<'_>, &[u8], usize)> {
     let mut rest = Taker(bytes.get(CHECKED_FROM..len).filter(|checked| crc32c::crc32c(checked) == crc)?);
     rest.u32()?;
     let (uid, at) = (Uuid::from_bytes(rest.take()?), LogPosition { epoch: rest.u64()?, offset: rest.u64()? });
-    let name_len = rest.u16()?;
+    let (created_ms, name_len) = (rest.i64()?, rest.u16()?);
     let name = str::from_utf8(rest.slice(name_len.into())?).ok()?;
-    Some((Destination { uid, name, at }, rest.0, len))
+    Some((Destination { uid, name, at, created_ms }, rest.0, len))
 }
 
 #[cfg(test)]
@@ -114,7 +118,7 @@ mod tests {
     fn encoded(lens: &[usize]) -> Vec<u8> {
         let mut out = AlignedBuffer::new(lens.iter().map(|len| len + 100).sum());
         for (offset, len) in (0..).zip(lens) {
-            let to = Destination { uid: Uuid::from_u128(5), name: "q", at: LogPosition { epoch: 7, offset } };
+            let to = Destination { uid: Uuid::from_u128(5), name: "q", at: LogPosition { epoch: 7, offset }, created_ms: 9 };
             encode(TAG, to, &[IoSlice::new(&vec![0x88; *len])], &mut out);
         }
         out.filled_mut().to_vec()
@@ -135,7 +139,7 @@ mod tests {
 
     #[test]
     fn records_are_found_across_windows_and_padding() {
-        let lens = [MAX_LEN - 60, 1, MAX_LEN - 51, 700_000, 0];
+        let lens = [MAX_LEN - 70, 1, MAX_LEN - 59, 700_000, 0];
         for padding in [0, 5, MAX_LEN - 3, 2 * MAX_LEN - 3] {
             let wanted: Vec<_> = (0..).zip(lens).collect();
             assert_eq!(found(&[vec![0; padding], encoded(&lens)].concat()), wanted, "{padding}");

@@ -32,17 +32,17 @@ pub(super) struct Redone {
 /// Writes and syncs the records of a file. It fails only if the file itself cannot be read.
 pub(super) fn redo(disk: &dyn Disk, data: &Path, name: FileName, scope: Scope) -> io::Result<Redone> {
     let mut redone = Redone::default();
-    let mut targets: HashMap<(Uuid, u64), Option<PathBuf>> = HashMap::new();
+    let mut targets: HashMap<(Uuid, u64, i64), Option<PathBuf>> = HashMap::new();
     read(disk, data, name, &mut |to, bytes| {
         if matches!(scope, Scope::Queue(uid) if uid != to.uid) || redone.failed.contains_key(&to.uid) {
             return;
         }
-        let target = targets.entry((to.uid, to.at.epoch)).or_insert_with(|| redone.find_target(disk, data, to));
+        let target = targets.entry((to.uid, to.at.epoch, to.created_ms)).or_insert_with(|| redone.find_target(disk, data, to));
         if let Some(Err(error)) = target.as_ref().map(|path| write(&*disk.open(path)?, bytes, to.at.offset)) {
             redone.failed.insert(to.uid, error);
         }
     })?;
-    for ((uid, _), path) in targets {
+    for ((uid, ..), path) in targets {
         if let Some(Err(error)) = path.map(|path| disk.open(&path)?.sync_data()) {
             redone.failed.entry(uid).or_insert(error);
         }
@@ -115,7 +115,8 @@ fn is_segment(file: &dyn DiskFile, to: Destination<'_>) -> io::Result<bool> {
     match read_exact_at(file, &mut bytes, 0) {
         Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(false),
         read => {
-            read.map(|()| SegmentHeader::decode(&bytes).is_some_and(|header| (header.uid, header.epoch) == (to.uid, to.at.epoch)))
+            let header = read.map(|()| SegmentHeader::decode(&bytes))?;
+            Ok(header.is_some_and(|header| (header.uid, header.epoch, header.created_ms) == (to.uid, to.at.epoch, to.created_ms)))
         }
     }
 }

@@ -49,7 +49,7 @@ impl Upkeep {
 
     pub(super) fn prepare(&mut self) {
         self.idle_sweeps = 0;
-        self.sync_segments();
+        self.free_files();
         let is_short = |files: &Files| files.writable() < WORKING_FILES && files.count() < MAX_FILES;
         while self.may_create && is_short(&self.files.lock()) && self.has_space(2 * LOW_SPACE) {
             if let Err(error) = self.create() {
@@ -66,11 +66,7 @@ impl Upkeep {
             return;
         }
         self.idle_sweeps = if self.files.lock().end_current() { 0 } else { self.idle_sweeps.saturating_add(1) };
-        if self.idle_sweeps >= IDLE_SWEEPS || !self.has_space(LOW_SPACE) {
-            self.files.lock().abandon_all();
-        }
-        self.sync_segments();
-        self.delete_unneeded();
+        self.free_files();
     }
 
     pub(super) fn close(&mut self) {
@@ -78,12 +74,16 @@ impl Upkeep {
         self.delete_unneeded();
     }
 
-    fn sync_segments(&self) {
+    fn free_files(&self) {
+        if self.idle_sweeps >= IDLE_SWEEPS || !self.has_space(LOW_SPACE) {
+            self.files.lock().abandon_all();
+        }
         let ended = self.files.lock().begin_sync();
         for (name, mut holders) in ended {
             holders.retain(|_, log| log.as_ref().and_then(Weak::upgrade).is_some_and(|log| log.sync_segment()));
             self.files.lock().end_sync(name, &holders);
         }
+        self.delete_unneeded();
     }
 
     fn has_space(&self, files: u64) -> bool {

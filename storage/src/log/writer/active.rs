@@ -30,6 +30,7 @@ pub(super) struct ActiveSegment {
     segment: Arc<Segment>,
     /// Where the next group starts.
     end: u64,
+    created_ms: i64,
 }
 
 impl ActiveSegment {
@@ -61,7 +62,7 @@ impl ActiveSegment {
         log.shared.files.keep(log.file_key(epoch), file);
         let segment = Segment::new(log.spec.uid, epoch, path, header.data_start, Some(SegmentIndex::new(log.spec.partitions())));
         segment.set_file_len(spare.len.max(header.data_start));
-        Ok(Self { segment: Arc::new(segment), end: header.data_start })
+        Ok(Self { segment: Arc::new(segment), end: header.data_start, created_ms: header.created_ms })
     }
 
     pub(super) fn segment(&self) -> &Arc<Segment> {
@@ -95,10 +96,10 @@ impl ActiveSegment {
             Err(error) if is_no_space(&error) => return Err(log.rejected("write", path, &error)),
             Err(error) => return Err(Failure::Uncertain(format!("write to {}: {error}", path.display()))),
         }
-        let to = Destination { uid: log.spec.uid, name: &log.spec.name, at: self.end() };
+        let to = Destination { uid: log.spec.uid, name: &log.spec.name, at: self.end(), created_ms: self.created_ms };
         let is_journaled = round.is_some_and(|round| round.add(to, &group.slices(0), Arc::downgrade(syncer) as _));
         match log.shared.options.durability {
-            Durability::Sync if is_journaled => syncer.note_journaled(&self.segment, end),
+            Durability::Sync if is_journaled => syncer.note_journaled(file, &self.segment, end),
             Durability::Sync => syncer.sync_group(&*file, &self.segment, end)?,
             Durability::Async => syncer.defer(file, &self.segment, self.end..end),
         }

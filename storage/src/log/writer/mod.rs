@@ -106,9 +106,10 @@ impl LogWriter {
         !self.recycler.has_retired() && self.active.as_ref().is_some_and(fits)
     }
 
-    /// Whether `len` bytes fit into the active segment.
-    pub(super) fn has_room(&self, len: u64) -> bool {
-        self.active.as_ref().is_some_and(|active| active.end().offset + len <= self.log.shared.options.segment_bytes)
+    /// Whether `len` bytes fit into the active segment, and their sync may be left to the journal.
+    pub(super) fn may_journal(&self, len: u64) -> bool {
+        let fits = |active: &ActiveSegment| active.end().offset + len <= self.log.shared.options.segment_bytes;
+        self.active.as_ref().is_some_and(fits) && self.syncer.may_journal()
     }
 
     /// Writes a control record and message blocks as one group. A control record is synced whatever the durability. With a `round`,

@@ -26,8 +26,7 @@ pub(super) struct Syncer {
     /// Held during a sync, because only one of two concurrent syncs would see an error. Locked before the fields below.
     syncing: Mutex<()>,
     unsynced: Mutex<Option<Unsynced>>,
-    /// The active segment and its end, if its last bytes are durable only in the journal. No file is kept open for it.
-    journaled: Mutex<Option<(Arc<Segment>, u64)>>,
+    journaled: Mutex<Option<InJournal>>,
     evicted: Mutex<LogPosition>,
 }
 
@@ -38,6 +37,16 @@ struct Unsynced {
     segment: Arc<Segment>,
     range: Range<u64>,
     is_urgent: bool,
+}
+
+/// The end of the active segment, which is durable only in the journal.
+#[derive(Debug)]
+struct InJournal {
+    /// Stays open, because the kernel may forget a failed writeback of a file that nobody has open.
+    file: Arc<dyn DiskFile>,
+    segment: Arc<Segment>,
+    end: u64,
+    _counted: Arc<()>,
 }
 
 impl Syncer {
@@ -59,9 +68,16 @@ impl Syncer {
         self.sync(file, segment, end).map_err(|failure| Failure::Rejected(self.log.health.record(failure)))
     }
 
+    /// Whether [`note_journaled`](Self::note_journaled) would stay within the limit of open files.
+    pub(super) fn may_journal(&self) -> bool {
+        let shared = &self.log.shared;
+        self.journaled.lock().is_some() || Arc::strong_count(&shared.journaled_logs) as u64 <= shared.max_journaled_logs
+    }
+
     /// Leaves the sync of the active segment up to `end` to the next [`flush`](Self::flush).
-    pub(super) fn note_journaled(&self, segment: &Arc<Segment>, end: u64) {
-        *self.journaled.lock() = Some((Arc::clone(segment), end));
+    pub(super) fn note_journaled(&self, file: Arc<dyn DiskFile>, segment: &Arc<Segment>, end: u64) {
+        let counted = Arc::clone(&self.log.shared.journaled_logs);
+        *self.journaled.lock() = Some(InJournal { file, segment: Arc::clone(segment), end, _counted: counted });
     }
 
     fn sync(&self, file: &dyn DiskFile, segment: &Segment, end: u64) -> Result<(), Failure> {
@@ -90,15 +106,8 @@ impl Syncer {
     pub(super) fn flush(&self) -> Result<(), Failure> {
         let _syncing = self.syncing.lock();
         self.sync_deferred()?;
-        let Some((segment, end)) = self.journaled.lock().take() else { return Ok(()) };
-        match self.log.open_segment(&segment) {
-            Ok(file) => self.sync(&*file, &segment, end).map_err(|failure| Failure::Rejected(self.log.health.record(failure))),
-            Err(error) => {
-                let failure = self.log.rejected("open", &segment.path, &error);
-                self.journaled.lock().get_or_insert((segment, end));
-                Err(failure)
-            }
-        }
+        let Some(taken) = self.journaled.lock().take() else { return Ok(()) };
+        self.sync(&*taken.file, &taken.segment, taken.end).map_err(|failure| Failure::Rejected(self.log.health.record(failure)))
     }
 
     /// Rewrites and syncs the acknowledged data of a poisoned log. A failed sync may have marked its pages clean without writing them.
