@@ -1,4 +1,4 @@
-//! Data in format version 1 opens with nothing missing.
+//! Data in format versions 1 and 2 opens with nothing missing.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 fn fixture(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("compat/fixtures/v1").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("compat/fixtures").join(name)
 }
 
 fn unpack(archive: &str) -> TempDir {
@@ -71,23 +71,35 @@ fn assert_opens(archive: &str, meeting: Option<Meeting>) {
 
 #[test]
 fn a_standalone_data_directory_opens() {
-    assert_opens("standalone.tar.gz", None);
+    assert_opens("v1/standalone.tar.gz", None);
 }
 
 #[test]
 fn a_clustered_data_directory_opens_with_its_znodes() {
     let zookeeper = format!("{}{}", shared_zookeeper().host(), fresh_root());
     let client = Hand::at(&zookeeper);
-    let znodes: BTreeMap<String, String> = serde_json::from_slice(&fs::read(fixture("znodes.json")).unwrap()).unwrap();
+    let znodes: BTreeMap<String, String> = serde_json::from_slice(&fs::read(fixture("v1/znodes.json")).unwrap()).unwrap();
     for (path, payload) in znodes.iter().filter(|(path, _)| *path != "/.sessions") {
         client.create(path, payload);
     }
-    assert_opens("cluster.tar.gz", Some(Meeting { zookeeper, session_timeout: SESSION.to_owned() }));
+    assert_opens("v1/cluster.tar.gz", Some(Meeting { zookeeper, session_timeout: SESSION.to_owned() }));
+}
+
+#[test]
+fn segments_are_completed_from_the_journal() {
+    let dir = unpack("v2/power-failure.tar.gz");
+    let counts: BTreeMap<String, u32> = serde_json::from_slice(&fs::read(dir.path().join("expected.json")).unwrap()).unwrap();
+    let broker = Broker::with(Setup { data: Some(dir.path().join("data")), ..Setup::default() });
+    for (queue, count) in counts {
+        let values: Vec<_> = output(&broker, &["scan", &queue]).iter().map(|message| message["value"].clone()).collect();
+        assert_eq!(values, (0..count).map(|number| json!(number.to_string())).collect::<Vec<_>>(), "{queue}");
+    }
+    assert!(!broker.data().join("format").exists(), "the directory is back at version 1");
 }
 
 #[test]
 fn a_file_queue_opens_at_its_read_position() {
-    let dir = unpack("file-queue.tar.gz");
+    let dir = unpack("v1/file-queue.tar.gz");
     let mut queue = FileQueue::open(dir.path().join("data")).unwrap();
     assert_eq!(queue.len(), 230);
     queue.offer(b"new").unwrap();

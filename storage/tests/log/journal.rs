@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use hqueue_storage::conformance::{Queue, batch};
 use hqueue_storage::data_format;
 use hqueue_storage::dedup::Tag;
-use hqueue_storage::disk::{Disk, PowerCut, SimulatedDisk};
-use hqueue_storage::log::{SegmentStore, verify};
+use hqueue_storage::disk::{Disk, PowerCut, RealDisk, SimulatedDisk};
+use hqueue_storage::log::{SegmentStore, StoreOptions, verify};
 use hqueue_storage::store::{MessageStore, QueueSpec, StoreError};
 use uuid::Uuid;
 
@@ -220,6 +220,40 @@ fn a_failed_sync_of_a_segment_stops_one_queue_and_loses_nothing() {
             crowd.restart().await;
         });
     }
+}
+
+/// Unlike the simulated disk, this one has direct I/O and its rules for alignment.
+#[test]
+fn the_journal_works_on_a_real_disk() {
+    run(async {
+        let (lab, dir) = (Lab::new(1), tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap());
+        let options = StoreOptions { segment_bytes: 4 << 20, sweep: Duration::from_secs(3600), ..StoreOptions::new(dir.path()) };
+        let open = || SegmentStore::open(options.clone(), Arc::clone(&lab.clock) as _, Arc::new(RealDisk)).unwrap();
+        let spec = |n: u128| QueueSpec { name: format!("q{n}"), uid: Uuid::from_u128(n + 1), ..lab.spec.clone() };
+        let (store, mut queues) = (open(), Vec::new());
+        for number in 0..32 {
+            queues.push((Queue::open(&store, spec(number)).await.unwrap(), Ledger::new(&lab)));
+        }
+        let has_record_of_every_queue = || {
+            let files = std::fs::read_dir(dir.path().join("queues/.journal")).into_iter().flatten();
+            let bytes: Vec<u8> = files.flat_map(|file| std::fs::read(file.unwrap().path()).unwrap()).collect();
+            let text = String::from_utf8_lossy(&bytes);
+            (0..32).all(|number| text.contains(&format!("q{number}")))
+        };
+        while !has_record_of_every_queue() {
+            let puts: Vec<_> = queues.iter_mut().map(|(queue, ledger)| ledger.append(queue, 0, 1, 10).unwrap()).collect();
+            for ((_, ledger), put) in queues.iter_mut().zip(puts) {
+                ledger.settle(put).await.unwrap();
+            }
+        }
+        store.close().await;
+        assert_eq!(data_format::check(&RealDisk, dir.path()).unwrap(), 1);
+        let store = open();
+        for (number, (_, ledger)) in (0..).zip(&mut queues) {
+            ledger.check(&Queue::open(&store, spec(number)).await.unwrap()).await.unwrap();
+        }
+        store.close().await;
+    });
 }
 
 #[test]
