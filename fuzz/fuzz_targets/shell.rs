@@ -12,6 +12,8 @@ mod line;
 mod quotes;
 #[path = "../../cli/src/shell/scanner.rs"]
 mod scanner;
+#[path = "../../cli/src/typography/characters.rs"]
+mod typography;
 
 use crate::line::Words;
 

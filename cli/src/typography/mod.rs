@@ -1,29 +1,14 @@
 //! Dashes, quotes and spaces that come with a command copied from a document or a web page.
 
+mod characters;
+
 use std::ffi::OsString;
 
 use clap::Command;
 
+pub(crate) use self::characters::{DOUBLE_QUOTES, SINGLE_QUOTES, is_dash, is_invisible, is_quote};
 use crate::failure::Failure;
 use crate::stderr::warn;
-
-/// Single quotes: straight, curly and the prime.
-pub(crate) const SINGLE_QUOTES: [char; 4] = ['\'', '\u{2018}', '\u{2019}', '\u{2032}'];
-pub(crate) const DOUBLE_QUOTES: [char; 4] = ['"', '\u{201c}', '\u{201d}', '\u{2033}'];
-
-pub(crate) fn is_quote(c: char) -> bool {
-    SINGLE_QUOTES.contains(&c) || DOUBLE_QUOTES.contains(&c)
-}
-
-/// A character that looks like a hyphen but is not one.
-pub(crate) const fn is_dash(c: char) -> bool {
-    matches!(c, '\u{2010}'..='\u{2015}' | '\u{2212}' | '\u{ff0d}')
-}
-
-/// A space that shells do not split at, or a character without width. Joiners are left out, because emoji and many scripts need them.
-pub(crate) const fn is_invisible(c: char) -> bool {
-    matches!(c, '\u{a0}' | '\u{ad}' | '\u{2000}'..='\u{200b}' | '\u{202f}' | '\u{2060}' | '\u{feff}')
-}
 
 /// Rejects flags with the wrong kind of dash, and warns about other typography. Arguments after `--` are taken as they are.
 pub(crate) fn check_arguments(program: &Command, args: &[OsString]) -> Result<(), Failure> {
