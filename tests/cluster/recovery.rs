@@ -83,6 +83,16 @@ fn a_standalone_broker_adopts_a_copied_queue_directory() {
 }
 
 #[test]
+fn a_copy_of_a_queue_is_not_adopted_beside_it() {
+    let broker = Broker::start();
+    fill(&broker);
+    let queues = broker.data().join("queues");
+    assert!(std::process::Command::new("cp").arg("-a").args([queues.join("q"), queues.join("copy")]).status().unwrap().success());
+    broker.run(&["create", "copy", "--partitions", "4", "--ttl", "1h", "--adopt"]).refused(1, &["a copy of queue q"]);
+    assert_eq!(values(&broker, "q", 3), ["old 3"]);
+}
+
+#[test]
 fn a_broker_that_missed_the_adoption_reports_its_messages() {
     let mut cluster = Cluster::start(2);
     fill(&cluster.brokers[0]);

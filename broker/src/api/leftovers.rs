@@ -83,6 +83,7 @@ impl Leftovers {
         // Brokers can have data of different queues of this name. The most recent one wins, and the rest is quarantined.
         let Some(newest) = all.iter().max_by_key(|found| (!found.superseded, found.oldest_ms)) else { return Ok(all) };
         record.uid = newest.uid;
+        self.check_unused(name, record.uid).await?;
         all.retain(|found| found.uid == record.uid);
         let partitions = all.iter().map(|found| found.min_partitions).max().unwrap_or_default();
         if record.partitions < partitions {
@@ -95,6 +96,21 @@ impl Leftovers {
             return Err(Refusal::invalid(format!("stored messages of {name} would expire at once: use --ttl {hours}h or more")));
         }
         Ok(all)
+    }
+
+    /// The store tells queues apart by their uid, which a copy of a directory shares with its original.
+    async fn check_unused(&self, name: &str, uid: Uuid) -> Result<(), Refusal> {
+        for other in self.metadata.queue_names().await? {
+            // An unreadable record must not prevent the recovery of another queue.
+            if other != name
+                && self.metadata.queue(&other).await.is_ok_and(|queue| queue.is_some_and(|queue| queue.record.uid == uid))
+            {
+                return Err(wrong_state(format!(
+                    "the stored messages of {name} are a copy of queue {other}: adopt them in a separate broker, or use export and import"
+                )));
+            }
+        }
+        Ok(())
     }
 
     /// Creates the queue over the selected data. The record is written last, so an interrupted command can be repeated.
