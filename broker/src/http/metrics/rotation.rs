@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 /// Numbers the reads of all scrapes.
 static READS: AtomicU64 = AtomicU64::new(1);
 
-/// Records in `last_read` that a read gets its turn.
-pub(super) fn begin_read(last_read: &AtomicU64) {
+/// Records in `last_read` that a read has had its turn.
+pub(super) fn record_turn(last_read: &AtomicU64) {
     last_read.store(READS.fetch_add(1, Relaxed), Relaxed);
 }
 
@@ -32,7 +32,7 @@ mod tests {
             let mut queues: Vec<_> = last_reads.chunks(4).map(|chunk| ((), Vec::from_iter(chunk))).collect();
             sort(&mut queues, |(_, last_read)| last_read);
             let in_time = queues.into_iter().flat_map(|((), subscribers)| subscribers).take(3);
-            in_time.inspect(|(_, last_read)| begin_read(last_read)).map(|(n, _)| *n).collect::<Vec<_>>()
+            in_time.inspect(|(_, last_read)| record_turn(last_read)).map(|(n, _)| *n).collect::<Vec<_>>()
         };
         for _ in 0..5 {
             assert_eq!((0..6).flat_map(|_| scrape()).collect::<BTreeSet<_>>().len(), 12);

@@ -7,7 +7,6 @@ use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::registry::{Registry, Unit};
 
 use super::deadline::Deadline;
-use super::rotation;
 use super::series::{Count, Level, Seconds, SubscriptionLabels};
 use crate::api::subscription_status;
 use crate::catalog::Queue;
@@ -67,11 +66,9 @@ impl SubscriptionMetrics {
             let reporter = subscription.reporter();
             let labels = SubscriptionLabels::new(&reporter.queue, &reporter.name);
             let counters = &reporter.counters;
-            if !deadline.has_passed() {
-                rotation::begin_read(&counters.last_scrape);
-            }
             // One unreadable queue must not fail the whole scrape.
-            if let Some(Ok(status)) = deadline.run(subscription_status(queue, &subscription)).await {
+            if let Some(Ok(status)) = deadline.run_in_turn(&counters.last_scrape, subscription_status(queue, &subscription)).await
+            {
                 self.lag.get_or_create(&labels).set(status.lag_messages.unwrap_or_default());
                 self.lag_seconds.get_or_create(&labels).set(status.lag_seconds.map_or(0.0, f64::from));
                 self.in_flight.get_or_create(&labels).set(status.in_flight.unwrap_or_default());
