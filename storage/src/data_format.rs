@@ -65,6 +65,11 @@ pub(crate) fn begin_journal(disk: &dyn Disk, data: &Path) -> io::Result<()> {
     write_file_atomically(disk, &data.join(FORMAT_FILE), format!("{JOURNAL_VERSION}\n").as_bytes())
 }
 
+/// Whether a journal has been begun and not ended.
+pub(crate) fn expects_journal(disk: &dyn Disk, data: &Path) -> io::Result<bool> {
+    Ok(check(disk, data)? == JOURNAL_VERSION)
+}
+
 /// Returns a directory to version 1, after its last journal file is durably deleted.
 pub(crate) fn end_journal(disk: &dyn Disk, data: &Path) -> io::Result<()> {
     if check(disk, data)? == JOURNAL_VERSION {

@@ -5,8 +5,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
-use rustix::process::{Resource, getrlimit};
-
 use super::counters::Counters;
 use super::delayed::TableMemory;
 use super::downgrade::DowngradeGuard;
@@ -41,10 +39,6 @@ pub(super) struct Shared {
     pub(super) syncs: Arc<Pool>,
     pub(super) lane: Arc<Lane>,
     pub(super) journal: Arc<Journal>,
-    /// Cloned by each log that relies on the journal, to count them.
-    pub(super) journaled_logs: Arc<()>,
-    /// Each keeps a file open, and needs a sync before a stop. Further logs sync by themselves.
-    pub(super) max_journaled_logs: u64,
     /// Reads of what memory does not hold, and opening queues.
     pub(super) readers: Pool,
     /// The sweep and the index.
@@ -85,8 +79,6 @@ impl Shared {
             lane: Arc::new(Lane::new(Arc::clone(&journal), Arc::clone(&syncs), Arc::clone(&counters))),
             syncs,
             journal,
-            journaled_logs: Arc::default(),
-            max_journaled_logs: (getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / 4).min(1024),
             readers: Pool::start("hqueue-read", options.read_threads)?,
             upkeep: Pool::start("hqueue-upkeep", 1)?,
             tails: Tails::new(options.tail_cache_bytes),

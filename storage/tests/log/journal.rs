@@ -172,6 +172,49 @@ fn records_wait_for_a_queue_whose_directory_is_missing() {
 }
 
 #[test]
+fn no_queue_opens_without_the_journal_until_it_is_restored_or_given_up() {
+    for restores in [true, false] {
+        run(async {
+            let mut crowd = Crowd::start().await;
+            crowd.end(PowerCut::LoseUnsynced);
+            let (here, away) = (Path::new(JOURNAL), Path::new("/data/away"));
+            crowd.disk.rename(here, away).unwrap();
+            let report = verify(&(Arc::new(crowd.disk.clone()) as _), Path::new("/data"), &mut |_, _| {}).unwrap();
+            assert!(report.problems.iter().any(|problem| problem.description.contains("is missing")), "{report:?}");
+            crowd.store = open_store(&crowd.lab, &crowd.disk);
+            assert!(Queue::open(&crowd.store, crowd.spec(0)).await.is_err());
+            if restores { crowd.disk.rename(away, here) } else { crowd.disk.create_dir_all(here) }.unwrap();
+            crowd.lab.clock.advance(3000);
+            if restores {
+                crowd.open_and_check(0..QUEUES).await;
+            } else {
+                Queue::open(&crowd.store, crowd.spec(0)).await.unwrap();
+            }
+            crowd.store.close().await;
+            assert_eq!(crowd.version(), 1);
+        });
+    }
+}
+
+#[test]
+fn records_do_not_hide_that_a_sealed_segment_is_short() {
+    run(async {
+        let mut crowd = Crowd::start().await;
+        let last = QUEUES - 1;
+        let path = |epoch: u64| format!("/data/queues/q{last}/{epoch:016x}.segment");
+        while !crowd.disk.exists(Path::new(&path(2))).unwrap() {
+            crowd.share().await;
+        }
+        crowd.end(PowerCut::LoseUnsynced);
+        let file = crowd.disk.open(Path::new(&path(1))).unwrap();
+        file.set_len(4097).unwrap();
+        crowd.store = open_store(&crowd.lab, &crowd.disk);
+        assert!(Queue::open(&crowd.store, crowd.spec(last)).await.is_err());
+        assert_eq!(file.len().unwrap(), 4097);
+    });
+}
+
+#[test]
 fn records_do_not_reach_a_truncated_or_recreated_queue() {
     run(async {
         let mut crowd = Crowd::start().await;

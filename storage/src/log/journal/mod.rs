@@ -16,6 +16,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use rustix::process::{Resource, getrlimit};
 use uuid::Uuid;
 
 use self::files::Files;
@@ -40,8 +41,12 @@ pub(super) struct Journal {
     /// Never held during I/O.
     files: Arc<Mutex<Files>>,
     upkeep: Mutex<Upkeep>,
-    /// Keeps two recoveries from adopting the same file.
-    adopting: Mutex<()>,
+    /// Whether the directory has been seen, or was not needed. The lock keeps two recoveries from adopting the same file.
+    is_present: Mutex<bool>,
+    /// Cloned by each log that relies on the journal, to count them.
+    logs: Arc<()>,
+    /// Each keeps a file open, and needs a sync before a stop. Further logs sync by themselves.
+    max_logs: u64,
 }
 
 impl Journal {
@@ -65,7 +70,18 @@ impl Journal {
         let files = Arc::new(Mutex::new(files));
         let mut upkeep = Upkeep::new(Arc::clone(&disk), data.clone(), downgrade, Arc::clone(&files), tag, file_len);
         upkeep.close();
-        Ok(Self { disk, data, tag, file_len, files, upkeep: Mutex::new(upkeep), adopting: Mutex::default() })
+        let (upkeep, max_logs) = (Mutex::new(upkeep), (getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / 4).min(1024));
+        Ok(Self { disk, data, tag, file_len, files, upkeep, is_present: Mutex::default(), logs: Arc::default(), max_logs })
+    }
+
+    /// Whether one more log may rely on the journal.
+    pub(super) fn admits_log(&self) -> bool {
+        Arc::strong_count(&self.logs) as u64 <= self.max_logs
+    }
+
+    /// Counts a log that relies on the journal, until the result is dropped.
+    pub(super) fn count_log(&self) -> Arc<()> {
+        Arc::clone(&self.logs)
     }
 
     pub(super) fn new_round(&self) -> Round {
@@ -94,7 +110,11 @@ impl Journal {
 
     /// Writes the records of a queue to its segments and syncs them. The queue must not be writable meanwhile.
     pub(super) fn redo(&self, uid: Uuid) -> io::Result<()> {
-        let adopting = self.adopting.lock();
+        let mut is_present = self.is_present.lock();
+        if !*is_present {
+            redo::check_present(&*self.disk, &self.data)?;
+            *is_present = true;
+        }
         // A volume that was mounted after the start brings its own files.
         for name in FileName::list(&*self.disk, &self.data)? {
             if name.tag != self.tag && !self.files.lock().contains(name) {
@@ -108,7 +128,7 @@ impl Journal {
                 }
             }
         }
-        drop(adopting);
+        drop(is_present);
         let held = self.files.lock().held_by(uid);
         for name in held {
             match redo::redo(&*self.disk, &self.data, name, Scope::Queue(uid)) {

@@ -8,6 +8,7 @@ use uuid::Uuid;
 
 use super::name::FileName;
 use super::record::{self, Destination};
+use crate::data_format;
 use crate::disk::{Disk, DiskFile, is_no_space, read_exact_at, write_all_at};
 use crate::log::folder;
 use crate::log::format::header::{FIXED_LEN, SegmentHeader};
@@ -50,6 +51,18 @@ pub(super) fn redo(disk: &dyn Disk, data: &Path, name: FileName, scope: Scope) -
     Ok(redone)
 }
 
+/// Fails if the journal's directory is gone although the data directory needs it, as after a copy that skips hidden files.
+pub(super) fn check_present(disk: &dyn Disk, data: &Path) -> io::Result<()> {
+    let dir = folder::journal_dir(data);
+    if data_format::expects_journal(disk, data)? && !disk.exists(&dir)? {
+        return Err(data_format::invalid(format!(
+            "the journal {} is missing. Restore it, or create an empty directory of that name to give up the last puts before the crash",
+            dir.display()
+        )));
+    }
+    Ok(())
+}
+
 /// The queues that have records in a file.
 pub(super) fn queues(disk: &dyn Disk, data: &Path, name: FileName) -> io::Result<HashSet<Uuid>> {
     let mut queues = HashSet::new();
@@ -59,12 +72,13 @@ pub(super) fn queues(disk: &dyn Disk, data: &Path, name: FileName) -> io::Result
 
 /// For each segment that lacks bytes of the journal, the offset of the first record that differs. Writes nothing.
 pub(in crate::log) fn incomplete_segments(disk: &dyn Disk, data: &Path) -> io::Result<HashMap<PathBuf, u64>> {
+    check_present(disk, data)?;
     let mut incomplete = HashMap::new();
     for name in FileName::list(disk, data)? {
         read(disk, data, name, &mut |to, bytes| {
             let path = segment_path(data, to);
             let differs = |file: &dyn DiskFile| is_segment(file, to).unwrap_or(false) && !has(file, bytes, to.at.offset);
-            if disk.open_read_only(&path).is_ok_and(|file| differs(&*file)) {
+            if disk.open_read_only(&path).is_ok_and(|file| differs(&*file)) && !has_successor(disk, data, to) {
                 let first = incomplete.entry(path).or_insert(u64::MAX);
                 *first = to.at.offset.min(*first);
             }
@@ -77,7 +91,8 @@ impl Redone {
     fn find_target(&mut self, disk: &dyn Disk, data: &Path, to: Destination<'_>) -> Option<PathBuf> {
         let path = segment_path(data, to);
         match disk.open_read_only(&path).and_then(|file| is_segment(&*file, to)) {
-            Ok(true) => return Some(path),
+            // A segment is synced before its successor is created. Writing to it could hide that it has been cut short since.
+            Ok(true) => return (!has_successor(disk, data, to)).then_some(path),
             Err(error) if error.kind() != ErrorKind::NotFound => drop(self.failed.insert(to.uid, error)),
             _ => {
                 let contents = path.parent().and_then(|dir| folder::contents(disk, dir).ok().flatten()).unwrap_or_default();
@@ -100,7 +115,7 @@ fn read(disk: &dyn Disk, data: &Path, name: FileName, visit: &mut dyn FnMut(Dest
         })
     });
     read.map_err(|error| {
-        let advice = "Repair it, or delete it to give up the last puts before a power failure";
+        let advice = "Repair the disk, or replace the file with a copy of its readable parts (ddrescue)";
         io::Error::new(error.kind(), format!("cannot read the journal {}: {error}. {advice}", path.display()))
     })
 }
@@ -111,13 +126,20 @@ fn segment_path(data: &Path, to: Destination<'_>) -> PathBuf {
 
 /// The name may belong to another queue by now, or the file to a later segment.
 fn is_segment(file: &dyn DiskFile, to: Destination<'_>) -> io::Result<bool> {
+    Ok(header(file)?.is_some_and(|header| (header.uid, header.epoch, header.created_ms) == (to.uid, to.at.epoch, to.created_ms)))
+}
+
+fn has_successor(disk: &dyn Disk, data: &Path, mut to: Destination<'_>) -> bool {
+    to.at.epoch = to.at.epoch.saturating_add(1);
+    let header = disk.open_read_only(&segment_path(data, to)).and_then(|file| header(&*file));
+    header.is_ok_and(|header| header.is_some_and(|header| (header.uid, header.epoch) == (to.uid, to.at.epoch)))
+}
+
+fn header(file: &dyn DiskFile) -> io::Result<Option<SegmentHeader>> {
     let mut bytes = [0; FIXED_LEN];
     match read_exact_at(file, &mut bytes, 0) {
-        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(false),
-        read => {
-            let header = read.map(|()| SegmentHeader::decode(&bytes))?;
-            Ok(header.is_some_and(|header| (header.uid, header.epoch, header.created_ms) == (to.uid, to.at.epoch, to.created_ms)))
-        }
+        Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(None),
+        read => read.map(|()| SegmentHeader::decode(&bytes)),
     }
 }
 

@@ -275,9 +275,18 @@ impl<'a> Walk<'a> {
         self.since_block = self.since_block.saturating_add(bytes);
     }
 
+    /// Fails instead if recovery may still repair it: the pages of a failed sync can be lost, and the journal has them.
+    fn report_damage(&self, offset: u64, what: &str) -> io::Result<()> {
+        if self.log.segments.newest().is_some_and(|newest| newest.epoch == self.segment.epoch) {
+            self.log.health.check().map_err(io::Error::other)?;
+        }
+        self.log.report_damage(&self.segment, offset, what);
+        Ok(())
+    }
+
     /// Resumes at the next block after damage.
     fn pass_damage(&mut self) -> io::Result<()> {
-        self.log.report_damage(&self.segment, self.offset, "a part of the log is damaged");
+        self.report_damage(self.offset, "a part of the log is damaged")?;
         let end = self.source.end();
         let behind = next_block(&mut self.source, &self.segment.place, self.offset + 1, end)?;
         let next = behind.map_or(end, |(offset, _)| offset);
@@ -341,7 +350,7 @@ impl<'a> Walk<'a> {
         }
         let body = if is_in_window { self.source.glance(offset, len)? } else { self.source.read_alone(offset, len)? };
         if body.len() != len || crc32c::crc32c(&body) != header.body_crc {
-            self.log.report_damage(&self.segment, at.offset, "the messages of a block are damaged");
+            self.report_damage(at.offset, "the messages of a block are damaged")?;
             return Ok(None);
         }
         if !is_in_window {

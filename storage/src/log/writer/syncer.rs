@@ -70,13 +70,12 @@ impl Syncer {
 
     /// Whether [`note_journaled`](Self::note_journaled) would stay within the limit of open files.
     pub(super) fn may_journal(&self) -> bool {
-        let shared = &self.log.shared;
-        self.journaled.lock().is_some() || Arc::strong_count(&shared.journaled_logs) as u64 <= shared.max_journaled_logs
+        self.journaled.lock().is_some() || self.log.shared.journal.admits_log()
     }
 
     /// Leaves the sync of the active segment up to `end` to the next [`flush`](Self::flush).
     pub(super) fn note_journaled(&self, file: Arc<dyn DiskFile>, segment: &Arc<Segment>, end: u64) {
-        let counted = Arc::clone(&self.log.shared.journaled_logs);
+        let counted = self.log.shared.journal.count_log();
         *self.journaled.lock() = Some(InJournal { file, segment: Arc::clone(segment), end, _counted: counted });
     }
 
