@@ -201,6 +201,9 @@ impl Pool {
         }
         if !self.is_closed && self.is_usable(&mut connection) {
             if let Some(job) = self.find_job() {
+                if matches!(job, Job::Recover) {
+                    self.account();
+                }
                 return Some((job, Connection { is_new: false, ..connection }));
             }
             let now = Instant::now();
@@ -343,14 +346,19 @@ impl Pool {
 
     /// Returns true if the caller has to call [`close_last`](Self::close_last) until that returns `None`.
     pub fn begin_idle_timer(&mut self) -> bool {
-        self.concurrency.is_auto() && self.senders == 0 && !std::mem::replace(&mut self.has_idle_timer, true)
+        self.senders == 0 && !std::mem::replace(&mut self.has_idle_timer, true)
     }
 
     /// Closes all connections if the endpoint has been unused for long enough. Otherwise returns when to check again.
+    /// A fixed number of connections stays open, unless their memory is scarce at that moment.
     pub fn close_last(&mut self) -> Option<Instant> {
-        self.idle.retain(|(_, since)| since.elapsed() < LAST_IDLE_TIMEOUT);
+        let is_recent = |since: &Instant| since.elapsed() < LAST_IDLE_TIMEOUT;
+        if self.concurrency.is_auto() || !self.memory.may_stay() {
+            self.idle.retain(|(_, since)| is_recent(since));
+        }
         self.account();
-        let last_used = if self.senders > 0 { Some(Instant::now()) } else { self.idle.last().map(|(_, since)| *since) };
+        let last_idle = self.idle.last().map(|(_, since)| *since).filter(is_recent);
+        let last_used = if self.senders > 0 { Some(Instant::now()) } else { last_idle };
         self.has_idle_timer = last_used.is_some();
         last_used.map(|at| at + LAST_IDLE_TIMEOUT)
     }
@@ -389,9 +397,10 @@ impl Pool {
         self.concurrency.ceiling(now).min(self.memory.limit())
     }
 
-    /// On a stream, only the calls in flight take memory.
+    /// On a stream, only the calls in flight take memory. A sender that waits for the endpoint to come back has no socket.
     fn account(&mut self) {
-        self.memory.set_open(self.open().max(self.senders));
+        let is_down = self.health.needs_ping() && self.serving == 0 && self.idle.is_empty();
+        self.memory.set_open(self.open().max(self.senders).saturating_sub(is_down.into()));
     }
 
     /// Only an endpoint's sole connection may reconnect without a probe.

@@ -30,6 +30,11 @@ impl ConnectionAccount {
         self.budget.first_connections.used() <= self.budget.first_connections.capacity
     }
 
+    /// Whether one may stay open without being used. Half of the memory is kept for endpoints that are in use.
+    pub fn may_stay(&self) -> bool {
+        self.budget.first_connections.used() <= self.budget.first_connections.capacity / 2
+    }
+
     pub fn set_open(&mut self, connections: u32) {
         self.budget.first_connections.resize(&mut self.first, connections.min(1) as usize * self.connection_bytes);
         self.budget.connections.resize(&mut self.held, connections.saturating_sub(1) as usize * self.connection_bytes);
