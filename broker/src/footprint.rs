@@ -1,6 +1,7 @@
 //! Counts the memory that queues, partitions and subscribers take for as long as they exist.
 //!
-//! What is stored is always counted and served. Only a command that would add more is refused.
+//! What is stored is always counted and served. Only a command that would add more is refused. The caches give up
+//! what the footprint takes.
 
 use std::ops::Add;
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
 use hqueue_protocol::generated::TErrorCode;
+use tokio::sync::Notify;
 
 use crate::limit::Limit;
 use crate::refusal::Refusal;
@@ -20,6 +22,8 @@ const SUBSCRIBER_BYTES: usize = 8 << 10;
 const WORKER_BYTES: usize = 6 << 10;
 /// What a command assumes for a connection to an endpoint: that of a webhook.
 const ENDPOINT_BYTES: usize = 32 << 10;
+/// Enough for a message that was just put to reach its subscribers without a read.
+const MIN_CACHE_PERCENT: u8 = 12;
 
 /// An estimate, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -54,6 +58,7 @@ impl Add for Size {
 pub struct Footprint {
     capacity: usize,
     used: AtomicUsize,
+    changed: Notify,
 }
 
 /// A part of the footprint, returned on drop.
@@ -66,11 +71,28 @@ pub struct Charge {
 
 impl Footprint {
     pub fn new(capacity: usize) -> Arc<Self> {
-        Arc::new(Self { capacity, used: 0.into() })
+        Arc::new(Self { capacity, used: 0.into(), changed: Notify::new() })
     }
 
     pub fn used(&self) -> usize {
         self.used.load(Relaxed)
+    }
+
+    /// Calls `scale` whenever the percentage changes that caches may keep of their sizes. Never returns.
+    pub async fn scale_caches(&self, mut scale: impl FnMut(u8)) {
+        let mut current = 100;
+        loop {
+            let percent = self.cache_percent();
+            if percent != std::mem::replace(&mut current, percent) {
+                scale(percent);
+            }
+            self.changed.notified().await;
+        }
+    }
+
+    fn cache_percent(&self) -> u8 {
+        let full = self.used() / (self.capacity / 100).max(1);
+        u8::try_from(100_usize.saturating_sub(full)).unwrap_or_default().max(MIN_CACHE_PERCENT)
     }
 
     /// An empty charge, for something that exists already.
@@ -97,6 +119,7 @@ impl Charge {
     /// Never fails, even beyond the capacity.
     pub fn set(&mut self, Size(bytes): Size) {
         self.footprint.used.fetch_add(bytes.wrapping_sub(std::mem::replace(&mut self.bytes, bytes)), Relaxed);
+        self.footprint.changed.notify_one();
     }
 }
 
@@ -108,7 +131,21 @@ impl Drop for Charge {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+
     use super::*;
+
+    #[test]
+    fn caches_shrink_as_the_footprint_grows_and_grow_back() {
+        let (footprint, mut seen) = (Footprint::new(1000), Vec::new());
+        let (mut charge, mut scaling) = (footprint.charge(), Box::pin(footprint.scale_caches(|percent| seen.push(percent))));
+        for bytes in [5, 250, 251, 1000, 9000, 0] {
+            charge.set(Size(bytes));
+            assert!((&mut scaling).now_or_never().is_none());
+        }
+        drop(scaling);
+        assert_eq!(seen, [75, MIN_CACHE_PERCENT, 100]);
+    }
 
     #[test]
     fn concurrent_commands_cannot_take_the_same_room() {

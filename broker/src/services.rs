@@ -72,6 +72,7 @@ impl Services {
             attached,
             scope,
         ));
+        scope.spawn_until_stop(memory.balance(Arc::clone(&store)));
         let releases = ReleaseBudget::new(memory.plan.delayed_releases());
         let reconciler =
             Reconciler::start(metadata, Arc::clone(&registry), store, placement, subscriptions, releases, scope.clone());

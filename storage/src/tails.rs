@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::mem::size_of;
-use std::sync::{Mutex, PoisonError, Weak};
+use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 
 use crate::store::Block;
 
@@ -19,7 +19,7 @@ pub trait Tail {
 /// Lets go of the oldest blocks of all queues once there are too many bytes.
 #[derive(Debug)]
 pub struct Tails<Q> {
-    limit_bytes: usize,
+    full_bytes: usize,
     state: Mutex<State<Q>>,
 }
 
@@ -28,6 +28,7 @@ struct State<Q> {
     /// In the order in which they became visible.
     blocks: VecDeque<Entry<Q>>,
     bytes: usize,
+    limit_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -41,7 +42,14 @@ struct Entry<Q> {
 impl<Q: Tail> Tails<Q> {
     #[must_use]
     pub const fn new(limit_bytes: usize) -> Self {
-        Self { limit_bytes, state: Mutex::new(State { blocks: VecDeque::new(), bytes: 0 }) }
+        Self { full_bytes: limit_bytes, state: Mutex::new(State { blocks: VecDeque::new(), bytes: 0, limit_bytes }) }
+    }
+
+    /// Sets the limit to `percent` of the initial one, and evicts what exceeds it.
+    pub(crate) fn scale(&self, percent: u8) {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        state.limit_bytes = percent_of(self.full_bytes, percent);
+        Self::evict(state);
     }
 
     /// Counts blocks that became visible, and evicts as many of the oldest as that takes.
@@ -52,8 +60,12 @@ impl<Q: Tail> Tails<Q> {
             state.bytes += bytes;
             state.blocks.push_back(Entry { queue: Weak::clone(queue), partition: block.partition, number: block.number, bytes });
         }
+        Self::evict(state);
+    }
+
+    fn evict(mut state: MutexGuard<'_, State<Q>>) {
         let mut evicted = Vec::new();
-        while state.bytes > self.limit_bytes
+        while state.bytes > state.limit_bytes
             && let Some(oldest) = state.blocks.pop_front()
         {
             state.bytes -= oldest.bytes;
@@ -71,6 +83,10 @@ impl<Q: Tail> Tails<Q> {
     pub fn bytes(&self) -> u64 {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).bytes as u64
     }
+}
+
+pub(crate) fn percent_of(bytes: usize, percent: u8) -> usize {
+    if percent < 100 { bytes / 100 * usize::from(percent) } else { bytes }
 }
 
 /// Frees most of a partition's list once it is mostly empty. Only its blocks are counted, and every partition may have had a burst.

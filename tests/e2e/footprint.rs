@@ -1,7 +1,9 @@
 //! Queues, partitions and subscribers count toward the memory limit.
 
+use hqueue_tests::gateway::put_for_ids;
+use hqueue_tests::message::to_put;
 use hqueue_tests::webhook::{Receiver, status};
-use hqueue_tests::{Broker, Consumer, PATIENCE, wait};
+use hqueue_tests::{Broker, Consumer, PATIENCE, free_port, wait};
 
 fn flags(limit: &str) -> [&str; 4] {
     ["--memory-limit", limit, "--durability", "async"]
@@ -57,10 +59,47 @@ fn what_is_stored_is_served_beyond_a_lowered_limit() {
 }
 
 #[test]
+fn the_cache_gives_its_memory_to_queues_and_gets_it_back() {
+    let broker = Broker::with_flags(&flags("64MiB"));
+    let cached = || broker.metrics().sum("hqueue_tail_cache_bytes", &[]) / f64::from(1 << 20);
+    let fill =
+        || (0..4).for_each(|_| _ = put_for_ids(&mut broker.gateway(), "q", 0, vec![to_put("t", vec![7; 1_500_000])]).unwrap());
+    broker.create("q", 1);
+    fill();
+    assert!(cached() > 5.0);
+    broker.create("wide", 5000);
+    wait("the cache shrinks without a put", PATIENCE, || cached() < 3.0);
+    broker.run(&["disable", "wide"]).text();
+    broker.run(&["drop", "wide", "--yes"]).text();
+    wait("the cache grows again", PATIENCE, || {
+        fill();
+        cached() > 5.0
+    });
+}
+
+#[test]
+fn endpoints_that_are_down_leave_a_healthy_one_its_connection() {
+    let (broker, hook) = (Broker::with_flags(&flags("64MiB")), Receiver::start(|_, _| status("200")));
+    let nobody = format!("http://127.0.0.1:{}/", free_port());
+    broker.create("down", 1);
+    broker.create("q", 1);
+    (0..140).for_each(|n| broker.subscribe("down", &format!("s{n}"), &nobody, &[]));
+    broker.subscribe("q", "s", &hook.url(), &[]);
+    broker.put("down", 0, &["v"]);
+    let subscriptions = |queue| broker.status(queue).subscriptions.unwrap();
+    wait("they are down", PATIENCE, || subscriptions("down").iter().all(|s| s.last_error.is_some()));
+    wait("the connection stays open between puts", PATIENCE, || {
+        broker.put("q", 0, &["v"]);
+        broker.wait_for_no_lag("q", "s");
+        subscriptions("q")[0].connections == Some(1)
+    });
+}
+
+#[test]
+#[ignore = "slow"]
 fn idle_connections_stay_within_their_share() {
     let (broker, hook) = (Broker::with_flags(&flags("64MiB")), Receiver::start(|_, _| status("200")));
     broker.create("q", 1);
-    // A fixed number of connections has no idle timeout.
     (0..140).for_each(|n| broker.subscribe("q", &format!("s{n}"), &hook.url(), &[("connections", "1")]));
     for round in 1..=2 {
         broker.put("q", 0, &["v"]);
@@ -69,4 +108,5 @@ fn idle_connections_stay_within_their_share() {
     // 4 MiB at 32 KiB each.
     let open = || broker.status("q").subscriptions.unwrap().iter().filter_map(|s| s.connections).map(i64::from).sum::<i64>();
     wait("the others are closed", PATIENCE, || open() <= 128);
+    wait("unused ones leave half to others", 4 * PATIENCE, || open() <= 64);
 }

@@ -83,6 +83,9 @@ fn all_kinds_of_load_at_once_stay_within_the_limit() {
     http.post("queues/small/subscribers", r#"{"name":"pull"}"#);
     let healthy = Consumer::start();
     broker.subscribe("small", "healthy", &healthy.address(), &[]);
+    // Takes nearly all of the share of queues and subscribers.
+    broker.create("wide", 8500);
+    broker.subscribe("wide", "idle", &healthy.address(), &[]);
     let mut held: Vec<_> = (0..300).map(|_| long_poll(broker, "small")).collect();
     held.extend((0..20).flat_map(|_| [unread_fetches(broker, "q"), paused_upload(broker, "q", 100_000)]));
     let due_ms = now_ms() + 5000;

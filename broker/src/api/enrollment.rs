@@ -67,7 +67,8 @@ impl Enrollment {
             return Err(Refusal::new(TErrorCode::EXISTS, message));
         }
         added.retain(|p| !stored.reads(*p));
-        let _memory = self.positions.admit(queue, name, &added, 0)?;
+        // A stored subscriber is always served, even if it is not running yet.
+        let _memory = (!added.is_empty()).then(|| self.positions.admit(queue, name, &added, 0)).transpose()?;
         self.positions.initialize(queue, name, &added, position_of).await?;
         let all: BTreeSet<i16> = added.into_iter().chain(stored.partitions).collect();
         let extend = |record: &mut SubscriptionRecord| {

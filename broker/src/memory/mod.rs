@@ -8,6 +8,7 @@ mod system;
 use std::sync::Arc;
 
 use hqueue_protocol::server::RequestThrottle;
+use hqueue_storage::admin::StoreAdmin;
 use hqueue_storage::dedup;
 
 pub use self::plan::{MIN_MEMORY_LIMIT, MemoryPlan};
@@ -52,6 +53,18 @@ impl MemoryBudgets {
             retained: Arc::new(Retained::new(&plan)),
             deliveries: DeliveryBudget::new(plan.deliveries),
             footprint: Footprint::new(plan.footprint),
+        }
+    }
+
+    /// Runs forever, and takes the memory of queues and subscribers out of the caches.
+    pub fn balance(&self, store: Arc<dyn StoreAdmin>) -> impl Future<Output = ()> + use<> {
+        let (footprint, deliveries) = (Arc::clone(&self.footprint), Arc::clone(&self.deliveries));
+        async move {
+            let scale = |percent| {
+                store.scale_caches(percent);
+                deliveries.scale_cache(percent);
+            };
+            footprint.scale_caches(scale).await;
         }
     }
 

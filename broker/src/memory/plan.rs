@@ -24,7 +24,7 @@ pub struct MemoryPlan {
     pub read_ahead: usize,
     /// Messages that are buffered for subscribers, in flight, or waiting for a retry.
     pub deliveries: usize,
-    /// The state of queues, partitions and subscribers, with one connection to each endpoint.
+    /// The state of queues, partitions and subscribers, with one connection to each endpoint. The caches shrink as it fills.
     pub footprint: usize,
 }
 

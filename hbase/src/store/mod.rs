@@ -314,6 +314,10 @@ impl MessageStore for HBaseStore {
         self.shared.gateways.outage()
     }
 
+    fn scale_caches(&self, percent: u8) {
+        self.engine.scale_caches(percent);
+    }
+
     fn counters(&self) -> StoreCounters {
         let (disk_reads, disk_read_bytes) = (self.shared.reads.load(Relaxed), self.shared.read_bytes.load(Relaxed));
         StoreCounters { disk_reads, disk_read_bytes, ..self.engine.counters() }

@@ -176,6 +176,10 @@ impl MessageStore for PostgresStore {
         self.outage.reason()
     }
 
+    fn scale_caches(&self, percent: u8) {
+        self.engine.scale_caches(percent);
+    }
+
     fn counters(&self) -> StoreCounters {
         let Shared { reads, read_bytes, expired, dropped, .. } = &*self.shared;
         let [disk_reads, disk_read_bytes, expired_messages, dropped_messages] =

@@ -165,6 +165,11 @@ impl<B: Backend> Engine<B> {
         }
     }
 
+    /// See [`MessageStore::scale_caches`](crate::store::MessageStore::scale_caches).
+    pub fn scale_caches(&self, percent: u8) {
+        self.tails.scale(percent);
+    }
+
     /// The counters of appends and of the cache. The store adds those of reads.
     pub fn counters(&self) -> StoreCounters {
         StoreCounters { tail_cache_bytes: self.tails.bytes(), ..self.context.counters.snapshot() }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -16,8 +17,11 @@ use super::files::FileKey;
 use super::read_behind::ReadBehind;
 use super::read_history::ReadHistory;
 use crate::disk::DiskFile;
+use crate::tails::percent_of;
 
 const MAX_FREE_BUFFER_BYTES: usize = 8 << 20;
+/// A cache that is scaled down keeps two windows, or each small block would be a read of a whole window.
+const MIN_WINDOW_BYTES: usize = 2 << 20;
 const BUILD_LOCKS: usize = 16;
 /// Blocks are cached among the windows, under their offset with this bit set.
 const BLOCK_KEY: u64 = 1 << 63;
@@ -28,6 +32,8 @@ const ENTRY_BYTES: usize = 192;
 pub(super) struct ReadCache {
     /// For directories and windows. Directories save more I/O per byte, so they may take half and windows get what is left.
     limit_bytes: usize,
+    /// The part of what is left that windows may take.
+    window_percent: AtomicU8,
     counters: Arc<Counters>,
     buffers: Arc<Buffers>,
     behind: ReadBehind,
@@ -42,6 +48,7 @@ impl ReadCache {
         let buffer_bytes = (limit_bytes / 4).min(MAX_FREE_BUFFER_BYTES);
         Self {
             limit_bytes: limit_bytes - buffer_bytes,
+            window_percent: AtomicU8::new(100),
             counters,
             buffers: Arc::new(Buffers::new(buffer_bytes)),
             behind: ReadBehind::default(),
@@ -123,9 +130,15 @@ impl ReadCache {
         self.limit_bytes / 2
     }
 
+    pub(super) fn scale(&self, percent: u8) {
+        self.window_percent.store(percent, Relaxed);
+        self.evict();
+    }
+
     fn evict(&self) {
         let directory_bytes = self.directories.lock().shrink_to(self.directory_limit());
-        self.windows.lock().shrink_to(self.limit_bytes - directory_bytes);
+        let left = self.limit_bytes - directory_bytes;
+        self.windows.lock().shrink_to(percent_of(left, self.window_percent.load(Relaxed)).max(left.min(MIN_WINDOW_BYTES)));
     }
 }
 
@@ -225,6 +238,18 @@ mod tests {
             assert!(cache.windows.lock().bytes + cache.directories.lock().bytes <= 30_000);
         }
         assert!(cache.directory(FILE, 150).is_some() && cache.peek(FILE, 150).is_none(), "a directory outlives its window");
+    }
+
+    #[test]
+    fn scaling_evicts_at_once_and_keeps_two_windows() {
+        let cache = ReadCache::new(16 << 20, Arc::default());
+        for (percent, windows) in [(100, 12), (40, 4), (0, 2), (100, 12)] {
+            (0..20).for_each(|number| _ = len_of(&cache, number, 1, 1 << 20));
+            cache.scale(percent);
+            assert!(cache.windows.lock().bytes <= windows << 20);
+            (0..20).for_each(|number| _ = len_of(&cache, number, 1, 1 << 20));
+            assert_eq!(cache.windows.lock().bytes, windows << 20);
+        }
     }
 
     #[test]

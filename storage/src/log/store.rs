@@ -321,6 +321,11 @@ impl MessageStore for SegmentStore {
         })
     }
 
+    fn scale_caches(&self, percent: u8) {
+        self.core.shared.tails.scale(percent);
+        self.core.shared.cache.scale(percent);
+    }
+
     fn counters(&self) -> StoreCounters {
         self.core.shared.counters.snapshot(self.core.shared.tails.bytes())
     }

@@ -100,6 +100,9 @@ pub trait MessageStore: Debug + Send + Sync + 'static {
     /// Counters of the whole store, for the metrics.
     fn counters(&self) -> StoreCounters;
 
+    /// Limits the caches of messages to `percent` of their configured sizes, until the next call. Must not wait for the disk.
+    fn scale_caches(&self, _percent: u8) {}
+
     /// Why this broker cannot reach a remote store at all, if it has not for several seconds. Must not block, and has to notice both
     /// the outage and its end without any traffic. The broker is unready meanwhile, and others take over its partitions if they can.
     fn outage(&self) -> Option<String> {

@@ -40,6 +40,8 @@ pub struct DeliveryBudget {
     prompt_waiters: AtomicUsize,
     overshoot: AtomicUsize,
     cached: AtomicUsize,
+    /// The most that `cached` may grow to. It is lowered while queues and subscribers need its memory.
+    cache_bytes: AtomicUsize,
     pub(super) lookahead: Quota,
     pub(super) connections: Quota,
     /// Each endpoint's first connection is always allowed, but leaves less for the cache. Beyond the quota it is not kept idle.
@@ -64,6 +66,7 @@ impl DeliveryBudget {
             prompt_waiters: 0.into(),
             overshoot: READ_OVERSHOOT.into(),
             cached: 0.into(),
+            cache_bytes: (units * UNIT).into(),
             lookahead: Quota::new(bytes / 4),
             connections: Quota::new(bytes / 8),
             first_connections: Quota::new(bytes / 4),
@@ -81,7 +84,12 @@ impl DeliveryBudget {
     /// What the cache half has for messages: at least an eighth of it.
     fn cache_capacity(&self) -> usize {
         let state = self.lookahead.used() + self.connections.used() + self.first_connections.used();
-        self.half.saturating_sub(state).max(self.half / 8)
+        self.half.saturating_sub(state).min(self.cache_bytes.load(Relaxed)).max(self.half / 8)
+    }
+
+    /// Limits the messages that are read ahead to `percent` of the cache half.
+    pub(crate) fn scale_cache(&self, percent: u8) {
+        self.cache_bytes.store(self.half / UNIT * usize::from(percent) / 100 * UNIT, Relaxed);
     }
 
     /// Waits for enough memory to read `bytes`. Cancel-safe.
