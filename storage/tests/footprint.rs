@@ -5,8 +5,10 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use hqueue_storage::clock::SystemClock;
 use hqueue_storage::conformance::{Queue, batch};
+use hqueue_storage::delayed::Change;
 use hqueue_storage::disk::RealDisk;
 use hqueue_storage::log::{SegmentStore, StoreOptions};
 use hqueue_storage::store::{MessageStore, QueueSpec};
@@ -48,6 +50,19 @@ async fn threads_files_and_memory_do_not_grow() {
     }
     assert!(threads() <= threads_before + 2, "{threads_before} threads with one queue, {} with 200", threads());
     assert!(open_files() <= files_before + 20, "{files_before} files open with one queue, {} with 200", open_files());
+
+    // Each table gets garbage to compact, all at the same time.
+    let compact = |queue: &Queue| {
+        let table = queue.store.delay_table().unwrap();
+        async move {
+            let (key, value) = (Bytes::from("z"), Bytes::from(vec![7; 1 << 20]));
+            table.write(0, vec![Change::put(key.clone(), value.clone())]).await.unwrap();
+            table.write(0, vec![Change::delete(key, value.len())]).await.unwrap();
+            threads()
+        }
+    };
+    let most = futures_util::future::join_all(queues[..30].iter().map(compact)).await.into_iter().max().unwrap();
+    assert!(most <= threads_before + 2, "{threads_before} threads before compactions, {most} during them");
 
     let backlog = &queues[7];
     let value = "x".repeat(10_000);

@@ -26,9 +26,17 @@ fn restart(broker: &mut Broker) {
     broker.restart();
 }
 
+/// A thread that waits for work is asleep, and unlike one that waits for a lock, it stays so.
 fn is_merging(broker: &Broker) -> bool {
-    let mut threads = std::fs::read_dir(format!("/proc/{}/task", broker.pid())).unwrap().flatten();
-    threads.any(|thread| std::fs::read_to_string(thread.path().join("comm")).is_ok_and(|name| name.trim() == "hqueue-merge"))
+    let activity = || {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", broker.pid())).unwrap().flatten();
+        let statuses = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("status")).ok());
+        let text: String = statuses.filter(|status| status.contains("hqueue-merge")).collect();
+        text.lines().filter(|line| line.starts_with("State:") || line.contains("ctxt")).map(str::to_owned).collect::<Vec<_>>()
+    };
+    let before = activity();
+    std::thread::sleep(std::time::Duration::from_millis(100));
+    before != activity() || before.iter().any(|line| line.starts_with("State:") && !line.contains("(sleeping)"))
 }
 
 fn stored_letters(broker: &Broker) -> i64 {

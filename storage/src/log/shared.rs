@@ -43,6 +43,8 @@ pub(super) struct Shared {
     pub(super) readers: Pool,
     /// The sweep and the index.
     pub(super) upkeep: Pool,
+    /// Compacts the delayed messages of all queues. Its size bounds the memory of their buffers.
+    pub(super) merges: Pool,
     pub(super) tails: Tails<LogState>,
     pub(super) cache: ReadCache,
     pub(super) delayed: TableMemory,
@@ -81,6 +83,7 @@ impl Shared {
             journal,
             readers: Pool::start("hqueue-read", options.read_threads)?,
             upkeep: Pool::start("hqueue-upkeep", 1)?,
+            merges: Pool::start("hqueue-merge", 3)?,
             tails: Tails::new(options.tail_cache_bytes),
             cache: ReadCache::new(options.window_cache_bytes, Arc::clone(&counters)),
             delayed: TableMemory::new(options.window_cache_bytes / 2),
@@ -109,6 +112,7 @@ impl Shared {
     pub(super) fn stop(&self) {
         self.stopping.store(true, Relaxed);
         self.readers.stop();
+        self.merges.stop();
         self.upkeep.stop();
         self.io.stop();
         self.syncs.stop();

@@ -6,7 +6,6 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -46,12 +45,15 @@ pub(super) struct Tree {
     /// This tree's share of `Shared::delayed`.
     memory: AtomicUsize,
     is_closed: AtomicBool,
+    /// Held while a merge runs. Locked before `writer`.
+    merging: Mutex<()>,
 }
 
 #[derive(Debug)]
 struct Writer {
     journal: Journal,
-    merger: Option<JoinHandle<()>>,
+    /// A merge is running, or waiting for a thread.
+    has_merge: bool,
     /// By the monotonic clock.
     merge_after_ms: i64,
 }
@@ -88,7 +90,7 @@ impl Tree {
         run_files.retain(|path| view.runs().iter().all(|run| run.info().path(&dir) != *path));
         run_files.iter().try_for_each(|path| disk.remove_file(path))?;
         let partitions = if view.runs().is_empty() { Some(view.partitions(disk)?.into_iter().collect()) } else { None };
-        let writer = Mutex::new(Writer { journal, merger: None, merge_after_ms: i64::MIN });
+        let writer = Mutex::new(Writer { journal, has_merge: false, merge_after_ms: i64::MIN });
         let tree = Arc::new(Self {
             shared: Arc::clone(shared),
             dir,
@@ -98,6 +100,7 @@ impl Tree {
             partitions: Mutex::new(partitions),
             memory: 0.into(),
             is_closed: false.into(),
+            merging: Mutex::default(),
         });
         shared.delayed.register(&tree);
         tree.count_memory(&tree.writer.lock().journal);
@@ -169,8 +172,7 @@ impl Tree {
     /// Stops merging and marks the journal as complete.
     pub(super) fn close(&self) {
         self.is_closed.store(true, SeqCst);
-        let merger = self.writer.lock().merger.take();
-        drop(merger.map(JoinHandle::join));
+        drop(self.merging.lock());
         if let Err(error) = self.writer.lock().journal.append(&RecordBatch::default()) {
             tracing::debug!(%error, "cannot close the journal of delayed messages cleanly; the next start recovers it");
         }
@@ -240,26 +242,29 @@ impl Tree {
     }
 
     fn start_merging(self: &Arc<Self>, writer: &mut Writer) {
-        if writer.merger.is_none() && self.shared.clock.monotonic_ms() >= writer.merge_after_ms && self.next_merge().is_some() {
-            let tree = Arc::clone(self);
-            // If no thread can be started, the next write tries again.
-            writer.merger = std::thread::Builder::new().name("hqueue-merge".to_owned()).spawn(move || tree.run_merges()).ok();
+        if !writer.has_merge && self.shared.clock.monotonic_ms() >= writer.merge_after_ms && self.next_merge().is_some() {
+            let tree = Arc::downgrade(self);
+            writer.has_merge = self.shared.merges.submit(move || tree.upgrade().iter().for_each(Self::merge_once));
         }
     }
 
-    fn run_merges(&self) {
+    /// A further merge waits for its turn again, behind those of other queues.
+    fn merge_once(self: &Arc<Self>) {
+        let _merging = self.merging.lock();
         let mut writer = self.writer.lock();
-        while let Some((first, needs_flush)) = self.next_merge().filter(|_| !self.is_stopping()) {
+        if let Some((first, needs_flush)) = self.next_merge().filter(|_| !self.is_stopping()) {
             let flushed = if needs_flush { self.flush(&mut writer.journal) } else { Ok(()) };
             drop(writer);
             let merged = flushed.and_then(|()| self.merge_from(first));
             writer = self.writer.lock();
             if let Some(error) = merged.err().filter(|_| !self.is_stopping()) {
                 self.back_off(&mut writer, &error);
-                break;
             }
         }
-        writer.merger = None;
+        writer.has_merge = false;
+        if !self.is_stopping() {
+            self.start_merging(&mut writer);
+        }
     }
 
     fn merge_from(&self, first: usize) -> io::Result<()> {
