@@ -4,35 +4,50 @@
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
 use super::folder;
 use super::shared::Shared;
 use crate::data_format::invalid;
-use crate::disk::Disk;
+use crate::disk::{Disk, list_if_exists};
 
 /// How long the files must stay unchanged.
 const QUIET_MS: i64 = 2000;
+
+type Lengths = Vec<(PathBuf, u64)>;
 
 #[derive(Debug, Default)]
 pub(super) struct RestoreGuard {
     /// The directories whose contents were rejected.
     offline: Mutex<HashMap<PathBuf, Observed>>,
+    has_journal: AtomicBool,
 }
 
 #[derive(Debug)]
 struct Observed {
-    /// The epoch and length of each segment.
-    files: Vec<(u64, u64)>,
+    files: Lengths,
     /// By the monotonic clock.
     quiet_at_ms: i64,
 }
 
 impl RestoreGuard {
-    /// Calls `open`, unless an earlier call rejected the contents of `dir` and they have just changed.
+    /// Calls `open`, unless an earlier call rejected the contents of `dir` or of the journal and they have just changed.
     pub(super) fn open<T>(&self, shared: &Shared, dir: &Path, open: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        let (files, now_ms) = (segment_lengths(&*shared.disk, dir), shared.clock.monotonic_ms());
+        let disk = &*shared.disk;
+        self.guard(shared, dir, segment_lengths(disk, dir), || {
+            if !self.has_journal.load(Relaxed) {
+                let dir = folder::journal_dir(&shared.options.data);
+                self.guard(shared, &dir, journal_lengths(disk, &dir), || shared.journal.check_present())?;
+                self.has_journal.store(true, Relaxed);
+            }
+            open()
+        })
+    }
+
+    fn guard<T>(&self, shared: &Shared, dir: &Path, files: Lengths, open: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+        let now_ms = shared.clock.monotonic_ms();
         if let Some(observed) = self.offline.lock().get_mut(dir) {
             if observed.files != files {
                 *observed = Observed { files: files.clone(), quiet_at_ms: now_ms + QUIET_MS };
@@ -53,8 +68,19 @@ impl RestoreGuard {
     }
 }
 
+fn segment_lengths(disk: &dyn Disk, dir: &Path) -> Lengths {
+    lengths(disk, folder::list(disk, dir).unwrap_or_default().epochs.into_iter().map(|epoch| folder::segment_path(dir, epoch)))
+}
+
+/// The directory counts too, because a copy begins with an empty one.
+fn journal_lengths(disk: &dyn Disk, dir: &Path) -> Lengths {
+    let mut files = lengths(disk, list_if_exists(disk, dir).unwrap_or_default().into_iter().map(|name| dir.join(name)));
+    files.extend(disk.exists(dir).unwrap_or(false).then(|| (dir.to_owned(), 0)));
+    files.sort_unstable();
+    files
+}
+
 /// Errors are left for recovery to report.
-fn segment_lengths(disk: &dyn Disk, dir: &Path) -> Vec<(u64, u64)> {
-    let len = |epoch| disk.open_read_only(&folder::segment_path(dir, epoch)).and_then(|file| file.len()).unwrap_or(0);
-    folder::list(disk, dir).unwrap_or_default().epochs.into_iter().map(|epoch| (epoch, len(epoch))).collect()
+fn lengths(disk: &dyn Disk, paths: impl Iterator<Item = PathBuf>) -> Lengths {
+    paths.map(|path| (path.clone(), disk.open_read_only(&path).and_then(|file| file.len()).unwrap_or(0))).collect()
 }

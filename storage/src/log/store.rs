@@ -235,7 +235,16 @@ impl Core {
         }
         let (slot, dirs) = (self.slot(name), self.dirs());
         let _slot = slot.lock();
-        dirs.leftover(name).map_err(|error| self.shared.error("read", &dirs.path(name), &error))
+        let leftover = self.complete_copy(name).and_then(|()| dirs.leftover(name));
+        leftover.map_err(|error| self.shared.error("read", &dirs.path(name), &error))
+    }
+
+    /// A directory that was copied from another broker may have its last messages only in the journal that came with it.
+    fn complete_copy(&self, name: &str) -> std::io::Result<()> {
+        let Shared { disk, manifest, journal, .. } = &*self.shared;
+        let owner = folder::contents(&**disk, &self.dirs().path(name)).ok().flatten().and_then(|contents| contents.owner());
+        let unknown = owner.filter(|owner| manifest.entries().iter().all(|((uid, _), _)| uid != owner));
+        unknown.map_or(Ok(()), |uid| journal.redo(uid))
     }
 
     fn remove_queue(&self, name: &str, uid: Uuid) -> Result<(), StoreError> {

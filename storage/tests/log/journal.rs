@@ -184,6 +184,9 @@ fn no_queue_opens_without_the_journal_until_it_is_restored_or_given_up() {
             crowd.store = open_store(&crowd.lab, &crowd.disk);
             assert!(Queue::open(&crowd.store, crowd.spec(0)).await.is_err());
             if restores { crowd.disk.rename(away, here) } else { crowd.disk.create_dir_all(here) }.unwrap();
+            for number in 0..2 {
+                assert!(Queue::open(&crowd.store, crowd.spec(number)).await.is_err(), "a copy may still be in progress");
+            }
             crowd.lab.clock.advance(3000);
             if restores {
                 crowd.open_and_check(0..QUEUES).await;
@@ -194,6 +197,23 @@ fn no_queue_opens_without_the_journal_until_it_is_restored_or_given_up() {
             assert_eq!(crowd.version(), 1);
         });
     }
+}
+
+#[test]
+fn a_copy_is_completed_from_its_journal_before_its_messages_are_counted() {
+    run(async {
+        let mut crowd = Crowd::start().await;
+        let name = crowd.spec(QUEUES - 1).name;
+        let stored = crowd.queues[QUEUES - 1].all(1).await.messages.len() as u64;
+        crowd.end(PowerCut::LoseUnsynced);
+        crowd.lab.options.data = "/rescue".into();
+        crowd.store = open_store(&crowd.lab, &crowd.disk);
+        for dir in [".journal", &name] {
+            crowd.disk.rename(&Path::new("/data/queues").join(dir), &Path::new("/rescue/queues").join(dir)).unwrap();
+        }
+        assert_eq!(crowd.store.leftover(&name).await.unwrap().unwrap().messages, stored);
+        crowd.open_and_check(QUEUES - 1..QUEUES).await;
+    });
 }
 
 #[test]

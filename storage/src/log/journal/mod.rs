@@ -41,8 +41,8 @@ pub(super) struct Journal {
     /// Never held during I/O.
     files: Arc<Mutex<Files>>,
     upkeep: Mutex<Upkeep>,
-    /// Whether the directory has been seen, or was not needed. The lock keeps two recoveries from adopting the same file.
-    is_present: Mutex<bool>,
+    /// Keeps two recoveries from adopting the same file.
+    adopting: Mutex<()>,
     /// Cloned by each log that relies on the journal, to count them.
     logs: Arc<()>,
     /// Each keeps a file open, and needs a sync before a stop. Further logs sync by themselves.
@@ -61,7 +61,9 @@ impl Journal {
         for name in FileName::list(&*disk, &data)? {
             let mut redone = redo::redo(&*disk, &data, name, Scope::All)?;
             // A dropped queue has left the manifest.
-            redone.missing.retain(|uid, name| manifest.get(name, *uid).is_some());
+            for (_, queue) in redone.missing.extract_if(|uid, name| manifest.get(name, *uid).is_none()) {
+                tracing::info!(queue, "discarding the journal's records of a queue that does not exist here");
+            }
             files.add(name, None, redone.missing.into_keys().chain(redone.failed.into_keys()).map(|uid| (uid, None)).collect());
         }
         let (high, low) = Uuid::new_v4().as_u64_pair();
@@ -71,7 +73,7 @@ impl Journal {
         let mut upkeep = Upkeep::new(Arc::clone(&disk), data.clone(), downgrade, Arc::clone(&files), tag, file_len);
         upkeep.close();
         let (upkeep, max_logs) = (Mutex::new(upkeep), (getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX) / 4).min(1024));
-        Ok(Self { disk, data, tag, file_len, files, upkeep, is_present: Mutex::default(), logs: Arc::default(), max_logs })
+        Ok(Self { disk, data, tag, file_len, files, upkeep, adopting: Mutex::default(), logs: Arc::default(), max_logs })
     }
 
     /// Whether one more log may rely on the journal.
@@ -108,13 +110,14 @@ impl Journal {
         }
     }
 
+    /// Fails if the directory is gone although it is needed. Only meaningful before the first queue is open.
+    pub(super) fn check_present(&self) -> io::Result<()> {
+        redo::check_present(&*self.disk, &self.data)
+    }
+
     /// Writes the records of a queue to its segments and syncs them. The queue must not be writable meanwhile.
     pub(super) fn redo(&self, uid: Uuid) -> io::Result<()> {
-        let mut is_present = self.is_present.lock();
-        if !*is_present {
-            redo::check_present(&*self.disk, &self.data)?;
-            *is_present = true;
-        }
+        let adopting = self.adopting.lock();
         // A volume that was mounted after the start brings its own files.
         for name in FileName::list(&*self.disk, &self.data)? {
             if name.tag != self.tag && !self.files.lock().contains(name) {
@@ -128,7 +131,7 @@ impl Journal {
                 }
             }
         }
-        drop(is_present);
+        drop(adopting);
         let held = self.files.lock().held_by(uid);
         for name in held {
             match redo::redo(&*self.disk, &self.data, name, Scope::Queue(uid)) {

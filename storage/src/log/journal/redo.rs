@@ -56,7 +56,8 @@ pub(super) fn check_present(disk: &dyn Disk, data: &Path) -> io::Result<()> {
     let dir = folder::journal_dir(data);
     if data_format::expects_journal(disk, data)? && !disk.exists(&dir)? {
         return Err(data_format::invalid(format!(
-            "the journal {} is missing. Restore it, or create an empty directory of that name to give up the last puts before the crash",
+            "the journal {} is missing. Mount its volume or restore it (copy elsewhere, then rename into place), or create an \
+             empty directory of that name to give up the last puts before the crash",
             dir.display()
         )));
     }
