@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::Args;
-use hqueue_broker::ProcessOptions;
+use hqueue_broker::{Coordination, ProcessOptions};
 use hqueue_security::Security;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio_util::task::AbortOnDropHandle;
@@ -36,9 +36,12 @@ impl SecurityFlags {
         Ok(AbortOnDropHandle::new(tokio::spawn(keep_current(security, hangups, watcher))))
     }
 
-    /// Fails if a running broker could not reload the directory.
-    pub(super) fn check(&self, advertised: Option<&str>) -> Result<(), Failure> {
+    /// Fails if a running broker could not reload the directory, or a new one not start with it.
+    pub(super) fn check(&self, coordination: &Coordination, advertised: Option<&str>) -> Result<(), Failure> {
         let Some(dir) = &self.security else { return Ok(()) };
+        if matches!(coordination, Coordination::ZooKeeper(zookeeper) if zookeeper.auth.is_none()) {
+            return Err(Failure::failed("--security requires --zookeeper-auth (or HQUEUE_ZOOKEEPER_AUTH)"));
+        }
         let security = Security::load(dir).map_err(invalid)?;
         check_certificate(&security);
         advertised.map_or(Ok(()), |address| security.require_cluster_identity(address)).map_err(invalid)

@@ -155,7 +155,7 @@ impl Serving {
     ) -> Result<(), Failure> {
         let (store, mut process) = (self.kept()?, self.process_options()?);
         if self.check {
-            return self.security.check(advertise.as_deref());
+            return self.security.check(&coordination, advertise.as_deref());
         }
         process.postgres = postgres;
         let options = Options {
