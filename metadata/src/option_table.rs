@@ -110,7 +110,7 @@ table! {
     "on-poison" WHAT: keywords!(on_poison, "dead-letter" => OnPoison::DeadLetter; "block" => OnPoison::Block),
         "What to do with a poison message";
     "max-dead-in-a-row" N: number!(max_dead_in_a_row, 1, 1_000_000),
-        "Stop dead-lettering after this many dead letters without a successful call";
+        "Stop dead-lettering after this many dead letters without a successful call; rejections are not limited";
     "window-messages" N: number!(window_messages, 0, 10_000_000),
         "Maximum messages in flight, over all endpoints; 0 is unlimited";
     "window-bytes" N: size!(window_bytes, 1024, 1_073_741_824),
