@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_metadata::{Assignment, MetadataStore, QueueRecord, paths};
+use hqueue_metadata::{Assignment, MetadataError, MetadataStore, QueueRecord, paths};
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::names::QueueName;
 use hqueue_protocol::rpc::{self, Method};
@@ -101,12 +101,14 @@ impl Leftovers {
     /// The store tells queues apart by their uid, which a copy of a directory shares with its original.
     async fn check_unused(&self, name: &str, uid: Uuid) -> Result<(), Refusal> {
         for other in self.metadata.queue_names().await? {
-            // An unreadable record must not prevent the recovery of another queue.
-            if other != name
-                && self.metadata.queue(&other).await.is_ok_and(|queue| queue.is_some_and(|queue| queue.record.uid == uid))
-            {
+            let record = match self.metadata.queue(&other).await {
+                // It must not prevent the recovery of another queue.
+                Err(MetadataError::Unreadable { .. }) => None,
+                record => record?,
+            };
+            if other != name && record.is_some_and(|stored| stored.record.uid == uid) {
                 return Err(wrong_state(format!(
-                    "the stored messages of {name} are a copy of queue {other}: adopt them in a separate broker, or use export and import"
+                    "the stored messages of {name} are a copy of queue {other}: adopt them in a separate broker, or use scan and import"
                 )));
             }
         }

@@ -44,7 +44,7 @@ impl QueueLog {
         let dirs = QueueDirs::new(&*shared.disk, &shared.options.data);
         let (dir, expected) = (dirs.path(&spec.name), shared.manifest.get(&spec.name, spec.uid));
         dirs.claim(&spec.name, spec.uid, expected)?;
-        shared.journal.redo(spec.uid)?;
+        shared.journal.redo(spec.uid, &spec.name)?;
         let scan = Scan::read(&*shared.disk, &dir, spec.uid, spec.partitions(), ending)?;
         scan.check_complete(expected.unwrap_or_default(), spec.expired_before(shared.now().earliest_ms))?;
         let recovered = scan.recover(&spec.snapshot())?;

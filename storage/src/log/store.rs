@@ -244,7 +244,7 @@ impl Core {
         let Shared { disk, manifest, journal, .. } = &*self.shared;
         let owner = folder::contents(&**disk, &self.dirs().path(name)).ok().flatten().and_then(|contents| contents.owner());
         let unknown = owner.filter(|owner| manifest.entries().iter().all(|((uid, _), _)| uid != owner));
-        unknown.map_or(Ok(()), |uid| journal.redo(uid))
+        unknown.map_or(Ok(()), |uid| journal.redo(uid, name))
     }
 
     fn remove_queue(&self, name: &str, uid: Uuid) -> Result<(), StoreError> {

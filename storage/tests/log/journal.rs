@@ -208,11 +208,12 @@ fn a_copy_is_completed_from_its_journal_before_its_messages_are_counted() {
         crowd.end(PowerCut::LoseUnsynced);
         crowd.lab.options.data = "/rescue".into();
         crowd.store = open_store(&crowd.lab, &crowd.disk);
-        for dir in [".journal", &name] {
-            crowd.disk.rename(&Path::new("/data/queues").join(dir), &Path::new("/rescue/queues").join(dir)).unwrap();
+        for (from, to) in [(".journal", ".journal"), (&name, "renamed")] {
+            crowd.disk.rename(&Path::new("/data/queues").join(from), &Path::new("/rescue/queues").join(to)).unwrap();
         }
-        assert_eq!(crowd.store.leftover(&name).await.unwrap().unwrap().messages, stored);
-        crowd.open_and_check(QUEUES - 1..QUEUES).await;
+        assert_eq!(crowd.store.leftover("renamed").await.unwrap().unwrap().messages, stored);
+        let queue = Queue::open(&crowd.store, QueueSpec { name: "renamed".into(), ..crowd.spec(QUEUES - 1) }).await.unwrap();
+        crowd.ledgers[QUEUES - 1].check(&queue).await.unwrap();
     });
 }
 

@@ -6,10 +6,10 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use uuid::Uuid;
 
 use super::JOURNAL;
@@ -29,8 +29,8 @@ const JOURNAL_BYTES: u64 = 2 << 20;
 const RETRY_MS: i64 = 10_000;
 /// The memory of a row in the journal, apart from its key and value.
 const ROW_BYTES: usize = 160;
-/// How often a merge that waits for another checks whether it should stop.
-const STOP_CHECK: Duration = Duration::from_millis(50);
+/// How often a merge that waits for another tries again. It holds no thread meanwhile.
+const TURN_CHECK: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
 pub(super) struct Tree {
@@ -243,9 +243,14 @@ impl Tree {
 
     fn start_merging(self: &Arc<Self>, writer: &mut Writer) {
         if !writer.has_merge && self.shared.clock.monotonic_ms() >= writer.merge_after_ms && self.next_merge().is_some() {
-            let tree = Arc::downgrade(self);
-            writer.has_merge = self.shared.merges.submit(move || tree.upgrade().iter().for_each(Self::merge_once));
+            self.submit_merge(writer, Duration::ZERO);
         }
+    }
+
+    fn submit_merge(self: &Arc<Self>, writer: &mut Writer, delay: Duration) {
+        let tree = Arc::downgrade(self);
+        let merge = move || tree.upgrade().iter().for_each(Self::merge_once);
+        writer.has_merge = self.shared.merges.submit_at(Instant::now() + delay, merge);
     }
 
     /// A further merge waits for its turn again, behind those of other queues.
@@ -257,8 +262,10 @@ impl Tree {
             drop(writer);
             let merged = flushed.and_then(|()| self.merge_from(first));
             writer = self.writer.lock();
-            if let Some(error) = merged.err().filter(|_| !self.is_stopping()) {
-                self.back_off(&mut writer, &error);
+            match merged.err().filter(|_| !self.is_stopping()) {
+                Some(error) if error.kind() == io::ErrorKind::WouldBlock => return self.submit_merge(&mut writer, TURN_CHECK),
+                Some(error) => self.back_off(&mut writer, &error),
+                None => {}
             }
         }
         writer.has_merge = false;
@@ -267,9 +274,11 @@ impl Tree {
         }
     }
 
+    /// Fails with `WouldBlock` if the runs have large rows, and those of another queue are being merged.
     fn merge_from(&self, first: usize) -> io::Result<()> {
         let inputs: Vec<_> = self.view().runs().iter().skip(first).cloned().collect();
-        let _turn = inputs.iter().any(|run| run.has_large_rows()).then(|| self.wait_for_large_merges()).transpose()?;
+        let turn = || self.shared.delayed.large_merge.try_lock().ok_or(io::ErrorKind::WouldBlock);
+        let _turn = inputs.iter().any(|run| run.has_large_rows()).then(turn).transpose()?;
         let garbage: u64 = inputs.iter().filter(|_| first == 0).map(|run| run.info().garbage).sum();
         let needed = inputs.iter().map(|run| run.info().bytes).sum::<u64>().saturating_sub(garbage);
         // An attempt that fills the disk would make puts fail.
@@ -288,15 +297,6 @@ impl Tree {
         drop(writer);
         inputs.iter().for_each(|input| self.delete(input.info()));
         Ok(())
-    }
-
-    fn wait_for_large_merges(&self) -> io::Result<MutexGuard<'_, ()>> {
-        while !self.is_stopping() {
-            if let Some(turn) = self.shared.delayed.large_merge.try_lock_for(STOP_CHECK) {
-                return Ok(turn);
-            }
-        }
-        Err(io::ErrorKind::Interrupted.into())
     }
 
     fn is_stopping(&self) -> bool {

@@ -116,7 +116,7 @@ impl Journal {
     }
 
     /// Writes the records of a queue to its segments and syncs them. The queue must not be writable meanwhile.
-    pub(super) fn redo(&self, uid: Uuid) -> io::Result<()> {
+    pub(super) fn redo(&self, uid: Uuid, queue: &str) -> io::Result<()> {
         let adopting = self.adopting.lock();
         // A volume that was mounted after the start brings its own files.
         for name in FileName::list(&*self.disk, &self.data)? {
@@ -134,7 +134,7 @@ impl Journal {
         drop(adopting);
         let held = self.files.lock().held_by(uid);
         for name in held {
-            match redo::redo(&*self.disk, &self.data, name, Scope::Queue(uid)) {
+            match redo::redo(&*self.disk, &self.data, name, Scope::Queue(uid, queue)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 redone => redone?.failed.remove(&uid).map_or(Ok(()), Err)?,
             }

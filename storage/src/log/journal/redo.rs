@@ -15,11 +15,11 @@ use crate::log::format::header::{FIXED_LEN, SegmentHeader};
 
 /// Decides whose records are repeated.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Scope {
+pub(super) enum Scope<'a> {
     /// No queue is open.
     All,
-    /// This queue is not being written.
-    Queue(Uuid),
+    /// This queue is not being written. It has this name now, which for a copy can differ from that in the records.
+    Queue(Uuid, &'a str),
 }
 
 /// What became of the records of a file.
@@ -31,11 +31,16 @@ pub(super) struct Redone {
 }
 
 /// Writes and syncs the records of a file. It fails only if the file itself cannot be read.
-pub(super) fn redo(disk: &dyn Disk, data: &Path, name: FileName, scope: Scope) -> io::Result<Redone> {
+pub(super) fn redo(disk: &dyn Disk, data: &Path, name: FileName, scope: Scope<'_>) -> io::Result<Redone> {
     let mut redone = Redone::default();
     let mut targets: HashMap<(Uuid, u64, i64), Option<PathBuf>> = HashMap::new();
     read(disk, data, name, &mut |to, bytes| {
-        if matches!(scope, Scope::Queue(uid) if uid != to.uid) || redone.failed.contains_key(&to.uid) {
+        let to = match scope {
+            Scope::All => to,
+            Scope::Queue(uid, name) if uid == to.uid => Destination { name, ..to },
+            Scope::Queue(..) => return,
+        };
+        if redone.failed.contains_key(&to.uid) {
             return;
         }
         let target = targets.entry((to.uid, to.at.epoch, to.created_ms)).or_insert_with(|| redone.find_target(disk, data, to));
