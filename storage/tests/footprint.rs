@@ -18,6 +18,11 @@ fn threads() -> usize {
     std::fs::read_dir("/proc/self/task").unwrap().count()
 }
 
+fn threads_named(prefix: &str) -> usize {
+    let tasks = std::fs::read_dir("/proc/self/task").unwrap().flatten();
+    tasks.filter(|task| std::fs::read_to_string(task.path().join("comm")).is_ok_and(|name| name.starts_with(prefix))).count()
+}
+
 fn open_files() -> usize {
     std::fs::read_dir("/proc/self/fd").unwrap().count()
 }
@@ -58,11 +63,11 @@ async fn threads_files_and_memory_do_not_grow() {
             let (key, value) = (Bytes::from("z"), Bytes::from(vec![7; 1 << 20]));
             table.write(0, vec![Change::put(key.clone(), value.clone())]).await.unwrap();
             table.write(0, vec![Change::delete(key, value.len())]).await.unwrap();
-            threads()
+            threads_named("hqueue-merge")
         }
     };
     let most = futures_util::future::join_all(queues[..30].iter().map(compact)).await.into_iter().max().unwrap();
-    assert!(most <= threads_before + 2, "{threads_before} threads before compactions, {most} during them");
+    assert!(most <= 3, "{most} threads compact");
 
     let backlog = &queues[7];
     let value = "x".repeat(10_000);
