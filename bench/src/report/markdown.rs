@@ -1,10 +1,11 @@
 //! `docs/benchmarks.md`, made from reports.
 
+use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::Path;
 
 use super::table::short;
-use super::{Ratio, Report, ScenarioReport, Summary, all_sides, pictures};
+use super::{Machine, Ratio, Report, ScenarioReport, Summary, all_sides, pictures};
 use crate::failure::{Doing, Outcome};
 
 /// What is said whatever the figures are.
@@ -24,10 +25,7 @@ pub fn write(reports: &[Report], page: &Path) -> Outcome<()> {
     json.and_then(|json| std::fs::write(&rounds, json)).doing(|| format!("writing {}", rounds.display()))?;
     let scenarios: Vec<_> = reports.iter().flat_map(|report| &report.scenarios).collect();
     let mut text = PREFACE.to_owned();
-    for report in reports {
-        machine(&mut text, report);
-    }
-    took(&mut text, reports);
+    environment(&mut text, reports);
     let peers: Vec<_> = reports.iter().flat_map(|report| &report.peers).map(|peer| peer.name.as_str()).collect();
     all_sides::write(&mut text, &scenarios, &peers);
     ratios(&mut text, &scenarios);
@@ -47,34 +45,28 @@ pub fn write(reports: &[Report], page: &Path) -> Outcome<()> {
     std::fs::write(page, text).doing(|| format!("writing {}", page.display()))
 }
 
-fn machine(text: &mut String, report: &Report) {
-    let machine = &report.machine;
-    put!(
-        text,
-        "\nMeasured on {} cores of {}, {}, Linux {}, {}, with {}.",
-        machine.cores,
-        machine.processor,
-        machine.memory,
-        machine.kernel,
-        machine.file_system,
-        machine.hqueue
-    );
-    let peers: Vec<_> =
-        report.peers.iter().map(|peer| format!("{} {} (client: {})", peer.name, peer.version, peer.client)).collect();
+/// Names each machine, peer and version once.
+fn environment(text: &mut String, reports: &[Report]) {
+    let machine = |Report { machine, .. }: &Report| {
+        let Machine { cores, processor, memory, kernel, file_system, .. } = machine;
+        format!("{cores} cores of {processor}, {memory}, Linux {kernel}, {file_system}")
+    };
+    put!(text, "\nMeasured on {}.", distinct(reports.iter().map(machine)).join("; and on "));
+    let peers = reports.iter().flat_map(|report| &report.peers);
+    let peers = distinct(peers.map(|peer| format!("{} {} (client: {})", peer.name, peer.version, peer.client)));
     if !peers.is_empty() {
         put!(text, "Peers: {}.", peers.join("; "));
     }
+    put!(text, "\nRun time in minutes, including startup and warm-up:\n");
+    for version in distinct(reports.iter().map(|report| report.machine.hqueue.clone())) {
+        let took = reports.iter().filter(|report| report.machine.hqueue == version).flat_map(|report| &report.took);
+        let each: Vec<_> = took.map(|took| format!("{} {:.1}", took.scenario, took.minutes)).collect();
+        put!(text, "- With {version}: {}", if each.is_empty() { "not recorded".to_owned() } else { each.join(", ") });
+    }
 }
 
-/// How long each scenario took, where that was noted.
-fn took(text: &mut String, reports: &[Report]) {
-    let all: Vec<_> = reports.iter().flat_map(|report| &report.took).collect();
-    if all.is_empty() {
-        return;
-    }
-    let minutes: f64 = all.iter().map(|took| took.minutes).sum();
-    let each: Vec<_> = all.iter().map(|took| format!("{} {:.1}", took.scenario, took.minutes)).collect();
-    put!(text, "\nRun time in minutes, including startup and warm-up: {}; total {minutes:.0}.", each.join(", "));
+fn distinct(texts: impl Iterator<Item = String>) -> Vec<String> {
+    texts.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// The ratios between sides, each once: against the best peer where it is about peers.
