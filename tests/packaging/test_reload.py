@@ -32,7 +32,8 @@ def test_a_reload_fails_if_the_security_directory_is_invalid(container: Containe
 
 def test_the_check_rejects_a_certificate_for_another_host(container: Container) -> None:
     assert container.run(["hqueue", "auth", "init", "security", "--host", "mq1.example"]).returncode == 0
-    check = ["hqueue", "broker", "--zookeeper", f"{container.address}:2181", "--security", "security", "--check", "--advertise"]
+    zookeeper = ["--zookeeper", f"{container.address}:2181", "--zookeeper-auth", "hqueue:password"]
+    check = ["hqueue", "broker", *zookeeper, "--security", "security", "--check", "--advertise"]
     assert container.run([*check, "mq1.example:9190"]).returncode == 0
     assert "not valid for the advertised host" in container.run([*check, "mq2.example:9190"]).stderr
     assert [path.name for path in container.volume.iterdir()] == ["security"]
