@@ -5,7 +5,7 @@
 macro_rules! routes {
     ($($path:literal => $($method:ident($handler:ident)).+,)+) => {
         pub(super) fn routes() -> axum::Router<std::sync::Arc<super::extract::Backend>> {
-            axum::Router::new()$(.route($path, axum::routing::MethodRouter::new()$(.$method($handler))+))+
+            axum::Router::new()$(.route($path, axum::routing::MethodRouter::new()$(.$method(super::erased::Erased::new($handler)))+))+
         }
 
         #[cfg(test)]
@@ -18,6 +18,7 @@ macro_rules! routes {
 mod cluster;
 mod dead_letters;
 mod delayed;
+mod erased;
 mod extract;
 mod figures;
 mod invalid_body;
