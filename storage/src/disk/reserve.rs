@@ -74,8 +74,8 @@ impl Reserve {
         while len < self.bytes {
             let end = (len + CHUNK_BYTES).min(self.bytes);
             // Zeros would take no space on a file system that compresses.
-            let noise: Vec<u8> = (len / 8..end.div_ceil(8)).flat_map(|n| scramble(n).to_le_bytes()).collect();
-            write_all_at(&*file, &mut [IoSlice::new(&noise)], len)?;
+            let noise: Vec<[u8; 8]> = (len / 8..end.div_ceil(8)).map(|n| scramble(n).to_le_bytes()).collect();
+            write_all_at(&*file, &mut [IoSlice::new(noise.as_flattened())], len)?;
             len = end;
         }
         Ok(())

@@ -63,7 +63,7 @@ impl Content {
 
     pub(super) fn set_len(&mut self, len: u64) -> io::Result<()> {
         let len = usize::try_from(len).map_err(|_| ErrorKind::FileTooLarge)?;
-        self.now.resize(len, 0);
+        resize(&mut self.now, len);
         self.pending.push(Change::Len(len));
         Ok(())
     }
@@ -97,7 +97,7 @@ impl Change {
     fn apply(&self, to: &mut Vec<u8>) {
         match self {
             Self::Write { offset, bytes } => put(to, *offset, bytes),
-            Self::Len(len) => to.resize(*len, 0),
+            Self::Len(len) => resize(to, *len),
         }
     }
 
@@ -131,7 +131,7 @@ impl Change {
         let how = random.below(5);
         if how == 0 && to.len() < offset + bytes.len() {
             // The length came to the disk, the bytes did not.
-            to.resize(offset + bytes.len(), 0);
+            resize(to, offset + bytes.len());
         }
         let until = match how {
             0 | 1 => 0,
@@ -149,9 +149,15 @@ impl Change {
     }
 }
 
+/// `Vec::resize` writes one byte at a time in an unoptimised build, which is where the simulated disk runs.
+fn resize(bytes: &mut Vec<u8>, len: usize) {
+    bytes.truncate(len);
+    bytes.append(&mut vec![0; len - bytes.len()]);
+}
+
 fn put(to: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
     if to.len() < offset + bytes.len() {
-        to.resize(offset + bytes.len(), 0);
+        resize(to, offset + bytes.len());
     }
     if let Some(place) = to.get_mut(offset..offset + bytes.len()) {
         place.copy_from_slice(bytes);
