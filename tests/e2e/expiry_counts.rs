@@ -56,7 +56,8 @@ fn truncated_messages_have_not_expired() {
     subscribe_all(&broker, &consumer);
     for restart in [false, true] {
         broker.put("q", 0, &["bad"; 50]);
-        wait("all are retrying", PATIENCE, || ORDERINGS.iter().all(|name| broker.subscription("q", name).attempts() > 0));
+        // Not `attempts`: without an order, ten others may fail before the oldest message, which is then not charged.
+        wait("all are retrying", PATIENCE, || ORDERINGS.iter().all(|name| broker.subscription("q", name).state() == "retrying"));
         broker.run(&["truncate_queue", "q", "--yes"]).text();
         if restart {
             broker.kill();
