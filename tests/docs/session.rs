@@ -94,7 +94,6 @@ impl Session {
             text = text.replace("zk1:2181,zk2:2181,zk3:2181/hqueue", place);
         }
         text.replace("target/release/hqueue", "hqueue")
-            .replace("/srv/hqueue", "srv-hqueue")
             .replace("any-broker:", "127.0.0.1:")
             .replace("0.0.0.0:9190", "127.0.0.1:9190")
             .replace(":9190", &format!(":{}", self.port))
