@@ -12,7 +12,7 @@ use super::folder::{self, Contents};
 use super::manifest::Expected;
 use super::recovery::{Ending, Scan};
 use crate::data_format::invalid;
-use crate::disk::{Disk, create_dir_durably, list_if_exists};
+use crate::disk::{Disk, create_dir_durably, is_no_space, list_if_exists};
 use crate::store::{Leftover, StoredQueue};
 
 /// The directories under `<data>/queues`. The caller serializes changes for names that differ only in case.
@@ -76,7 +76,12 @@ impl<'a> QueueDirs<'a> {
                      To give up its messages, drop the queue or create the directory{file}"
                 )))
             }
-            (None, None) => folder::make(self.disk, &dir, uid),
+            (None, None) => folder::make(self.disk, &dir, uid).inspect_err(|error| {
+                if is_no_space(error) {
+                    // Without its label, no later removal would take it for this queue's.
+                    let _ = folder::remove(self.disk, &dir);
+                }
+            }),
         }
     }
 

@@ -40,3 +40,28 @@ async fn truncation_and_expiry_free_a_full_disk() {
         store.close().await;
     }
 }
+
+#[tokio::test]
+async fn the_space_is_free_when_a_truncation_returns() {
+    let rig = Rig::real();
+    let store = rig.open();
+    let queue = rig.queue(&store).await;
+    for round in 0..50 {
+        queue.put(0, &["a"]).await;
+        queue.store.truncate().await.unwrap();
+        assert_eq!(rig.files(".segment").len(), 1, "round {round}");
+    }
+    store.close().await;
+    assert!(!rig.options.data.join("index").exists(), "removed segments are not indexed");
+}
+
+#[tokio::test]
+async fn a_queue_that_did_not_fit_leaves_no_directory() {
+    let rig = Rig::simulated();
+    let store = rig.open();
+    rig.simulated.set_free_bytes(Some(0));
+    assert!(matches!(rig.try_queue(&store).await, Err(StoreError::NoSpace { .. })));
+    assert!(!rig.disk.exists(&rig.dir()).unwrap());
+    rig.simulated.set_free_bytes(None);
+    rig.queue(&store).await.put(0, &["space again"]).await;
+}

@@ -199,7 +199,8 @@ impl LogWriter {
         active.segment().set_last_arrival_ms(last_arrival_ms);
         log.segments.add(Arc::clone(active.segment()));
         log.apply_trims(marks.iter().map(|(partition, mark)| (*partition, mark.trim)));
-        if let Some(sealed) = previous {
+        // Indexing a removed segment would keep its file from being deleted.
+        if let Some(sealed) = previous.filter(|sealed| sealed.epoch >= floor_epoch) {
             indexing::index_later(log, sealed.epoch);
         }
         Ok(active.end())
