@@ -25,6 +25,8 @@ use crate::disk::Disk;
 
 /// Of the segments that are gone, so many entries of a partition stay, to tell how many messages went.
 const KEPT_OF_GONE: usize = 16;
+/// With less free space, a new database waits for a later sweep.
+const MIN_FREE_BYTES: u64 = 4 << 20;
 
 #[derive(Debug)]
 pub(super) struct Index {
@@ -36,7 +38,7 @@ pub(super) struct Index {
     boot: Option<String>,
     database: RwLock<Option<Database>>,
     checkpoint: Mutex<Checkpoint>,
-    /// It was dropped and has to be built anew.
+    /// It was dropped, or there was no space for it, and has to be built from the logs.
     is_wrong: AtomicBool,
     /// There is no database yet. The first sealed segment makes it: until then sled, whose threads wake up all the time, is not needed.
     is_unmade: AtomicBool,
@@ -114,6 +116,9 @@ impl Index {
     /// Begins an empty database in a folder of its own, and removes the others.
     fn make_database(&self, folder: &Path) {
         self.clear(folder);
+        if self.is_disk_full() {
+            return self.is_wrong.store(true, SeqCst);
+        }
         let generation = Uuid::new_v4();
         let made = Database::open(&folder.join(generation.simple().to_string()), self.cache_bytes).and_then(|database| {
             database.set_generation(generation)?;
@@ -127,8 +132,13 @@ impl Index {
             }
             Err(reason) => {
                 tracing::error!(folder = %folder.display(), reason, "there is no index: reads of old messages take longer");
+                self.is_wrong.fetch_or(self.is_disk_full(), SeqCst);
             }
         }
+    }
+
+    fn is_disk_full(&self) -> bool {
+        self.disk.free_bytes(&self.data).is_ok_and(|free| free < MIN_FREE_BYTES)
     }
 
     /// Says durably that this run has begun. An older word that the store was closed must not be left.
@@ -173,13 +183,13 @@ impl Index {
 
     /// Begins an empty index, if it was dropped. True if all segments have to be put into it.
     pub(super) fn renew(&self) -> bool {
-        if !self.is_wrong.load(SeqCst) {
+        if !self.is_wrong.load(SeqCst) || self.is_disk_full() {
             return false;
         }
+        self.is_wrong.store(false, SeqCst);
         if let Some(folder) = &self.folder {
             self.make_database(folder);
         }
-        self.is_wrong.store(false, SeqCst);
         self.write_checkpoint();
         true
     }

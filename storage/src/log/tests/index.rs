@@ -1,11 +1,14 @@
 //! An index that is lost, damaged, incomplete or wrong changes no answer.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use hqueue_protocol::id::MessageId;
 
 use super::{Rig, SegmentStore, UID};
 use crate::conformance::Queue;
+use crate::disk::SimulatedDisk;
 use crate::store::MessageStore;
 
 /// Some segments full of two partitions, closed.
@@ -159,5 +162,29 @@ async fn a_reader_of_what_is_gone_is_told_about_how_much_it_was() {
         let right = 60 - n as u64;
         assert!((right..right + 15).contains(&told), "told of {told}, it were {right}");
     }
+    store.close().await;
+}
+
+#[tokio::test]
+async fn an_index_that_did_not_fit_is_built_when_there_is_space() {
+    let folder = tempfile::tempdir().unwrap();
+    let simulated = SimulatedDisk::with_native_root(folder.path().to_owned());
+    let rig = Rig { disk: Arc::new(simulated.clone()), simulated, ..Rig::simulated() }.without_tail();
+    let ids = filled(&rig).await;
+    std::fs::remove_dir_all(rig.disk.native_path(&rig.options.data.join("index")).unwrap()).ok();
+    rig.simulated.set_free_bytes(Some(1 << 20));
+    let store = rig.open();
+    let queue = rig.queue(&store).await;
+    store.sweep();
+    expect_all(&queue, &ids).await;
+    assert_eq!(store.indexed_epoch(UID), 0);
+    rig.simulated.set_free_bytes(None);
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while store.indexed_epoch(UID) + 1 < rig.files(".segment").len() as u64 {
+        assert!(Instant::now() < deadline, "only {} segments are in the index", store.indexed_epoch(UID));
+        store.sweep();
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    expect_all(&queue, &ids).await;
     store.close().await;
 }
