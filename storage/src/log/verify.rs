@@ -137,6 +137,12 @@ impl Verifier<'_> {
             let (path, end) = (&segment.path, segment.end());
             if bad_tail > 0 && segments.peek().is_none() && ending != Ending::Clean {
                 self.report.notes.push(Finding::new(path, format_args!("incomplete write at byte {end}, normal after a crash")));
+            } else if bad_tail > 0 && segment.epoch == expected.newest && (1..=end).contains(&expected.end) {
+                // Everything up to the end that the last stop recorded is there.
+                self.report.notes.push(Finding::new(
+                    path,
+                    format_args!("incomplete write at byte {end}, normal after a crash or a full disk"),
+                ));
             } else if bad_tail > 0 {
                 self.problem(path, format_args!("{bad_tail} bytes are damaged or missing at byte {end}"));
             }

@@ -1,8 +1,9 @@
 //! Offline verification.
 
-use super::Rig;
 use super::recovery::block_ends;
+use super::{Rig, refused};
 use crate::log::{Finding, Report, verify};
+use crate::store::MessageStore;
 
 fn run(rig: &Rig) -> Report {
     let (before, mut progress) = (rig.simulated.operations(), Vec::new());
@@ -61,4 +62,22 @@ async fn blocks_restored_after_they_were_given_up_are_noted() {
     drop(store);
     rig.replace(path, &good);
     assert!(run(&rig).notes[0].description.contains("not part of the log"));
+}
+
+#[tokio::test]
+async fn the_remains_of_a_put_that_did_not_fit_are_only_a_note() {
+    let rig = Rig::simulated();
+    let store = rig.open();
+    let queue = rig.queue(&store).await;
+    queue.put(0, &["fits"]).await;
+    rig.simulated.set_free_bytes(Some(0));
+    refused(&queue, 0, &[&"x".repeat(30_000)]).await;
+    store.close().await;
+    for _ in 0..2 {
+        let report = run(&rig);
+        assert_eq!((report.problems.len(), report.notes.len(), report.queues[0].messages), (0, 1, Some(1)), "{report:?}");
+        let store = rig.open();
+        rig.queue(&store).await;
+        store.close().await;
+    }
 }
