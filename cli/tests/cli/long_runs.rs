@@ -131,6 +131,9 @@ fn the_demo_shows_every_line_and_leaves_nothing_behind() {
     assert_eq!(std::fs::read_dir(temporary.path()).unwrap().count(), 0);
     let done = run(&mut hqueue(&["demo", "/nowhere/f"]), b"");
     assert!(done.code == 1 && done.err.contains("/nowhere/f"), "{done:?}");
+    std::fs::write(file.path(), format!("one\n{}\n", "x".repeat(5_000_000))).unwrap();
+    let done = run(&mut hqueue(&["demo", file.path().to_str().unwrap()]), b"");
+    assert!(done.code == 1 && done.err.contains("hqueue: line 2: "), "{done:?}");
 }
 
 #[test]

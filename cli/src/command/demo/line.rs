@@ -61,7 +61,8 @@ pub(super) async fn put(queue: Queue, watched: Watched, number: u64, value: Byte
     let pushed = watched.watch(number);
     let message = NewMessage::new("demo", value.clone()).header(NUMBER, number.to_string());
     let began = Instant::now();
-    let batch = queue.put_all(Target::Any, std::slice::from_ref(&message)).await?;
+    let batch = queue.put_all(Target::Any, std::slice::from_ref(&message)).await;
+    let batch = batch.map_err(|error| Failure::failed(format_args!("line {number}: {error}")))?;
     let id = batch.ids.first().copied().ok_or_else(|| Failure::failed("the broker gave no id"))?;
     let late = || Failure::failed(format!("line {number} was stored as {id} but not pushed within {PATIENCE:?}"));
     let pushed = tokio::time::timeout(PATIENCE, pushed).await.map_err(|_| late())?.map_err(Failure::failed)?;
