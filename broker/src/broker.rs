@@ -31,7 +31,6 @@ use crate::memory::MemoryBudgets;
 use crate::options::{Coordination, Options, ProcessOptions};
 use crate::permissions;
 use crate::placement::Placement;
-use crate::postgres;
 use crate::secure_start::{check_options, restrict_data, secure_cluster, secure_server};
 use crate::services::Services;
 use crate::start_error::StartError;
@@ -88,7 +87,10 @@ impl Broker {
         let name = folder.broker_name()?;
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let (postgres, store) = match &process.postgres {
-            Some(url) => Some(postgres::open(url, &options, &folder, memory.plan.tail_cache).await?).unzip(),
+            #[cfg(feature = "postgres")]
+            Some(url) => Some(crate::postgres::open(url, &options, &folder, memory.plan.tail_cache).await?).unzip(),
+            #[cfg(not(feature = "postgres"))]
+            Some(postgres) => match postgres.url {},
             None => (None, None),
         };
         let zookeeper = connect_zookeeper(&options, &access).await;

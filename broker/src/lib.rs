@@ -18,11 +18,14 @@ mod http;
 mod identity;
 mod limit;
 mod memory;
+#[cfg(not(feature = "postgres"))]
+mod no_postgres;
 mod options;
 mod partition;
 mod permissions;
 mod placement;
 mod pool;
+#[cfg(feature = "postgres")]
 mod postgres;
 mod reconcile;
 mod refusal;
@@ -44,13 +47,12 @@ mod wire;
 pub use broker::Broker;
 pub use hqueue_hbase::store::HBaseOptions;
 pub use hqueue_metadata::{OptionError, SubscriptionConfig, SubscriptionOptions};
-pub use hqueue_postgres::PostgresUrl;
 pub use hqueue_security::Security;
 pub use hqueue_storage::store::Durability;
 pub use memory::{MIN_MEMORY_LIMIT, memory_limit};
 pub use options::{
-    Coordination, HttpApi, MESSAGE_BYTES_LIMIT, Options, OptionsError, PostgresOptions, ProcessOptions, SMALLEST_TAIL_CACHE,
-    Store,
+    Coordination, HttpApi, MESSAGE_BYTES_LIMIT, Options, OptionsError, PostgresOptions, PostgresUrl, ProcessOptions,
+    SMALLEST_TAIL_CACHE, Store,
 };
 pub use start_error::StartError;
 pub use subscription::{NotForwarded, WebhookForwarder};

@@ -8,13 +8,17 @@ use std::time::Duration;
 use hqueue_coordination::zookeeper::{ZooKeeperOptions, ZooKeeperOptionsError};
 
 use hqueue_hbase::store::HBaseOptions;
-use hqueue_postgres::PostgresUrl;
+#[cfg(feature = "postgres")]
+pub use hqueue_postgres::PostgresUrl;
 use hqueue_protocol::limits;
 use hqueue_security::Security;
 use hqueue_storage::store::Durability;
 
 use hqueue_metadata::check_address;
 use hqueue_protocol::dial::AllowRule;
+
+#[cfg(not(feature = "postgres"))]
+pub use crate::no_postgres::PostgresUrl;
 
 /// Where brokers meet.
 #[derive(Clone, Debug)]

@@ -22,7 +22,7 @@ const LAYERS: &[&str] = &[
     "partition",
     "advertised footprint webhook wire",
     "options data_folder limit",
-    "descriptors permissions pool refusal tasks time trace",
+    "descriptors no_postgres permissions pool refusal tasks time trace",
 ];
 
 fn layer(module: &str) -> usize {
