@@ -116,11 +116,10 @@ impl Index {
     /// Begins an empty database in a folder of its own, and removes the others.
     fn make_database(&self, folder: &Path) {
         self.clear(folder);
-        if self.is_disk_full() {
-            return self.is_wrong.store(true, SeqCst);
-        }
-        let generation = Uuid::new_v4();
-        let made = Database::open(&folder.join(generation.simple().to_string()), self.cache_bytes).and_then(|database| {
+        let (generation, was_full) = (Uuid::new_v4(), self.is_disk_full());
+        let path = folder.join(generation.simple().to_string());
+        let opened = if was_full { Err("the disk is full".to_owned()) } else { Database::open(&path, self.cache_bytes) };
+        let made = opened.and_then(|database| {
             database.set_generation(generation)?;
             database.flush()?;
             Ok(database)
@@ -132,7 +131,7 @@ impl Index {
             }
             Err(reason) => {
                 tracing::error!(folder = %folder.display(), reason, "there is no index: reads of old messages take longer");
-                self.is_wrong.fetch_or(self.is_disk_full(), SeqCst);
+                self.is_wrong.fetch_or(was_full || self.is_disk_full(), SeqCst);
             }
         }
     }
