@@ -191,9 +191,9 @@ struct TRegistration {
   1: Text subscriber,
   /** host:port of the subscriber's HQueueSubscriberService, as the broker reaches it. */
   2: string address,
-  /** Only messages of these topics; empty: all. */
+  /** Only messages of these topics. Empty: those that the operator set for the subscriber, or all. */
   3: list<binary> topics,
-  /** Only these partitions; empty: all. */
+  /** Only these partitions. Empty: those that the operator set for the subscriber, or all. */
   4: list<i16> partitions,
   /**
    * Where a new subscriber starts: an id (1700000000000:12), epoch milliseconds, RFC 3339, -10m, earliest or latest.
@@ -209,14 +209,37 @@ struct TRegistration {
   /** The most calls or pushes in flight from each broker: auto, or 1 to 256. Absent: the subscription's setting. */
   9: optional string connections,
   /** The endpoint also serves HQueueStreamService, framed and binary. Brokers that support streams then use one. */
-  10: optional bool acceptsStream
+  10: optional bool acceptsStream,
+  /** `connections` is the SDK's default and not the application's choice, so a number in the subscription's options overrides it. */
+  11: optional bool connectionsIsDefault,
+  /**
+   * The queueID from the reply to this consumer's previous registration. If the queue has been created again since then, a new subscriber
+   * starts at its first message, whatever the start positions say.
+   */
+  12: optional string queueID,
+  /** The options of a new subscriber, as in TSubscriberSpec. Ignored if the subscriber exists, and by brokers before 0.1.2. */
+  13: optional map<string, string> options
 }
 
 struct TRegistered {
   /** Identifies this registration in renew and unsubscribe. */
   1: i64 registrationID,
   /** The registration expires unless it is renewed within this many milliseconds. */
-  2: i64 lifetimeMs
+  2: i64 lifetimeMs,
+  /** Pass this in the next TRegistration. */
+  3: optional string queueID,
+  /** Sentences for the consumer's log, for example that its topics make the subscriber skip waiting messages. */
+  4: optional list<string> warnings
+}
+
+/** Tells a client which installation a connection leads to. */
+struct TIdentity {
+  /** An opaque value that all brokers of a cluster share. A standalone broker has a new one after each start. */
+  1: string clusterID,
+  /** The name of the broker that answered. */
+  2: string broker,
+  /** The createdMs of the queue, if it exists. Use it to compare with a broker that is too old for `identify`. */
+  3: optional i64 queueCreatedMs
 }
 
 /** The start of an attached consumer's stream. */
@@ -226,7 +249,13 @@ struct TAttached {
   /** The addresses of the brokers that own the consumer's partitions. The consumer attaches to each of them. */
   2: list<string> owners,
   /** Each side sends a frame at least this often. The consumer gives up after 5 intervals of silence, the broker after 10. */
-  3: i32 heartbeatMs
+  3: i32 heartbeatMs,
+  /** Pass this in the next TRegistration. */
+  4: optional string queueID,
+  /** As in TRegistered. */
+  5: optional list<string> warnings,
+  /** With connectionsIsDefault: how many pushes the consumer should run at a time. This is the subscription's number, or else its own. */
+  6: optional i32 connections
 }
 
 /** Messages of one partition, in order, pushed on a stream. */
@@ -272,7 +301,9 @@ struct TBrokerFrame {
   /** Replaces TAttached.owners. */
   3: optional list<string> owners,
   /** Why the broker closes the stream after this frame. */
-  4: optional HQueueError error
+  4: optional HQueueError error,
+  /** Replaces TAttached.connections. */
+  5: optional i32 connections
 }
 
 /** What a consumer sends on a stream. A frame without fields is a heartbeat. */
@@ -403,7 +434,12 @@ service HQueueService {
    *
    * consumerID names the process: 1 to 128 of [A-Za-z0-9_.-], unique, and the same at every broker. It replaces an earlier stream of that name.
    */
-  TAttached attach(1: Text queueName, 2: TRegistration registration, 3: string consumerID) throws (1: HQueueError error)
+  TAttached attach(1: Text queueName, 2: TRegistration registration, 3: string consumerID) throws (1: HQueueError error),
+  /**
+   * Identifies the cluster, and answers at once. Call it first on every connection to an address that a broker named, and compare the
+   * result with that of a configured broker. The queue's name may be empty, and the queue need not exist.
+   */
+  TIdentity identify(1: Text queueName) throws (1: HQueueError error)
 }
 
 /** The settings of a new queue. */
@@ -460,7 +496,9 @@ struct TSubscriberSpec {
   /** Option names and values as on the command line, without the dashes: "call-timeout" -> "5s". */
   6: map<string, string> options,
   /** Signing secrets for webhook addresses (whsec_...). Never returned by any method. */
-  7: optional list<string> secrets
+  7: optional list<string> secrets,
+  /** A consumer is creating its own subscriber, so a later registration that names no topics or partitions gets all of them. */
+  8: optional bool fromConsumer
 }
 
 /** Identifies a dead letter by its original partition and id. */

@@ -1387,9 +1387,9 @@ pub struct TRegistration {
   pub subscriber: Option<Text>,
   /// host:port of the subscriber's HQueueSubscriberService, as the broker reaches it.
   pub address: Option<String>,
-  /// Only messages of these topics; empty: all.
+  /// Only messages of these topics. Empty: those that the operator set for the subscriber, or all.
   pub topics: Option<Vec<Vec<u8>>>,
-  /// Only these partitions; empty: all.
+  /// Only these partitions. Empty: those that the operator set for the subscriber, or all.
   pub partitions: Option<Vec<i16>>,
   /// Where a new subscriber starts: an id (1700000000000:12), epoch milliseconds, RFC 3339, -10m, earliest or latest.
   /// Absent: latest. Ignored if the subscriber has a checkpoint.
@@ -1404,10 +1404,17 @@ pub struct TRegistration {
   pub connections: Option<String>,
   /// The endpoint also serves HQueueStreamService, framed and binary. Brokers that support streams then use one.
   pub accepts_stream: Option<bool>,
+  /// `connections` is the SDK's default and not the application's choice, so a number in the subscription's options overrides it.
+  pub connections_is_default: Option<bool>,
+  /// The queueID from the reply to this consumer's previous registration. If the queue has been created again since then, a new subscriber
+  /// starts at its first message, whatever the start positions say.
+  pub queue_i_d: Option<String>,
+  /// The options of a new subscriber, as in TSubscriberSpec. Ignored if the subscriber exists, and by brokers before 0.1.2.
+  pub options: Option<BTreeMap<String, String>>,
 }
 
 impl TRegistration {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9, accepts_stream: F10) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<bool>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9, accepts_stream: F10, connections_is_default: F11, queue_i_d: F12, options: F13) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<bool>>, F12: Into<Option<String>>, F13: Into<Option<BTreeMap<String, String>>> {
     TRegistration {
       subscriber: subscriber.into(),
       address: address.into(),
@@ -1419,6 +1426,9 @@ impl TRegistration {
       protocol: protocol.into(),
       connections: connections.into(),
       accepts_stream: accepts_stream.into(),
+      connections_is_default: connections_is_default.into(),
+      queue_i_d: queue_i_d.into(),
+      options: options.into(),
     }
   }
 }
@@ -1436,6 +1446,9 @@ impl TSerializable for TRegistration {
     let mut f_8: Option<String> = None;
     let mut f_9: Option<String> = None;
     let mut f_10: Option<bool> = None;
+    let mut f_11: Option<bool> = None;
+    let mut f_12: Option<String> = None;
+    let mut f_13: Option<BTreeMap<String, String>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -1502,6 +1515,25 @@ impl TSerializable for TRegistration {
           let val = i_prot.read_bool()?;
           f_10 = Some(val);
         },
+        11 => {
+          let val = i_prot.read_bool()?;
+          f_11 = Some(val);
+        },
+        12 => {
+          let val = i_prot.read_string()?;
+          f_12 = Some(val);
+        },
+        13 => {
+          let map_ident = i_prot.read_map_begin()?;
+          let mut val: BTreeMap<String, String> = BTreeMap::new();
+          for _ in 0..map_ident.size {
+            let map_key_10 = i_prot.read_string()?;
+            let map_val_11 = i_prot.read_string()?;
+            val.insert(map_key_10, map_val_11);
+          }
+          i_prot.read_map_end()?;
+          f_13 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -1520,6 +1552,9 @@ impl TSerializable for TRegistration {
       protocol: f_8,
       connections: f_9,
       accepts_stream: f_10,
+      connections_is_default: f_11,
+      queue_i_d: f_12,
+      options: f_13,
     };
     Ok(ret)
   }
@@ -1589,6 +1624,26 @@ impl TSerializable for TRegistration {
       o_prot.write_bool(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.connections_is_default {
+      o_prot.write_field_begin(&TFieldIdentifier::new("connectionsIsDefault", TType::Bool, 11))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.queue_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("queueID", TType::String, 12))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.options {
+      o_prot.write_field_begin(&TFieldIdentifier::new("options", TType::Map, 13))?;
+      o_prot.write_map_begin(&TMapIdentifier::new(TType::String, TType::String, fld_var.len() as i32))?;
+      for (k, v) in fld_var {
+        o_prot.write_string(k)?;
+        o_prot.write_string(v)?;
+      }
+      o_prot.write_map_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -1607,6 +1662,9 @@ impl Default for TRegistration {
       protocol: Some("".to_owned()),
       connections: Some("".to_owned()),
       accepts_stream: Some(false),
+      connections_is_default: Some(false),
+      queue_i_d: Some("".to_owned()),
+      options: Some(BTreeMap::new()),
     }
   }
 }
@@ -1621,13 +1679,19 @@ pub struct TRegistered {
   pub registration_i_d: Option<i64>,
   /// The registration expires unless it is renewed within this many milliseconds.
   pub lifetime_ms: Option<i64>,
+  /// Pass this in the next TRegistration.
+  pub queue_i_d: Option<String>,
+  /// Sentences for the consumer's log, for example that its topics make the subscriber skip waiting messages.
+  pub warnings: Option<Vec<String>>,
 }
 
 impl TRegistered {
-  pub fn new<F1, F2>(registration_i_d: F1, lifetime_ms: F2) -> TRegistered where F1: Into<Option<i64>>, F2: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4>(registration_i_d: F1, lifetime_ms: F2, queue_i_d: F3, warnings: F4) -> TRegistered where F1: Into<Option<i64>>, F2: Into<Option<i64>>, F3: Into<Option<String>>, F4: Into<Option<Vec<String>>> {
     TRegistered {
       registration_i_d: registration_i_d.into(),
       lifetime_ms: lifetime_ms.into(),
+      queue_i_d: queue_i_d.into(),
+      warnings: warnings.into(),
     }
   }
 }
@@ -1637,6 +1701,8 @@ impl TSerializable for TRegistered {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<i64> = Some(0);
     let mut f_2: Option<i64> = Some(0);
+    let mut f_3: Option<String> = None;
+    let mut f_4: Option<Vec<String>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -1652,6 +1718,20 @@ impl TSerializable for TRegistered {
           let val = i_prot.read_i64()?;
           f_2 = Some(val);
         },
+        3 => {
+          let val = i_prot.read_string()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_12 = i_prot.read_string()?;
+            val.push(list_elem_12);
+          }
+          i_prot.read_list_end()?;
+          f_4 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -1662,6 +1742,8 @@ impl TSerializable for TRegistered {
     let ret = TRegistered {
       registration_i_d: f_1,
       lifetime_ms: f_2,
+      queue_i_d: f_3,
+      warnings: f_4,
     };
     Ok(ret)
   }
@@ -1678,6 +1760,20 @@ impl TSerializable for TRegistered {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.queue_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("queueID", TType::String, 3))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.warnings {
+      o_prot.write_field_begin(&TFieldIdentifier::new("warnings", TType::List, 4))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -1688,6 +1784,105 @@ impl Default for TRegistered {
     TRegistered{
       registration_i_d: Some(0),
       lifetime_ms: Some(0),
+      queue_i_d: Some("".to_owned()),
+      warnings: Some(Vec::new()),
+    }
+  }
+}
+
+//
+// TIdentity
+//
+
+/// Tells a client which installation a connection leads to.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TIdentity {
+  /// An opaque value that all brokers of a cluster share. A standalone broker has a new one after each start.
+  pub cluster_i_d: Option<String>,
+  /// The name of the broker that answered.
+  pub broker: Option<String>,
+  /// The createdMs of the queue, if it exists. Use it to compare with a broker that is too old for `identify`.
+  pub queue_created_ms: Option<i64>,
+}
+
+impl TIdentity {
+  pub fn new<F1, F2, F3>(cluster_i_d: F1, broker: F2, queue_created_ms: F3) -> TIdentity where F1: Into<Option<String>>, F2: Into<Option<String>>, F3: Into<Option<i64>> {
+    TIdentity {
+      cluster_i_d: cluster_i_d.into(),
+      broker: broker.into(),
+      queue_created_ms: queue_created_ms.into(),
+    }
+  }
+}
+
+impl TSerializable for TIdentity {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TIdentity> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<String> = Some("".to_owned());
+    let mut f_2: Option<String> = Some("".to_owned());
+    let mut f_3: Option<i64> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_string()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_string()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i64()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TIdentity {
+      cluster_i_d: f_1,
+      broker: f_2,
+      queue_created_ms: f_3,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TIdentity");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.cluster_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("clusterID", TType::String, 1))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.broker {
+      o_prot.write_field_begin(&TFieldIdentifier::new("broker", TType::String, 2))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.queue_created_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("queueCreatedMs", TType::I64, 3))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TIdentity {
+  fn default() -> Self {
+    TIdentity{
+      cluster_i_d: Some("".to_owned()),
+      broker: Some("".to_owned()),
+      queue_created_ms: Some(0),
     }
   }
 }
@@ -1705,14 +1900,23 @@ pub struct TAttached {
   pub owners: Option<Vec<String>>,
   /// Each side sends a frame at least this often. The consumer gives up after 5 intervals of silence, the broker after 10.
   pub heartbeat_ms: Option<i32>,
+  /// Pass this in the next TRegistration.
+  pub queue_i_d: Option<String>,
+  /// As in TRegistered.
+  pub warnings: Option<Vec<String>>,
+  /// With connectionsIsDefault: how many pushes the consumer should run at a time. This is the subscription's number, or else its own.
+  pub connections: Option<i32>,
 }
 
 impl TAttached {
-  pub fn new<F1, F2, F3>(address: F1, owners: F2, heartbeat_ms: F3) -> TAttached where F1: Into<Option<String>>, F2: Into<Option<Vec<String>>>, F3: Into<Option<i32>> {
+  pub fn new<F1, F2, F3, F4, F5, F6>(address: F1, owners: F2, heartbeat_ms: F3, queue_i_d: F4, warnings: F5, connections: F6) -> TAttached where F1: Into<Option<String>>, F2: Into<Option<Vec<String>>>, F3: Into<Option<i32>>, F4: Into<Option<String>>, F5: Into<Option<Vec<String>>>, F6: Into<Option<i32>> {
     TAttached {
       address: address.into(),
       owners: owners.into(),
       heartbeat_ms: heartbeat_ms.into(),
+      queue_i_d: queue_i_d.into(),
+      warnings: warnings.into(),
+      connections: connections.into(),
     }
   }
 }
@@ -1723,6 +1927,9 @@ impl TSerializable for TAttached {
     let mut f_1: Option<String> = Some("".to_owned());
     let mut f_2: Option<Vec<String>> = Some(Vec::new());
     let mut f_3: Option<i32> = Some(0);
+    let mut f_4: Option<String> = None;
+    let mut f_5: Option<Vec<String>> = None;
+    let mut f_6: Option<i32> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -1738,8 +1945,8 @@ impl TSerializable for TAttached {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_10 = i_prot.read_string()?;
-            val.push(list_elem_10);
+            let list_elem_13 = i_prot.read_string()?;
+            val.push(list_elem_13);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -1747,6 +1954,24 @@ impl TSerializable for TAttached {
         3 => {
           let val = i_prot.read_i32()?;
           f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_string()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_14 = i_prot.read_string()?;
+            val.push(list_elem_14);
+          }
+          i_prot.read_list_end()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let val = i_prot.read_i32()?;
+          f_6 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -1759,6 +1984,9 @@ impl TSerializable for TAttached {
       address: f_1,
       owners: f_2,
       heartbeat_ms: f_3,
+      queue_i_d: f_4,
+      warnings: f_5,
+      connections: f_6,
     };
     Ok(ret)
   }
@@ -1784,6 +2012,25 @@ impl TSerializable for TAttached {
       o_prot.write_i32(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.queue_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("queueID", TType::String, 4))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.warnings {
+      o_prot.write_field_begin(&TFieldIdentifier::new("warnings", TType::List, 5))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.connections {
+      o_prot.write_field_begin(&TFieldIdentifier::new("connections", TType::I32, 6))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -1795,6 +2042,9 @@ impl Default for TAttached {
       address: Some("".to_owned()),
       owners: Some(Vec::new()),
       heartbeat_ms: Some(0),
+      queue_i_d: Some("".to_owned()),
+      warnings: Some(Vec::new()),
+      connections: Some(0),
     }
   }
 }
@@ -1871,8 +2121,8 @@ impl TSerializable for TPush {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_11 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_11);
+            let list_elem_15 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_15);
           }
           i_prot.read_list_end()?;
           f_6 = Some(val);
@@ -2074,15 +2324,18 @@ pub struct TBrokerFrame {
   pub owners: Option<Vec<String>>,
   /// Why the broker closes the stream after this frame.
   pub error: Option<HQueueError>,
+  /// Replaces TAttached.connections.
+  pub connections: Option<i32>,
 }
 
 impl TBrokerFrame {
-  pub fn new<F1, F2, F3, F4>(pushes: F1, cancelled: F2, owners: F3, error: F4) -> TBrokerFrame where F1: Into<Option<Vec<TPush>>>, F2: Into<Option<Vec<i64>>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<HQueueError>> {
+  pub fn new<F1, F2, F3, F4, F5>(pushes: F1, cancelled: F2, owners: F3, error: F4, connections: F5) -> TBrokerFrame where F1: Into<Option<Vec<TPush>>>, F2: Into<Option<Vec<i64>>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<HQueueError>>, F5: Into<Option<i32>> {
     TBrokerFrame {
       pushes: pushes.into(),
       cancelled: cancelled.into(),
       owners: owners.into(),
       error: error.into(),
+      connections: connections.into(),
     }
   }
 }
@@ -2094,6 +2347,7 @@ impl TSerializable for TBrokerFrame {
     let mut f_2: Option<Vec<i64>> = None;
     let mut f_3: Option<Vec<String>> = None;
     let mut f_4: Option<HQueueError> = None;
+    let mut f_5: Option<i32> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -2105,8 +2359,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPush> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_12 = TPush::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_12);
+            let list_elem_16 = TPush::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_16);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -2115,8 +2369,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i64> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_13 = i_prot.read_i64()?;
-            val.push(list_elem_13);
+            let list_elem_17 = i_prot.read_i64()?;
+            val.push(list_elem_17);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -2125,8 +2379,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_14 = i_prot.read_string()?;
-            val.push(list_elem_14);
+            let list_elem_18 = i_prot.read_string()?;
+            val.push(list_elem_18);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -2134,6 +2388,10 @@ impl TSerializable for TBrokerFrame {
         4 => {
           let val = HQueueError::read_from_in_protocol(i_prot)?;
           f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_i32()?;
+          f_5 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -2147,6 +2405,7 @@ impl TSerializable for TBrokerFrame {
       cancelled: f_2,
       owners: f_3,
       error: f_4,
+      connections: f_5,
     };
     Ok(ret)
   }
@@ -2185,6 +2444,11 @@ impl TSerializable for TBrokerFrame {
       fld_var.write_to_out_protocol(o_prot)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.connections {
+      o_prot.write_field_begin(&TFieldIdentifier::new("connections", TType::I32, 5))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -2197,6 +2461,7 @@ impl Default for TBrokerFrame {
       cancelled: Some(Vec::new()),
       owners: Some(Vec::new()),
       error: None,
+      connections: Some(0),
     }
   }
 }
@@ -2239,8 +2504,8 @@ impl TSerializable for TConsumerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPushResult> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_15 = TPushResult::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_15);
+            let list_elem_19 = TPushResult::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_19);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -2365,8 +2630,8 @@ impl TSerializable for TFetch {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_16 = i_prot.read_bytes()?;
-            val.push(list_elem_16);
+            let list_elem_20 = i_prot.read_bytes()?;
+            val.push(list_elem_20);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -2492,8 +2757,8 @@ impl TSerializable for TFetched {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_17 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_17);
+            let list_elem_21 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_21);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -2727,9 +2992,9 @@ impl TSerializable for TQueueSpec {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_18 = i_prot.read_string()?;
-            let map_val_19 = i_prot.read_string()?;
-            val.insert(map_key_18, map_val_19);
+            let map_key_22 = i_prot.read_string()?;
+            let map_val_23 = i_prot.read_string()?;
+            val.insert(map_key_22, map_val_23);
           }
           i_prot.read_map_end()?;
           f_4 = Some(val);
@@ -2935,9 +3200,9 @@ impl TSerializable for TQueueDescription {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_20 = i_prot.read_string()?;
-            let map_val_21 = i_prot.read_string()?;
-            val.insert(map_key_20, map_val_21);
+            let map_key_24 = i_prot.read_string()?;
+            let map_val_25 = i_prot.read_string()?;
+            val.insert(map_key_24, map_val_25);
           }
           i_prot.read_map_end()?;
           f_5 = Some(val);
@@ -2950,8 +3215,8 @@ impl TSerializable for TQueueDescription {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_22 = i_prot.read_string()?;
-            val.push(list_elem_22);
+            let list_elem_26 = i_prot.read_string()?;
+            val.push(list_elem_26);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -2972,9 +3237,9 @@ impl TSerializable for TQueueDescription {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_23 = i_prot.read_string()?;
-            let map_val_24 = i_prot.read_string()?;
-            val.insert(map_key_23, map_val_24);
+            let map_key_27 = i_prot.read_string()?;
+            let map_val_28 = i_prot.read_string()?;
+            val.insert(map_key_27, map_val_28);
           }
           i_prot.read_map_end()?;
           f_11 = Some(val);
@@ -3125,10 +3390,12 @@ pub struct TSubscriberSpec {
   pub options: Option<BTreeMap<String, String>>,
   /// Signing secrets for webhook addresses (whsec_...). Never returned by any method.
   pub secrets: Option<Vec<String>>,
+  /// A consumer is creating its own subscriber, so a later registration that names no topics or partitions gets all of them.
+  pub from_consumer: Option<bool>,
 }
 
 impl TSubscriberSpec {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7>(name: F1, addresses: F2, topics: F3, partitions: F4, start_position: F5, options: F6, secrets: F7) -> TSubscriberSpec where F1: Into<Option<Text>>, F2: Into<Option<Vec<String>>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<String, String>>>, F7: Into<Option<Vec<String>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8>(name: F1, addresses: F2, topics: F3, partitions: F4, start_position: F5, options: F6, secrets: F7, from_consumer: F8) -> TSubscriberSpec where F1: Into<Option<Text>>, F2: Into<Option<Vec<String>>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<String, String>>>, F7: Into<Option<Vec<String>>>, F8: Into<Option<bool>> {
     TSubscriberSpec {
       name: name.into(),
       addresses: addresses.into(),
@@ -3137,6 +3404,7 @@ impl TSubscriberSpec {
       start_position: start_position.into(),
       options: options.into(),
       secrets: secrets.into(),
+      from_consumer: from_consumer.into(),
     }
   }
 }
@@ -3151,6 +3419,7 @@ impl TSerializable for TSubscriberSpec {
     let mut f_5: Option<String> = None;
     let mut f_6: Option<BTreeMap<String, String>> = Some(BTreeMap::new());
     let mut f_7: Option<Vec<String>> = None;
+    let mut f_8: Option<bool> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -3166,8 +3435,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_25 = i_prot.read_string()?;
-            val.push(list_elem_25);
+            let list_elem_29 = i_prot.read_string()?;
+            val.push(list_elem_29);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -3176,8 +3445,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_26 = i_prot.read_bytes()?;
-            val.push(list_elem_26);
+            let list_elem_30 = i_prot.read_bytes()?;
+            val.push(list_elem_30);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -3186,8 +3455,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_27 = i_prot.read_i16()?;
-            val.push(list_elem_27);
+            let list_elem_31 = i_prot.read_i16()?;
+            val.push(list_elem_31);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -3200,9 +3469,9 @@ impl TSerializable for TSubscriberSpec {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_28 = i_prot.read_string()?;
-            let map_val_29 = i_prot.read_string()?;
-            val.insert(map_key_28, map_val_29);
+            let map_key_32 = i_prot.read_string()?;
+            let map_val_33 = i_prot.read_string()?;
+            val.insert(map_key_32, map_val_33);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
@@ -3211,11 +3480,15 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_30 = i_prot.read_string()?;
-            val.push(list_elem_30);
+            let list_elem_34 = i_prot.read_string()?;
+            val.push(list_elem_34);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
+        },
+        8 => {
+          let val = i_prot.read_bool()?;
+          f_8 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -3232,6 +3505,7 @@ impl TSerializable for TSubscriberSpec {
       start_position: f_5,
       options: f_6,
       secrets: f_7,
+      from_consumer: f_8,
     };
     Ok(ret)
   }
@@ -3294,6 +3568,11 @@ impl TSerializable for TSubscriberSpec {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.from_consumer {
+      o_prot.write_field_begin(&TFieldIdentifier::new("fromConsumer", TType::Bool, 8))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3309,6 +3588,7 @@ impl Default for TSubscriberSpec {
       start_position: Some("".to_owned()),
       options: Some(BTreeMap::new()),
       secrets: Some(Vec::new()),
+      from_consumer: Some(false),
     }
   }
 }
@@ -3764,8 +4044,8 @@ impl TSerializable for TMessageStanding {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCallDetails> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_31 = TCallDetails::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_31);
+            let list_elem_35 = TCallDetails::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_35);
           }
           i_prot.read_list_end()?;
           f_13 = Some(val);
@@ -3971,8 +4251,8 @@ impl TSerializable for TExplanation {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageStanding> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_32 = TMessageStanding::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_32);
+            let list_elem_36 = TMessageStanding::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_36);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -4251,8 +4531,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_33 = i_prot.read_string()?;
-            val.push(list_elem_33);
+            let list_elem_37 = i_prot.read_string()?;
+            val.push(list_elem_37);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -4261,8 +4541,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_34 = i_prot.read_bytes()?;
-            val.push(list_elem_34);
+            let list_elem_38 = i_prot.read_bytes()?;
+            val.push(list_elem_38);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -4315,8 +4595,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCheckpoint> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_35 = TCheckpoint::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_35);
+            let list_elem_39 = TCheckpoint::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_39);
           }
           i_prot.read_list_end()?;
           f_16 = Some(val);
@@ -4325,8 +4605,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_36 = i_prot.read_string()?;
-            val.push(list_elem_36);
+            let list_elem_40 = i_prot.read_string()?;
+            val.push(list_elem_40);
           }
           i_prot.read_list_end()?;
           f_17 = Some(val);
@@ -4335,8 +4615,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_37 = i_prot.read_bytes()?;
-            val.push(list_elem_37);
+            let list_elem_41 = i_prot.read_bytes()?;
+            val.push(list_elem_41);
           }
           i_prot.read_list_end()?;
           f_18 = Some(val);
@@ -4349,9 +4629,9 @@ impl TSerializable for TSubscriptionStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_38 = i_prot.read_string()?;
-            let map_val_39 = i_prot.read_string()?;
-            val.insert(map_key_38, map_val_39);
+            let map_key_42 = i_prot.read_string()?;
+            let map_val_43 = i_prot.read_string()?;
+            val.insert(map_key_42, map_val_43);
           }
           i_prot.read_map_end()?;
           f_20 = Some(val);
@@ -4364,8 +4644,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_40 = i_prot.read_string()?;
-            val.push(list_elem_40);
+            let list_elem_44 = i_prot.read_string()?;
+            val.push(list_elem_44);
           }
           i_prot.read_list_end()?;
           f_22 = Some(val);
@@ -4812,8 +5092,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPartitionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_41 = TPartitionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_41);
+            let list_elem_45 = TPartitionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_45);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -4822,8 +5102,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_42 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_42);
+            let list_elem_46 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_46);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -4832,8 +5112,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_43 = i_prot.read_string()?;
-            val.push(list_elem_43);
+            let list_elem_47 = i_prot.read_string()?;
+            val.push(list_elem_47);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -4850,9 +5130,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_44 = i_prot.read_string()?;
-            let map_val_45 = i_prot.read_i64()?;
-            val.insert(map_key_44, map_val_45);
+            let map_key_48 = i_prot.read_string()?;
+            let map_val_49 = i_prot.read_i64()?;
+            val.insert(map_key_48, map_val_49);
           }
           i_prot.read_map_end()?;
           f_8 = Some(val);
@@ -4861,9 +5141,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_46 = i_prot.read_string()?;
-            let map_val_47 = i_prot.read_i64()?;
-            val.insert(map_key_46, map_val_47);
+            let map_key_50 = i_prot.read_string()?;
+            let map_val_51 = i_prot.read_i64()?;
+            val.insert(map_key_50, map_val_51);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -5228,8 +5508,8 @@ impl TSerializable for TQueueSummary {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_48 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_48);
+            let list_elem_52 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_52);
           }
           i_prot.read_list_end()?;
           f_8 = Some(val);
@@ -5238,9 +5518,9 @@ impl TSerializable for TQueueSummary {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_49 = i_prot.read_string()?;
-            let map_val_50 = i_prot.read_i64()?;
-            val.insert(map_key_49, map_val_50);
+            let map_key_53 = i_prot.read_string()?;
+            let map_val_54 = i_prot.read_i64()?;
+            val.insert(map_key_53, map_val_54);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -5408,8 +5688,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBrokerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_51 = TBrokerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_51);
+            let list_elem_55 = TBrokerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_55);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -5418,8 +5698,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueSummary> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_52 = TQueueSummary::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_52);
+            let list_elem_56 = TQueueSummary::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_56);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -5432,8 +5712,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_53 = i_prot.read_string()?;
-            val.push(list_elem_53);
+            let list_elem_57 = i_prot.read_string()?;
+            val.push(list_elem_57);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -5544,8 +5824,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_54 = i_prot.read_i16()?;
-            val.push(list_elem_54);
+            let list_elem_58 = i_prot.read_i16()?;
+            val.push(list_elem_58);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -5774,8 +6054,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_55 = i_prot.read_string()?;
-            val.push(list_elem_55);
+            let list_elem_59 = i_prot.read_string()?;
+            val.push(list_elem_59);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -5784,8 +6064,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_56 = i_prot.read_bytes()?;
-            val.push(list_elem_56);
+            let list_elem_60 = i_prot.read_bytes()?;
+            val.push(list_elem_60);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -5794,9 +6074,9 @@ impl TSerializable for TSubscriberChanges {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_57 = i_prot.read_string()?;
-            let map_val_58 = i_prot.read_string()?;
-            val.insert(map_key_57, map_val_58);
+            let map_key_61 = i_prot.read_string()?;
+            let map_val_62 = i_prot.read_string()?;
+            val.insert(map_key_61, map_val_62);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -5805,8 +6085,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_59 = i_prot.read_string()?;
-            val.push(list_elem_59);
+            let list_elem_63 = i_prot.read_string()?;
+            val.push(list_elem_63);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -6273,8 +6553,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_60 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_60);
+            let list_elem_64 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_64);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -6667,6 +6947,9 @@ pub trait THQueueServiceSyncClient {
   /// 
   /// consumerID names the process: 1 to 128 of [A-Za-z0-9_.-], unique, and the same at every broker. It replaces an earlier stream of that name.
   fn attach(&mut self, queue_name: Text, registration: TRegistration, consumer_i_d: String) -> thrift::Result<TAttached>;
+  /// Identifies the cluster, and answers at once. Call it first on every connection to an address that a broker named, and compare the
+  /// result with that of a configured broker. The queue's name may be empty, and the queue need not exist.
+  fn identify(&mut self, queue_name: Text) -> thrift::Result<TIdentity>;
 }
 
 pub trait THQueueServiceSyncClientMarker {}
@@ -7368,6 +7651,33 @@ impl <C: TThriftClient + THQueueServiceSyncClientMarker> THQueueServiceSyncClien
       result.ok_or()
     }
   }
+  fn identify(&mut self, queue_name: Text) -> thrift::Result<TIdentity> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("identify", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServiceIdentifyArgs { queue_name };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("identify", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServiceIdentifyResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -7434,6 +7744,9 @@ pub trait HQueueServiceSyncHandler {
   /// 
   /// consumerID names the process: 1 to 128 of [A-Za-z0-9_.-], unique, and the same at every broker. It replaces an earlier stream of that name.
   fn handle_attach(&self, queue_name: Text, registration: TRegistration, consumer_i_d: String) -> thrift::Result<TAttached>;
+  /// Identifies the cluster, and answers at once. Call it first on every connection to an address that a broker named, and compare the
+  /// result with that of a configured broker. The queue's name may be empty, and the queue need not exist.
+  fn handle_identify(&self, queue_name: Text) -> thrift::Result<TIdentity>;
 }
 
 pub struct HQueueServiceSyncProcessor<H: HQueueServiceSyncHandler> {
@@ -7520,6 +7833,9 @@ impl <H: HQueueServiceSyncHandler> HQueueServiceSyncProcessor<H> {
   }
   fn process_attach(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueServiceProcessFunctions::process_attach(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_identify(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_identify(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -9026,6 +9342,66 @@ impl THQueueServiceProcessFunctions {
       },
     }
   }
+  pub fn process_identify<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueServiceIdentifyArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_identify(args.queue_name) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("identify", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServiceIdentifyResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServiceIdentifyResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("identify", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("identify", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("identify", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("identify", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> {
@@ -9106,6 +9482,9 @@ impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> 
       },
       "attach" => {
         self.process_attach(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "identify" => {
+        self.process_identify(message_ident.sequence_number, i_prot, o_prot)
       },
       method => {
         Err(
@@ -9503,8 +9882,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_61 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_61);
+            let list_elem_65 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_65);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -9804,8 +10183,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_62 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_62);
+            let list_elem_66 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_66);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -10067,8 +10446,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_63 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_63);
+            let list_elem_67 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_67);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -10262,8 +10641,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_64 = i_prot.read_bytes()?;
-            val.push(list_elem_64);
+            let list_elem_68 = i_prot.read_bytes()?;
+            val.push(list_elem_68);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -10400,8 +10779,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_65 = i_prot.read_bytes()?;
-            val.push(list_elem_65);
+            let list_elem_69 = i_prot.read_bytes()?;
+            val.push(list_elem_69);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -10482,8 +10861,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_66 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_66);
+            let list_elem_70 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_70);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -11832,8 +12211,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_67 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_67);
+            let list_elem_71 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_71);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -12198,8 +12577,8 @@ impl HQueueServicePublishManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_68 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_68);
+            let list_elem_72 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_72);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -12281,8 +12660,8 @@ impl HQueueServicePublishManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_69 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_69);
+            let list_elem_73 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_73);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -12461,6 +12840,134 @@ impl HQueueServiceAttachResult {
   #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceAttachResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceIdentifyArgs
+//
+
+struct HQueueServiceIdentifyArgs {
+  queue_name: Text,
+}
+
+impl HQueueServiceIdentifyArgs {
+  #[inline]
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceIdentifyArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueServiceIdentifyArgs.queue_name", &f_1)?;
+    let ret = HQueueServiceIdentifyArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  #[inline]
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("identify_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServiceIdentifyResult
+//
+
+struct HQueueServiceIdentifyResult {
+  result_value: Option<TIdentity>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueServiceIdentifyResult {
+  #[inline]
+  fn ok_or(self) -> thrift::Result<TIdentity> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueServiceIdentify"
+          )
+        )
+      )
+    }
+  }
+  #[inline]
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceIdentifyResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TIdentity> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TIdentity::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServiceIdentifyResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  #[inline]
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServiceIdentifyResult");
     o_prot.write_struct_begin(&struct_ident)?;
     if let Some(ref fld_var) = self.result_value {
       o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
@@ -15454,8 +15961,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_70 = i_prot.read_string()?;
-            val.push(list_elem_70);
+            let list_elem_74 = i_prot.read_string()?;
+            val.push(list_elem_74);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -15580,8 +16087,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_71 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_71);
+            let list_elem_75 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_75);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -16454,9 +16961,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_72 = i_prot.read_string()?;
-            let map_val_73 = i_prot.read_string()?;
-            val.insert(map_key_72, map_val_73);
+            let map_key_76 = i_prot.read_string()?;
+            let map_val_77 = i_prot.read_string()?;
+            val.insert(map_key_76, map_val_77);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -16837,8 +17344,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_74 = i_prot.read_i16()?;
-            val.push(list_elem_74);
+            let list_elem_78 = i_prot.read_i16()?;
+            val.push(list_elem_78);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -16981,8 +17488,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_75 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_75);
+            let list_elem_79 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_79);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -17141,8 +17648,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_76 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_76);
+            let list_elem_80 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_80);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -17518,8 +18025,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_77 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_77);
+            let list_elem_81 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_81);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -18263,8 +18770,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_78 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_78);
+            let list_elem_82 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_82);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -18423,8 +18930,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_79 = i_prot.read_string()?;
-            val.push(list_elem_79);
+            let list_elem_83 = i_prot.read_string()?;
+            val.push(list_elem_83);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -18640,8 +19147,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_80 = i_prot.read_i16()?;
-            val.push(list_elem_80);
+            let list_elem_84 = i_prot.read_i16()?;
+            val.push(list_elem_84);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -18807,8 +19314,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_81 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_81);
+            let list_elem_85 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_85);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -19148,8 +19655,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_82 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_82);
+            let list_elem_86 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_86);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -19236,8 +19743,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_83 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_83);
+            let list_elem_87 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_87);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -19908,8 +20415,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_84 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_84);
+            let list_elem_88 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_88);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -20151,8 +20658,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_85 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_85);
+            let list_elem_89 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_89);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20239,8 +20746,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_86 = i_prot.read_i16()?;
-            val.push(list_elem_86);
+            let list_elem_90 = i_prot.read_i16()?;
+            val.push(list_elem_90);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -20332,8 +20839,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_87 = i_prot.read_i16()?;
-            val.push(list_elem_87);
+            let list_elem_91 = i_prot.read_i16()?;
+            val.push(list_elem_91);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
