@@ -1,14 +1,26 @@
 import contextlib
+import os
+import uuid
 
 import pytest
 
-pytest.register_assert_rewrite("support")
+pytest.register_assert_rewrite("application", "cluster", "support")
 
-from support import ADAPTERS, Adapter, Broker
+from application import Application, Launch
+from cluster import run_zookeeper
+from support import ADAPTERS, Adapter, Broker, Join, Own
 
 
 def pytest_addoption(parser):
     parser.addoption("--language", action="append", choices=list(ADAPTERS))
+
+
+def pytest_sessionstart(session: pytest.Session) -> None:
+    """Starts one ZooKeeper server. The worker processes start later, and inherit its address."""
+    if not hasattr(session.config, "workerinput"):
+        stack = contextlib.ExitStack()
+        session.config.add_cleanup(stack.close)
+        os.environ["CONFORMANCE_ZOOKEEPER"] = f"127.0.0.1:{stack.enter_context(run_zookeeper())}"
 
 
 def pytest_generate_tests(metafunc):
@@ -31,6 +43,19 @@ def broker(own):
 def start(language, own):
     """Starts an adapter for the brokers at a URL."""
     return lambda url, *arguments, **environment: own(Adapter(language, arguments, {"HQUEUE_CONNECT": url, **environment}))
+
+
+@pytest.fixture
+def launch(language: str, own: Own) -> Launch:
+    """Like `start`, for the `calls` command."""
+    return lambda url, *arguments, **environment: own(Application(language, arguments, {"HQUEUE_CONNECT": url, **environment}))
+
+
+@pytest.fixture
+def join(own: Own) -> Join:
+    """Starts a broker of this test's cluster."""
+    root = f"{os.environ['CONFORMANCE_ZOOKEEPER']}/{uuid.uuid4().hex}"
+    return lambda: own(Broker("broker", "--zookeeper", root, "--session-timeout", "7s"))
 
 
 @pytest.fixture(params=["listen", "listen-batch"])

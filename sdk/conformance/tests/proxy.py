@@ -1,45 +1,99 @@
-"""A TCP proxy in front of a broker, which can lose replies and cut connections."""
+"""A plaintext proxy in front of a broker. It plays a faulty network, a port mapping or an older broker."""
 
 import contextlib
 import socket
 import threading
 
+CALL_HEADER = b"\x80\x01\x00\x01"
+
+
+def with_length(data: bytes) -> bytes:
+    """Encodes a Thrift string or a frame."""
+    return len(data).to_bytes(4, "big") + data
+
+
+def replace_strings(frame: bytes, replacements: dict[str, str]) -> bytes:
+    for old, new in replacements.items():
+        frame = frame.replace(with_length(old.encode()), with_length(new.encode()))
+    return frame
+
 
 class Proxy:
-    def __init__(self, address):
-        host, port = address.split(":")
-        self.target = (host, int(port))
+    def __init__(self, target: str) -> None:
+        self.target = target
+        """The address to which new connections lead."""
         self.drops_replies = False
-        self.sockets = []
-        self.server = socket.create_server(("127.0.0.1", 0))
-        self.url = f"hqueue://127.0.0.1:{self.server.getsockname()[1]}"
+        self.in_requests: dict[str, str] = {}
+        self.in_replies: dict[str, str] = {}
+        """Strings to replace, such as the addresses that a broker names."""
+        self.calls: list[tuple[str, str]] = []
+        """The target and the method of each call."""
+        self.accepted = 0
+        self.reply_sizes: list[int] = []
+        self._sockets: list[socket.socket] = []
+        self._forgotten: set[socket.socket] = set()
+        self._server = socket.create_server(("127.0.0.1", 0))
+        self.address = f"127.0.0.1:{self._server.getsockname()[1]}"
+        self.url = f"hqueue://{self.address}"
         threading.Thread(target=self._accept, daemon=True).start()
 
-    def _accept(self):
+    def _accept(self) -> None:
         with contextlib.suppress(OSError):
             while True:
-                client, _ = self.server.accept()
-                broker = socket.create_connection(self.target)
-                self.sockets += [client, broker]
-                threading.Thread(target=self._copy, args=(client, broker, False), daemon=True).start()
-                threading.Thread(target=self._copy, args=(broker, client, True), daemon=True).start()
+                client, _ = self._server.accept()
+                self.accepted += 1
+                self._connect(client, self.target)
 
-    def _copy(self, source, sink, is_reply):
-        with contextlib.suppress(OSError):
-            while data := source.recv(65536):
-                if is_reply and self.drops_replies:
+    def _connect(self, client: socket.socket, target: str) -> None:
+        host, port = target.split(":")
+        try:
+            broker = socket.create_connection((host, int(port)))
+        except OSError:
+            client.close()
+            return
+        self._sockets += [client, broker]
+        for source, sink in ((client, broker), (broker, client)):
+            sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            threading.Thread(target=self._copy, args=(source, sink, target, source is broker), daemon=True).start()
+
+    def _copy(self, source: socket.socket, sink: socket.socket, target: str, is_reply: bool) -> None:
+        with contextlib.suppress(OSError), source.makefile("rb") as reader:
+            while (size := int.from_bytes(reader.read(4), "big")) and len(frame := reader.read(size)) == size:
+                if source in self._forgotten or (is_reply and self.drops_replies):
                     return
-                sink.sendall(data)
-            sink.shutdown(socket.SHUT_RDWR)
+                if is_reply:
+                    self.reply_sizes.append(size)
+                elif frame.startswith(CALL_HEADER):
+                    self.calls.append((target, frame[8 : 8 + int.from_bytes(frame[4:8], "big")].decode()))
+                sink.sendall(with_length(replace_strings(frame, self.in_replies if is_reply else self.in_requests)))
+        if source not in self._forgotten:
+            with contextlib.suppress(OSError):
+                sink.shutdown(socket.SHUT_RDWR)
 
-    def cut(self):
+    def methods(self, target: str) -> set[str]:
+        return {method for called, method in list(self.calls) if called == target}
+
+    def hide(self, method: str) -> None:
+        """Makes the broker answer `method` with UNKNOWN_METHOD."""
+        self.in_requests[method] = f"{method}Hidden"
+        self.in_replies[f"{method}Hidden"] = method
+
+    def forget(self) -> None:
+        """Stops forwarding on the open connections without closing them, as a load balancer does after its idle timeout."""
+        self._forgotten.update(self._sockets)
+
+    def cut(self) -> None:
         """Ends the open connections. New ones work."""
-        sockets, self.sockets, self.drops_replies = self.sockets, [], False
+        sockets, self._sockets, self.drops_replies = self._sockets, [], False
         for each in sockets:
             with contextlib.suppress(OSError):
                 each.shutdown(socket.SHUT_RDWR)
 
-    def close(self):
-        self.server.shutdown(socket.SHUT_RDWR)
-        self.server.close()
+    def redirect(self, target: str) -> None:
+        self.target = target
+        self.cut()
+
+    def close(self) -> None:
+        self._server.shutdown(socket.SHUT_RDWR)
+        self._server.close()
         self.cut()

@@ -1,5 +1,7 @@
 """Adapter processes, and checks on what they print and what the brokers store."""
 
+import contextlib
+import itertools
 import json
 import os
 import signal
@@ -8,8 +10,11 @@ import sys
 import threading
 import time
 from collections import defaultdict
+from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import Any
 
+import hqueue_sdk
 from hqueue_sdk import testing
 
 HERE = Path(__file__).resolve().parent.parent
@@ -23,9 +28,11 @@ ADAPTERS = {
 
 def wait(what, condition):
     deadline = time.monotonic() + TIMEOUT
+    pause = 0.01
     while not (result := condition()):
         assert time.monotonic() < deadline, f"timed out: {what}"
-        time.sleep(0.05)
+        time.sleep(pause)
+        pause = min(1.5 * pause, 0.1)
     return result
 
 
@@ -33,20 +40,32 @@ class Adapter:
     def __init__(self, language, arguments, environment):
         inherited = {name: value for name, value in os.environ.items() if not name.startswith("HQUEUE_")}
         self.lines = []
+        self.log = []
         self.process = subprocess.Popen(
             [*ADAPTERS[language], *map(str, arguments)],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
+            stderr=subprocess.PIPE,
             env=inherited | {name: str(value) for name, value in environment.items()},
             encoding="utf-8",
             start_new_session=True,
         )
         self.reader = threading.Thread(target=self._read, daemon=True)
         self.reader.start()
+        self.log_reader = threading.Thread(target=self._read_log, daemon=True)
+        self.log_reader.start()
 
     def _read(self):
         for line in self.process.stdout:
             self.lines.append(line.split())
+
+    def _read_log(self) -> None:
+        for line in self.process.stderr:
+            self.log.append(line.rstrip())
+
+    def logged(self, *words: str) -> list[str]:
+        """The log lines that contain all of the words."""
+        return [line for line in list(self.log) if all(word in line for word in words)]
 
     def send(self, lines):
         self.process.stdin.writelines(f"{line}\n" for line in lines)
@@ -70,13 +89,13 @@ class Adapter:
 
     def finish(self, lines=(), status=0):
         """Sends the last input, and waits for the exit. A status of None allows any."""
-        try:
-            self.send(lines)
-            self.process.stdin.close()
-        except BrokenPipeError:
-            pass
+        if not self.process.stdin.closed:
+            with contextlib.suppress(BrokenPipeError):
+                self.send(lines)
+                self.process.stdin.close()
         code = self.process.wait(TIMEOUT)
         self.reader.join(TIMEOUT)
+        self.log_reader.join(TIMEOUT)
         assert status in (None, code), self.lines[-5:]
         return self
 
@@ -84,7 +103,8 @@ class Adapter:
         if self.process.poll() is None:
             os.killpg(self.process.pid, signal.SIGKILL)
         self.process.wait()
-        print(*self.process.args[-4:], "printed last:", *map(" ".join, self.lines[-30:]), sep="\n")
+        print(*self.process.args[-4:], "printed last:", *(" ".join(line)[:200] for line in self.lines[-30:]), sep="\n")
+        print("and logged last:", *self.log[-40:], sep="\n")
 
 
 class Broker(testing.Broker):
@@ -93,6 +113,21 @@ class Broker(testing.Broker):
 
     def put(self, *values, flags=()):
         self.run("put", "q", "--topic", "t", *flags, *values)
+
+    def put_to_each(self, partitions: int, pattern: str) -> list[str]:
+        """Puts `pattern`, formatted with the partition's number, into each partition, and returns the values."""
+        values = [pattern.format(partition) for partition in range(partitions)]
+        with hqueue_sdk.connect(self.url, tls=False, token="") as client:
+            for partition, value in enumerate(values):
+                client.queue("q").put("t", value, partition=partition)
+        return values
+
+    def values(self) -> list[str]:
+        return [row["value"] for row in self.rows("scan", "q")]
+
+    def drop_queue(self) -> None:
+        self.run("disable", "q")
+        self.run("drop", "q", "--yes")
 
     def add_subscriber(self, *flags):
         self.run("add_subscriber", "q", "s", "--from", "earliest", "--retry-min", "50ms", "--retry-max", "200ms", *flags)
@@ -106,6 +141,26 @@ class Broker(testing.Broker):
     def close(self):
         print("the broker logged last:", *(self.directory / "log").read_text().splitlines()[-30:], sep="\n")
         super().close()
+
+
+Own = Callable[[Any], Any]
+Start = Callable[..., Adapter]
+Join = Callable[[], Broker]
+
+
+@contextlib.contextmanager
+def frozen(program: Adapter | Broker) -> Iterator[None]:
+    program.process.send_signal(signal.SIGSTOP)
+    os.waitid(os.P_PID, program.process.pid, os.WSTOPPED)
+    try:
+        yield
+    finally:
+        program.process.send_signal(signal.SIGCONT)
+
+
+def most_at_once(listener: Adapter) -> int:
+    """The highest number of listener calls that ran at the same time."""
+    return max(itertools.accumulate({"begin": 1, "done": -1}.get(line[0], 0) for line in list(listener.lines)))
 
 
 def partition_of(key, partitions):

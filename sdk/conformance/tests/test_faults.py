@@ -1,13 +1,9 @@
 import signal
-import socket
-import subprocess
 import time
 
-import pytest
+from cluster import share_queue
 from proxy import Proxy
-from support import Broker, Load, key_of, partition_of, wait
-
-ZOOKEEPER = "/usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.jar"
+from support import Load, key_of, partition_of, wait
 
 
 def test_broker_kills_under_load_lose_duplicate_and_reorder_nothing(broker, start):
@@ -59,53 +55,6 @@ def test_a_listener_that_outlasts_its_stream_is_not_overtaken(broker, start, own
     assert events[-2:] == [["begin", "b"], ["done", "b"]]
     # Only a listener that has finished before the cut may run again.
     assert events[:2] == [["begin", "a/sleep2000"], ["done", "a/sleep2000"]]
-
-
-@pytest.fixture
-def zookeeper(tmp_path):
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port = probe.getsockname()[1]
-    settings = f"dataDir={tmp_path}\nclientPort={port}\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n"
-    (tmp_path / "zoo.cfg").write_text(settings + "tickTime=500\nforceSync=no\n")
-    java = ["java", "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", ZOOKEEPER]
-    with (tmp_path / "log").open("w") as log:
-        server = subprocess.Popen([*java, "org.apache.zookeeper.server.ZooKeeperServerMain", tmp_path / "zoo.cfg"], stdout=log, stderr=log)
-
-    def is_serving():
-        assert server.poll() is None, (tmp_path / "log").read_text()
-        try:
-            with socket.create_connection(("127.0.0.1", port), 0.5) as connection:
-                connection.sendall(b"srvr")
-                return b"Mode:" in connection.makefile("rb").read()
-        except OSError:
-            return False
-
-    try:
-        wait("ZooKeeper", is_serving)
-        yield f"127.0.0.1:{port}"
-    finally:
-        server.kill()
-        server.wait()
-
-
-@pytest.fixture
-def join(zookeeper, own):
-    """Starts a broker of the cluster."""
-    return lambda: own(Broker("broker", "--zookeeper", zookeeper, "--session-timeout", "7s"))
-
-
-def share_queue(*brokers):
-    """Creates `q` with six partitions, and returns their owners."""
-
-    def knows_all(broker):
-        return sum(each["state"] == "online" for each in broker.rows("status")[0]["brokers"]) == len(brokers)
-
-    wait("all brokers", lambda: all(map(knows_all, brokers)))
-    brokers[0].create_queue("q", 6)
-    owners = [line.split()[-1] for line in brokers[0].run("locations", "q").splitlines()][-6:]
-    assert set(owners) == {broker.address for broker in brokers}
-    return owners
 
 
 def test_failover_in_a_cluster(join, start):

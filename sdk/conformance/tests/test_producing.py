@@ -1,7 +1,8 @@
 import socket
+import time
 
 import pytest
-from support import partition_of, wait
+from support import Broker, Own, Start, frozen, partition_of, wait
 
 
 @pytest.mark.parametrize("command", ["put", "produce"])
@@ -59,3 +60,55 @@ def test_an_unreachable_broker_is_skipped_and_scan_returns_everything(broker, st
     ]
     assert len(stored) == 3000
     assert sorted(scanned, key=lambda words: words[1]) == stored
+
+
+def test_an_oversize_message_fails_alone(own: Own, start: Start) -> None:
+    broker = own(Broker("standalone", "--max-message-bytes", "1024"))
+    broker.create_queue("q")
+    producer = start(broker.url, "produce", "q")
+    producer.send(["t - first"])
+    producer.wait_for("ok", "first")
+    small, large = [str(n) for n in range(60)], "x" * 2000
+    with frozen(broker):
+        producer.send(f"t - {value}" for value in [*small[:40], large, *small[40:]])
+        # The messages form a batch while the broker does not answer.
+        time.sleep(0.3)
+    assert producer.finish().said("error") == [[large, "TOO_LARGE"]]
+    assert broker.values() == ["first", *small]
+
+
+def test_an_idle_producer_follows_the_partition_count_up_and_down(broker: Broker, start: Start) -> None:
+    def check_keys(partitions: int) -> None:
+        # A producer may use a partition count for one second.
+        time.sleep(1.5)
+        keys = [f"{partitions}-{n}" for n in range(20)]
+        producer.send(f"t {key} {key}" for key in keys)
+        wait("the results", lambda: {*keys} <= {*producer.values("ok"), *producer.values("error")})
+        placed = {value: int(partition) for value, partition, _ in producer.said("ok") if value in keys}
+        assert placed == {key: partition_of(key, partitions) for key in keys}
+
+    broker.create_queue("q", 5)
+    producer = start(broker.url, "produce", "q")
+    check_keys(5)
+    broker.run("alter", "q", "--partitions", "13", "--yes")
+    check_keys(13)
+    broker.drop_queue()
+    broker.create_queue("q", 3)
+    check_keys(3)
+
+
+def test_a_producer_without_keys_recovers_when_its_queue_has_fewer_partitions(broker: Broker, start: Start) -> None:
+    def last_ten_are_stored() -> bool:
+        count = len(producer.lines)
+        producer.send([f"t - {count}"])
+        wait("the result", lambda: len(producer.lines) > count)
+        return [line[0] for line in producer.lines[-10:]] == ["ok"] * 10
+
+    broker.create_queue("q", 16)
+    producer = start(broker.url, "produce", "q")
+    producer.send(["t - old"])
+    producer.wait_for("ok", "old")
+    broker.drop_queue()
+    broker.create_queue("q")
+    wait("ten stored messages in a row", last_ten_are_stored)
+    assert ["old", *broker.values()] == producer.values("ok")

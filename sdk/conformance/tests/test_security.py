@@ -1,9 +1,13 @@
 import os
+import shutil
+import signal
 import subprocess
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from support import Broker
+from application import Launch
+from support import Broker, wait
 
 
 def auth(*arguments):
@@ -66,3 +70,64 @@ def test_a_token_is_never_sent_in_plaintext(broker, start):
     broker.create_queue("q")
     assert refusal(start(broker.url, "put", "q", HQUEUE_TOKEN="hq_secret")) in ("CLIENT", "INVALID", "UNAUTHENTICATED")
     assert broker.rows("scan", "q") == []
+
+
+def test_a_refused_consumer_says_so_and_recovers_with_a_new_token(secured: SimpleNamespace, launch: Launch, tmp_path: Path) -> None:
+    token = tmp_path / "token"
+    token.write_text(secured.token)
+    app = launch(secured.url, HQUEUE_TLS_CA=secured.ca, HQUEUE_TOKEN_FILE=token)
+    app.call("subscribe q s")
+    rotated = auth("rotate", secured.directory, "shop")
+    secured.broker.process.send_signal(signal.SIGHUP)
+    app.wait_for_state("REFUSED", "UNAUTHENTICATED")
+    app.wait_for("callback", "UNAUTHENTICATED")
+    wait("the refusal in the log", lambda: app.logged("invalid token"))
+
+    token.write_text(rotated)
+    app.wait_for_state("ACTIVE")
+    secured.broker.put("after", flags=secured.admin)
+    app.wait_for("done", "after")
+    assert app.logged(secured.token) + app.logged(rotated) == []
+
+
+def test_the_last_good_credentials_outlast_broken_files(secured: SimpleNamespace, launch: Launch, tmp_path: Path) -> None:
+    token, ca = tmp_path / "token", tmp_path / "ca.pem"
+    token.write_text(secured.token)
+    shutil.copy(secured.ca, ca)
+    app = launch(secured.url, HQUEUE_TLS_CA=ca, HQUEUE_TOKEN_FILE=token)
+    app.call("subscribe q s start=earliest")
+    token.unlink()
+    ca.write_text(ca.read_text()[:100])
+    secured.broker.kill()
+    secured.broker.start()
+    secured.broker.put("after", flags=secured.admin)
+    app.wait_for("done", "after")
+
+
+def test_a_new_ca_and_client_certificate_are_picked_up(secured: SimpleNamespace, launch: Launch, tmp_path: Path) -> None:
+    def install_files() -> None:
+        for file in (secured.ca, *secured.directory.glob("certs/**/shop.*")):
+            shutil.copy(file, tmp_path)
+
+    install_files()
+    app = launch(secured.url, HQUEUE_TLS_CA=tmp_path / "ca.pem", HQUEUE_TLS_CERT=tmp_path / "shop.pem", HQUEUE_TLS_KEY=tmp_path / "shop.key")
+    app.call("subscribe q s start=earliest")
+    app.call("producer q")
+    secured.broker.kill()
+    shutil.rmtree(secured.directory)
+    auth("init", secured.directory, "--host", "127.0.0.1")
+    auth("add", secured.directory, "shop", "--grant", "produce:q", "--grant", "consume:q")
+    auth("cert", secured.directory, "shop", "--kind", "client")
+    secured.broker.start()
+    app.wait_for_state("REFUSED")
+
+    install_files()
+    app.wait_for_state("ACTIVE")
+    app.call("send after")
+    app.wait_for("done", "after")
+
+
+def test_creating_a_queue_that_exists_needs_no_admin_grant(secured: SimpleNamespace, launch: Launch) -> None:
+    app = launch(secured.url, HQUEUE_TLS_CA=secured.ca, HQUEUE_TOKEN=secured.token)
+    app.call("create q 1")
+    assert app.attempt("create new 1") == ["raise", "FORBIDDEN"]
