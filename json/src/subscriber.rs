@@ -203,6 +203,7 @@ impl From<NewSubscriber> for TSubscriberSpec {
             start_position: from,
             options: Some(options::to_wire(options, headers)),
             secrets,
+            from_consumer: None,
         }
     }
 }

@@ -133,7 +133,7 @@ fn ids_keep_their_principal_across_brokers() {
         id
     });
 
-    let registration = TRegistration::new(b"s".to_vec(), consumer.address(), None, None, None, None, None, None, None, None);
+    let registration = TRegistration { start_position: None, ..hqueue_tests::gateway::registration("s", &consumer.address()) };
     let registered = holder[0].call::<rpc::Subscribe>(rpc::SubscribeArgs { queue_name: "q".into(), registration }).unwrap();
     let registration_id = registered.registration_i_d.unwrap();
     let renew = |client: &Client| code(client.call::<rpc::Renew>(rpc::RenewArgs { registration_id }));

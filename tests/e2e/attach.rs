@@ -74,7 +74,7 @@ fn one_stream_carries_all_partitions_and_results_in_any_order() {
     broker.create("q", 4);
     (0..4).for_each(|partition| drop(broker.put("q", partition, &["a", "b"])));
     let (mut stream, attached) = Stream::attach(&broker, "laptop");
-    assert_eq!(attached, TAttached::new(broker.address(), vec![broker.address()], 1000));
+    assert_eq!(attached, TAttached::new(broker.address(), vec![broker.address()], 1000, attached.queue_i_d.clone(), None, None));
     let mut pushes = Vec::new();
     while pushes.len() < 4 {
         pushes.extend(stream.pushes());

@@ -23,6 +23,9 @@ pub(crate) fn registration(name: &str, address: &str) -> TRegistration {
         protocol: None,
         connections: None,
         accepts_stream: None,
+        connections_is_default: None,
+        queue_i_d: None,
+        options: None,
     }
 }
 

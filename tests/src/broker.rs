@@ -403,6 +403,7 @@ impl Broker {
             "earliest".to_owned(),
             Some(options),
             None,
+            None,
         );
         self.admin().add_subscriber(queue.into(), spec).expect("the subscriber is added");
     }

@@ -160,6 +160,9 @@ pub fn registration(name: &str, address: &str) -> TRegistration {
         protocol: None,
         connections: None,
         accepts_stream: None,
+        connections_is_default: None,
+        queue_i_d: None,
+        options: None,
     }
 }
 

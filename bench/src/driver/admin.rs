@@ -76,6 +76,7 @@ impl Admin {
             start_position: Some("earliest".to_owned()),
             options: Some(options.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()),
             secrets: None,
+            from_consumer: None,
         };
         self.call::<AddSubscriber>(&AddSubscriberArgs { queue_name: queue.as_bytes().to_vec(), spec }).await
     }

@@ -134,7 +134,7 @@ impl Registrations {
                 .wait_until(APPLY_TIMEOUT, || queue.subscription(&name).is_ok_and(|s| s.endpoint_of(id).is_some()))
                 .await;
         }
-        Ok(TRegistered { registration_i_d: Some(id), lifetime_ms: Some(to_i64(LIFETIME.as_millis())) })
+        Ok(TRegistered::new(id, to_i64(LIFETIME.as_millis()), None, None))
     }
 
     /// Extends a registration's lease, on whichever broker holds it.

@@ -8,17 +8,20 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use super::check::{Exchange, Handshake};
+use super::credentials::Credentials;
 use super::frame::{self, Arrived};
 use super::{ClientError, MAX_OUTSTANDING};
 use crate::dial::{Dialer, Lease};
 use crate::rpc::{Authenticate, AuthenticateArgs, Method, Renew, Subscribe};
 use crate::tls::{self, Stream};
-use crate::wire::{self, MessageType, Protocol};
+use crate::wire::{self, MessageType};
 
 /// Arguments up to this size are copied next to their header so that several calls leave in one write; larger ones are not copied.
 const COPIED_ARGS: usize = 16 * 1024;
@@ -74,37 +77,29 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    /// Connects and, given a token, authenticates; each within `timeout`. Fails only with `Connect` or `Refused`.
+    /// Connects, authenticates and checks the peer, each within `timeout`. Fails only with `Connect` or `Refused`.
     pub(super) async fn open(
         address: &str,
         dialer: &Dialer,
-        token: Option<&str>,
+        credentials: &Credentials,
         timeout: Duration,
         limits: ReplyLimits,
     ) -> Result<Self, ClientError> {
+        let token = credentials.token();
         if token.is_some() && !dialer.is_tls() {
             return Err(ClientError::unauthenticated("a token requires TLS and is never sent in plaintext".to_owned()));
         }
         let failed = |reason| ClientError::Connect { address: address.to_owned(), reason };
-        let connection = Self::connect(address, dialer, timeout, limits).await.map_err(|error| failed(error.to_string()))?;
-        let Some(token) = token else { return Ok(connection) };
-        let error = match tokio::time::timeout(timeout, connection.authenticate(token)).await {
-            Ok(Ok(())) => return Ok(connection),
-            Ok(Err(refused @ ClientError::Refused { .. })) => refused,
-            Ok(Err(ClientError::Lost { reason, .. })) => failed(format!("connection lost during authentication: {reason}")),
-            Ok(Err(other)) => failed(format!("cannot authenticate: {other}")),
-            Err(_) => failed(format!("no reply to authenticate within {timeout:?} (timeout)")),
+        let mut connection = Self::connect(address, dialer, timeout, limits).await.map_err(|error| failed(error.to_string()))?;
+        let handshake = async {
+            let mut handshake = Handshake { address, connection: &mut connection };
+            if let Some(token) = token {
+                authenticate(&mut handshake, token, timeout).await?;
+            }
+            credentials.check(handshake, timeout).await
         };
-        connection.lease.report_failure();
-        Err(error)
-    }
-
-    async fn authenticate(&self, token: &str) -> Result<(), ClientError> {
-        let args = Authenticate::encode_args(Protocol::Binary, &AuthenticateArgs { token: token.to_owned() });
-        let receiver = self.start(Authenticate::NAME, args.into()).await?;
-        let result = Authenticate::decode_result(Protocol::Binary, &self.reply(receiver).await?)
-            .map_err(|error| ClientError::BadReply { address: self.address.clone(), reason: error.to_string() })?;
-        Ok(result?)
+        handshake.await.inspect_err(|_| connection.lease.report_failure())?;
+        Ok(connection)
     }
 
     async fn connect(address: &str, dialer: &Dialer, timeout: Duration, limits: ReplyLimits) -> io::Result<Self> {
@@ -186,6 +181,23 @@ impl Connection {
             Err(ClientError::Lost { address: self.address.clone(), reason: "the client ended".to_owned(), sent: true })
         })
     }
+}
+
+impl Exchange for Connection {
+    fn exchange(&mut self, method: &'static str, args: Bytes) -> BoxFuture<'_, Result<Bytes, ClientError>> {
+        Box::pin(async move { self.reply(self.start(method, args).await?).await })
+    }
+}
+
+async fn authenticate(handshake: &mut Handshake<'_>, token: &str, timeout: Duration) -> Result<(), ClientError> {
+    let args = AuthenticateArgs { token: token.to_owned() };
+    let reason = match tokio::time::timeout(timeout, handshake.call::<Authenticate>(&args)).await {
+        Ok(answer @ (Ok(()) | Err(ClientError::Refused { .. }))) => return answer,
+        Ok(Err(ClientError::Lost { reason, .. })) => format!("connection lost during authentication: {reason}"),
+        Ok(Err(other)) => format!("cannot authenticate: {other}"),
+        Err(_) => format!("no reply to authenticate within {timeout:?} (timeout)"),
+    };
+    Err(ClientError::Connect { address: handshake.address.to_owned(), reason })
 }
 
 impl Drop for Connection {

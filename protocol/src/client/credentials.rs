@@ -2,7 +2,10 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
+use super::check::{ConnectionCheck, Handshake};
+use super::error::ClientError;
 use crate::address::split_tls;
 use crate::dial::{DialOptions, Dialer};
 use crate::tls::TlsConnector;
@@ -12,19 +15,34 @@ use crate::tls::TlsConnector;
 pub struct Credentials {
     connector: Option<TlsConnector>,
     token: Option<Arc<str>>,
+    check: Option<Arc<dyn ConnectionCheck>>,
 }
 
 impl Credentials {
     /// Uses TLS for every connection. There is no fallback to plaintext.
     #[must_use]
     pub const fn tls(connector: TlsConnector) -> Self {
-        Self { connector: Some(connector), token: None }
+        Self { connector: Some(connector), token: None, check: None }
     }
 
     /// Calls `authenticate` on every new connection. Without TLS, connecting fails and the token is not sent.
     #[must_use]
     pub fn with_token(self, token: impl Into<String>) -> Self {
         Self { token: Some(Arc::from(token.into())), ..self }
+    }
+
+    /// Runs `check` on every new connection.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_check(self, check: Arc<dyn ConnectionCheck>) -> Self {
+        Self { check: Some(check), ..self }
+    }
+
+    pub(super) async fn check<'a>(&'a self, handshake: Handshake<'a>, timeout: Duration) -> Result<(), ClientError> {
+        let (Some(check), address) = (&self.check, handshake.address) else { return Ok(()) };
+        let checked = tokio::time::timeout(timeout, check.check(handshake)).await;
+        let checked = checked.unwrap_or_else(|_| Err(format!("it did not identify itself within {timeout:?} (timeout)")));
+        checked.map_err(|reason| ClientError::Connect { address: address.to_owned(), reason })
     }
 
     pub(super) fn token(&self) -> Option<&str> {

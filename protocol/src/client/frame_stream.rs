@@ -7,16 +7,18 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
 use tokio::time::timeout;
 
+use super::check::{Exchange, Handshake};
 use super::frame::{self, Arrived};
 use super::{ClientError, Credentials};
 use crate::dial::DialOptions;
 use crate::pieces::Pieces;
 use crate::rpc::{Authenticate, AuthenticateArgs, Method};
 use crate::tls::{self, Stream};
-use crate::wire::{self, MessageType, Protocol};
+use crate::wire::{self, MessageType};
 
 /// The read buffer grows by at least the first and at most the second, so an announced length takes no memory.
 const READ_ROOM: (usize, usize) = (16 << 10, 2 << 20);
@@ -58,13 +60,18 @@ impl FrameStream {
         if let Some(token) = credentials.token() {
             stream.call::<Authenticate>(&AuthenticateArgs { token: token.to_owned() }).await?;
         }
+        credentials.check(Handshake { address, connection: &mut stream }, connect_timeout).await?;
         Ok(stream)
     }
 
     /// Makes a call of the handshake. It has no timeout, and the stream is unusable if it is cancelled.
     pub async fn call<M: Method>(&mut self, args: &M::Args) -> Result<M::Success, ClientError> {
-        let (args, mut request) = (M::encode_args(Protocol::Binary, args), BytesMut::new());
-        frame::put_call_header(&mut request, M::NAME, 1, args.len());
+        Handshake { address: &self.peer.clone(), connection: self }.call::<M>(args).await
+    }
+
+    async fn call_encoded(&mut self, method: &'static str, args: Bytes) -> Result<Bytes, ClientError> {
+        let mut request = BytesMut::new();
+        frame::put_call_header(&mut request, method, 1, args.len());
         request.extend_from_slice(&args);
         let exchange = async {
             write(&mut self.socket, vec![request.freeze()].into(), |_| false).await?;
@@ -85,7 +92,7 @@ impl FrameStream {
             let reason = wire::reply::exception_text(&reply.body).map_err(|error| bad(&error))?;
             return Err(ClientError::Exception { address: address(), reason });
         }
-        Ok(M::decode_result(Protocol::Binary, &reply.body).map_err(|error| bad(&error))??)
+        Ok(reply.body)
     }
 
     /// The connection closes when both halves are dropped.
@@ -93,6 +100,12 @@ impl FrameStream {
     pub fn split(self) -> (FrameReader, FrameWriter) {
         let (reader, writer) = tokio::io::split(self.socket);
         (FrameReader { socket: reader, received: self.received, _guard: self.guard }, FrameWriter(writer))
+    }
+}
+
+impl Exchange for FrameStream {
+    fn exchange(&mut self, method: &'static str, args: Bytes) -> BoxFuture<'_, Result<Bytes, ClientError>> {
+        Box::pin(self.call_encoded(method, args))
     }
 }
 

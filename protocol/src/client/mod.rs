@@ -11,6 +11,7 @@
 //! ```
 
 mod addresses;
+mod check;
 mod connection;
 mod credentials;
 mod error;
@@ -23,6 +24,8 @@ mod rpc_client;
 mod tests;
 
 pub use addresses::ChangingAddresses;
+#[doc(hidden)]
+pub use check::{ConnectionCheck, Handshake};
 pub use credentials::Credentials;
 pub use error::ClientError;
 pub use frame_stream::{FrameReader, FrameStream, FrameWriter};

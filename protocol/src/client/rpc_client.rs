@@ -107,8 +107,7 @@ impl Shared {
                 if let Some(&patience) = self.health.patience.get().filter(|_| !is_the_only_one) {
                     let open = async {
                         let dialer = self.credentials.dialer(address, &self.dial);
-                        Connection::open(address, &dialer, self.credentials.token(), patience * 2, self.reply_limits.clone())
-                            .await
+                        Connection::open(address, &dialer, &self.credentials, patience * 2, self.reply_limits.clone()).await
                     };
                     if self.health.check(connection, open).await {
                         return patience;
@@ -380,7 +379,7 @@ impl RpcClient {
                 // With a fallback, time is left over for the caller to use it.
                 let share = deadline.saturating_duration_since(Instant::now()) / left.saturating_add(fallback.is_some().into());
                 let dialer = slot.dialers.entry(address.clone()).or_insert_with(|| credentials.dialer(address, dial));
-                match Connection::open(address, dialer, credentials.token(), share, reply_limits.clone()).await {
+                match Connection::open(address, dialer, credentials, share, reply_limits.clone()).await {
                     Ok(connection) if !self.shared.can_fail_over() || (left == 1 && fallback.is_none()) => return Ok(connection),
                     // The operating system accepts connections for a frozen broker too.
                     Ok(connection) => match timeout(share, health::ping(&connection)).await {

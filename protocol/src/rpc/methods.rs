@@ -94,6 +94,7 @@ methods! {
     ) -> bool;
     PublishMany = "publishMany" PublishManyArgs(1: queue_name: Text, 2: requests: Vec<TPublishRequest>) -> Vec<TPublishOutcome>;
     Attach = "attach" AttachArgs(1: queue_name: Text, 2: registration: TRegistration, 3: consumer_id: String) -> TAttached;
+    Identify = "identify" IdentifyArgs(1: queue_name: Text) -> TIdentity;
 }
 
 // HQueueAdminService

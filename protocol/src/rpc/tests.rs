@@ -46,7 +46,7 @@ samples! {
     TQueueChanges = TQueueChanges { partitions: Some(4), ..Default::default() };
     TSubscriberChanges = TSubscriberChanges { topics: Some(texts()), ..Default::default() };
     TSeekPreview = TSeekPreview::new(3, 4, true);
-    TRegistered = TRegistered::new(9, 10_000);
+    TRegistered = TRegistered::new(9, 10_000, "id".to_owned(), Vec::sample());
     TRegistration = TRegistration { start_position: Some("latest".to_owned()), partitions: Some(vec![1, 2]), ..Default::default() };
     TQueueSpec = TQueueSpec { ttl_seconds: Some(3), ..Default::default() };
     TQueueDescription = TQueueDescription { name: Some(b"q".to_vec()), ..Default::default() };
@@ -67,7 +67,8 @@ samples! {
     HQueueError = HQueueError::new(2, "no such queue".to_owned(), 1);
     Vec<TPublishRequest> = vec![TPublishRequest::sample()];
     Vec<TPublishOutcome> = vec![TPublishOutcome::new(TPublishResult::sample(), HQueueError::sample(), 3)];
-    TAttached = TAttached::new("a:1".to_owned(), Vec::sample(), 1000);
+    TAttached = TAttached::new("a:1".to_owned(), Vec::sample(), 1000, "id".to_owned(), None, 4);
+    TIdentity = TIdentity::new("cluster".to_owned(), "broker".to_owned(), 7);
 }
 
 /// Answers everything with a sample, or refuses everything.
@@ -174,6 +175,7 @@ same_bytes! {
     PublishMany publish_many handle_publish_many
         PublishManyArgs(queue_name: Text, requests: Vec<TPublishRequest>) -> Vec<TPublishOutcome>;
     Attach attach handle_attach AttachArgs(queue_name: Text, registration: TRegistration, consumer_id: String) -> TAttached;
+    Identify identify handle_identify IdentifyArgs(queue_name: Text) -> TIdentity;
 }
 
 same_bytes! {

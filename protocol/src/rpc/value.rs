@@ -178,6 +178,7 @@ structs!(
     TPublishRequest,
     TPublishOutcome,
     TAttached,
+    TIdentity,
     TPublishResult,
     TDelayedPut,
     TQueueChanges,

@@ -158,6 +158,7 @@ impl Admin {
             start_position: spec.start.map(position_text),
             options: Some(spec.options.clone()),
             secrets: (!secrets.is_empty()).then(|| secrets.to_vec()),
+            from_consumer: None,
         };
         let args = rpc::AddSubscriberArgs { queue_name: queue.into(), spec };
         Ok(self.client.call::<rpc::AddSubscriber>(&args).await?)

@@ -69,6 +69,9 @@ impl Subscription {
             protocol: Some("binary".to_owned()),
             connections: None,
             accepts_stream: Some(true),
+            connections_is_default: None,
+            queue_i_d: None,
+            options: None,
         }
     }
 }

@@ -93,6 +93,6 @@ impl Attachments {
         scope.spawn(attachment.run(share, owners.clone(), ready));
         let stream = registered.await.map_err(|_| Refusal::busy("the broker is stopping"))??;
         session.upgrade(stream);
-        Ok(TAttached::new(self.context.address.clone(), owners, to_i32(HEARTBEAT.as_millis())))
+        Ok(TAttached::new(self.context.address.clone(), owners, to_i32(HEARTBEAT.as_millis()), None, None, None))
     }
 }
