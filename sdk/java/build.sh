@@ -5,12 +5,12 @@ build=${CARGO_TARGET_DIR:-$sdk/../../target}/sdk-java
 # shellcheck source=scripts/lib/install.sh
 . "$sdk/../../scripts/lib/install.sh"
 
-# maven NAME ARGUMENT...: runs Maven with its output in $build/NAME.
+# maven NAME ARGUMENT...: runs Maven on the SDK, or on $pom, with its output in $build/NAME.
 maven() {
   need_command javac default-jdk-headless
   need_command mvn maven
   mkdir -p "$build/$1"
-  MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS-}" mvn -q -B -ntp -Dstyle.color=never -f "$sdk/pom.xml" -Dout="$(realpath "$build/$1")" "${@:2}"
+  MAVEN_OPTS="-XX:TieredStopAtLevel=1 ${MAVEN_OPTS-}" mvn -q -B -ntp -Dstyle.color=never -f "${pom:-$sdk/pom.xml}" -Dout="$(realpath "$build/$1")" "${@:2}"
 }
 
 # build_program NAME SOURCE: compiles a program against the packaged jar, unless nothing has changed.

@@ -3,11 +3,14 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 import com.etao.hadoop.hbase.queue.BatchException;
 import com.etao.hadoop.hbase.queue.BusyException;
 import com.etao.hadoop.hbase.queue.HQueue;
+import com.etao.hadoop.hbase.queue.HQueueBuilder;
+import com.etao.hadoop.hbase.queue.HQueueClient;
 import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import com.etao.hadoop.hbase.queue.HQueueSubscriber;
 import com.etao.hadoop.hbase.queue.Message;
 import com.etao.hadoop.hbase.queue.Producer;
+import com.etao.hadoop.hbase.queue.PullConsumer;
 import com.etao.hadoop.hbase.queue.PutOptions;
 import com.etao.hadoop.hbase.queue.PutResult;
 import com.etao.hadoop.hbase.queue.Queue;
@@ -23,10 +26,15 @@ import java.io.InputStreamReader;
 import java.io.PrintStream;
 import java.time.Duration;
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Executor;
+import java.util.concurrent.Executors;
 import java.util.stream.Collectors;
 
 /** Drives the Java SDK for the conformance suite, as ../README.md specifies. */
@@ -37,6 +45,11 @@ public class Adapter {
   private static final Map<String, Integer> HANDLED = new ConcurrentHashMap<>();
 
   public static void main(String[] args) throws IOException {
+    if (args[0].equals("calls")) {
+      new Calls(args).interpret();
+      // A subscriber would keep the JVM running.
+      System.exit(0);
+    }
     try (Queue queue = new HQueue(args[1])) {
       switch (args[0]) {
         case "put": put(queue); break;
@@ -47,8 +60,116 @@ public class Adapter {
         default: throw new IllegalArgumentException("unknown command " + args[0]);
       }
     } catch (HQueueException error) {
+      System.err.println(error);
       print("fatal", code(error));
       System.exit(1);
+    }
+  }
+
+  /** The command {@code calls}. */
+  private static final class Calls {
+    private final HQueueClient client;
+    private final Map<String, HQueueSubscriber> subscribers = new ConcurrentHashMap<>();
+    private volatile Producer producer;
+    private volatile PullConsumer pull;
+    private volatile QueueScanner scanner;
+
+    Calls(String[] args) throws HQueueException {
+      HQueueBuilder builder = builder();
+      client = (args.length > 1 ? builder.listenerThreads(Integer.parseInt(args[1])) : builder).buildClient();
+    }
+
+    private static HQueueBuilder builder() {
+      return HQueueClient.builder().fromEnvironment().onError(error -> {
+        print("callback", code(error));
+        throw new IllegalStateException("the callback fails on purpose");
+      });
+    }
+
+    void interpret() throws IOException {
+      Map<String, Executor> callers = new HashMap<>();
+      for (String line; (line = INPUT.readLine()) != null;) {
+        String[] words = line.split(" ");
+        callers.computeIfAbsent(words[0], caller -> Executors.newSingleThreadExecutor()).execute(() -> {
+          try {
+            print(("return " + words[0] + " " + call(words[1], Arrays.copyOfRange(words, 2, words.length))).trim());
+          } catch (HQueueException error) {
+            print("raise", words[0], code(error));
+          } catch (InterruptedException error) {
+            Thread.currentThread().interrupt();
+          }
+        });
+      }
+    }
+
+    private Object call(String name, String[] args) throws HQueueException, InterruptedException {
+      switch (name) {
+        case "create": client.queue(args[0]).createIfMissing(Integer.parseInt(args[1]), Duration.ofDays(1)); break;
+        case "lag": return client.queue(args[0]).getLag(args[1]).getMessages();
+        case "producer":
+          producer = (args.length > 1 ? builder().bufferBytes(Long.parseLong(args[1])).buildClient() : client).queue(args[0]).createProducer();
+          break;
+        case "send": send(args); break;
+        case "flush":
+          if (args.length > 0) {
+            producer.flush(millis(args[0]));
+          } else {
+            producer.flush();
+          }
+          break;
+        case "close":
+          if (args.length > 0) {
+            producer.close(millis(args[0]));
+          } else {
+            producer.close();
+          }
+          break;
+        case "subscribe": subscribers.put(args[1], client.queue(args[0]).subscribe(withOptions(args), Adapter::handle)); break;
+        case "state": return state(subscribers.get(args[0]));
+        case "run": client.run(); break;
+        case "pull": pull = client.queue(args[0]).createPullConsumer(withOptions(args).setStart("earliest")); break;
+        case "scanner": pull = null; scanner = client.queue(args[0]).getQueueScanner(new Scan()); break;
+        case "next": return next();
+        case "commit": pull.commit(); break;
+        default: throw new IllegalArgumentException("unknown call " + name);
+      }
+      return "";
+    }
+
+    /** The SDK reports a send that was not accepted through its future. */
+    private void send(String[] args) throws HQueueException {
+      Message message = new Message("t", args[0]);
+      CompletableFuture<PutResult> sent = args.length > 1 ? producer.send(message, millis(args[1])) : producer.send(message);
+      HQueueException early = (HQueueException) sent.handle((result, error) -> error).getNow(null);
+      if (early != null && code(early).equals("CLIENT")) {
+        throw early;
+      }
+      sent.whenComplete((result, error) -> report(args[0], result, (HQueueException) error));
+    }
+
+    private String next() throws HQueueException {
+      Message message = pull == null ? scanner.next() : pull.next(Duration.ofDays(1));
+      return message == null ? "-" : new String(message.getValue(), 0, Math.min(32, message.getValue().length), UTF_8);
+    }
+
+    private static String state(HQueueSubscriber subscriber) {
+      return subscriber.getState() + " " + (subscriber.getLastError() == null ? "-" : code(subscriber.getLastError()));
+    }
+
+    private static Subscription withOptions(String[] args) {
+      Map<String, String> options = Arrays.stream(args).skip(2).map(word -> word.split("=", 2)).collect(Collectors.toMap(pair -> pair[0], pair -> pair[1]));
+      Subscription subscription = new Subscription(args[1], options.containsKey("topic") ? Set.of(options.get("topic")) : null);
+      if (options.containsKey("concurrency")) {
+        subscription.setConcurrency(Integer.parseInt(options.get("concurrency")));
+      }
+      if (options.containsKey("ordering")) {
+        subscription.setOption("ordering", options.get("ordering"));
+      }
+      return subscription.setStart(options.get("start"));
+    }
+
+    private static Duration millis(String number) {
+      return Duration.ofMillis(Long.parseLong(number));
     }
   }
 
@@ -145,7 +266,6 @@ public class Adapter {
   }
 
   private static String code(HQueueException error) {
-    System.err.println(error);
     return error.getCode().compareTo(Code.FORBIDDEN) <= 0 ? error.getCode().name() : "CLIENT";
   }
 

@@ -1,8 +1,8 @@
 package com.etao.hadoop.hbase.queue;
 
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
-import java.util.concurrent.CompletableFuture;
 import org.apache.thrift.TException;
 import org.apache.thrift.protocol.TProtocolException;
 
@@ -15,8 +15,12 @@ final class Batch {
 
   final short partition;
   final long deadlineMs;
-  private final List<Message> messages = new ArrayList<>();
-  private final List<CompletableFuture<PutResult>> futures = new ArrayList<>();
+  /** No message in the batch has a lower number in its outbox. */
+  final long firstNumber;
+  final List<Delivery> deliveries = new ArrayList<>();
+  private List<Message> messages = new ArrayList<>();
+  /** Whether a key or the application chose the partition of some message. */
+  boolean isPinned;
   long bytes;
   /** 0 until the first attempt. After that the content must not change. */
   long sequence;
@@ -25,9 +29,10 @@ final class Batch {
   PutResult result;
   HQueueException error;
 
-  Batch(short partition, long deadlineMs) {
+  Batch(short partition, long deadlineMs, long firstNumber) {
     this.partition = partition;
     this.deadlineMs = deadlineMs;
+    this.firstNumber = firstNumber;
   }
 
   static long weight(Message message) {
@@ -35,31 +40,33 @@ final class Batch {
   }
 
   int size() {
-    return messages.size();
+    return deliveries.size();
   }
 
   boolean accepts(long weight) {
     return sequence == 0 && size() < MAX_MESSAGES && bytes + weight <= MAX_BYTES;
   }
 
-  void add(Message message, long weight, CompletableFuture<PutResult> future) {
+  void add(Message message, long weight, Delivery delivery) {
     messages.add(message);
-    futures.add(future);
+    deliveries.add(delivery);
     bytes += weight;
   }
 
   /** An unsent batch of the messages in a range. */
-  Batch slice(int from, int to) {
-    Batch slice = new Batch(partition, deadlineMs);
+  Batch slice(short target, int from, int to) {
+    Batch slice = new Batch(target, deadlineMs, firstNumber);
+    slice.isPinned = isPinned;
     for (int index = from; index < to; index++) {
-      slice.add(messages.get(index), weight(messages.get(index)), futures.get(index));
+      slice.add(messages.get(index), weight(messages.get(index)), deliveries.get(index));
     }
     return slice;
   }
 
-  /** The TPublishRequest. */
+  /** The TPublishRequest, which stays valid if the batch is settled while it is being sent. */
   Encoder.Fields request(String producerId) {
-    return out -> out.structs(1, messages, Message::fields).i16(2, partition).string(7, producerId).i64(8, sequence);
+    List<Message> content = messages;
+    return out -> out.structs(1, content, Message::fields).i16(2, partition).string(7, producerId).i64(8, sequence);
   }
 
   /** Reads the TPublishOutcome of each batch. */
@@ -84,16 +91,14 @@ final class Batch {
     return null;
   }
 
-  /** Completes the futures with the last outcome. This runs the application's callbacks. */
-  void complete() {
-    if (error != null && mayBeStored && !error.mayHaveTakenEffect()) {
-      error = error.afterUncertainAttempt();
-    }
-    for (int index = 0; index < futures.size(); index++) {
-      if (error == null) {
-        futures.get(index).complete(result.of(index));
+  /** Gives each delivery its outcome, and frees the messages. {@code failure} is null if they are stored. */
+  void settle(HQueueException failure) {
+    messages = Collections.emptyList();
+    for (int index = 0; index < size(); index++) {
+      if (failure == null) {
+        deliveries.get(index).succeed(result.of(index));
       } else {
-        futures.get(index).completeExceptionally(error);
+        deliveries.get(index).fail(failure);
       }
     }
   }

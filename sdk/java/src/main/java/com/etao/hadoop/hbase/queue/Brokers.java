@@ -11,9 +11,14 @@ import java.util.function.Function;
 final class Brokers implements AutoCloseable {
   private static final int MAX_IDLE = 16;
 
+  /** One or more calls on the same connection. */
+  interface Exchange<T> {
+    T on(Connection connection) throws HQueueException;
+  }
+
   final List<String> addresses;
   final Dialer dialer;
-  /** Null if only one broker is configured. */
+  /** Null if there is no other broker to turn to. */
   private final Watchdog watchdog;
   private final Deque<Connection> idle = new ArrayDeque<>();
   private int current;
@@ -29,34 +34,39 @@ final class Brokers implements AutoCloseable {
     this.watchdog = watchdog;
   }
 
-  /** A separate pool for one broker, with the same settings. */
-  Brokers only(String address) {
-    return new Brokers(Collections.singletonList(address), dialer, watchdog);
+  /** A separate pool for an address that a broker with the given identity has named. */
+  Brokers learned(String address, String queue, Identity expected) {
+    Dialer checking = addresses.contains(address) ? dialer : dialer.expecting(queue, expected);
+    return new Brokers(Collections.singletonList(address), checking, new Watchdog(checking));
   }
 
   /** Makes a call, and repeats it only if the broker did nothing for lack of a session and there is another. */
   <T> T call(String method, Encoder.Fields arguments, Decoder.Value<T> result) throws HQueueException {
-    return tryInTurn(false, method, arguments, result, value -> null);
+    return tryInTurn(false, connection -> connection.call(method, arguments, result), value -> null);
   }
 
   /** Makes a call that is safe to repeat, and tries the other brokers if this one cannot answer. */
   <T> T callAny(String method, Encoder.Fields arguments, Decoder.Value<T> result) throws HQueueException {
-    return tryInTurn(true, method, arguments, result, value -> null);
+    return askAny(connection -> connection.call(method, arguments, result));
+  }
+
+  /** Like {@link #callAny}, for several calls that must reach the same broker. */
+  <T> T askAny(Exchange<T> exchange) throws HQueueException {
+    return tryInTurn(true, exchange, value -> null);
   }
 
   /** Like {@link #call} for publishMany, whose result has an outcome for each batch. */
   void publish(Encoder.Fields arguments, List<Batch> batches) throws HQueueException {
-    tryInTurn(false, "publishMany", arguments, in -> Batch.readOutcomes(in, batches),
+    tryInTurn(false, connection -> connection.call("publishMany", arguments, in -> Batch.readOutcomes(in, batches)),
         value -> batches.stream().map(batch -> batch.error).filter(error -> error != null && error.lacksSession()).findAny().orElse(null));
   }
 
   /** {@code errorIn} finds an error inside a result, or returns null. */
-  private <T> T tryInTurn(boolean isRepeatable, String method, Encoder.Fields arguments, Decoder.Value<T> result,
-      Function<T, HQueueException> errorIn) throws HQueueException {
+  private <T> T tryInTurn(boolean isRepeatable, Exchange<T> exchange, Function<T, HQueueException> errorIn) throws HQueueException {
     for (int attempt = 1;; attempt++) {
       Connection connection = take();
       try {
-        T value = connection.call(method, arguments, result);
+        T value = exchange.on(connection);
         HQueueException error = errorIn.apply(value);
         if (error != null) {
           failed(connection.address, error);
@@ -64,7 +74,10 @@ final class Brokers implements AutoCloseable {
         return value;
       } catch (HQueueException error) {
         failed(connection.address, error);
-        if (attempt >= addresses.size() || !error.needsAnotherBroker() || (!isRepeatable && error.mayHaveTakenEffect())) {
+        if (error.getCode() == Code.UNAUTHENTICATED && connection.isReused) {
+          // The credentials may have been replaced since the pooled connections were opened.
+          closeIdle();
+        } else if (attempt >= addresses.size() || !error.needsAnotherBroker() || (!isRepeatable && error.mayHaveTakenEffect())) {
           throw error;
         }
       } finally {
@@ -75,15 +88,24 @@ final class Brokers implements AutoCloseable {
 
   /** The owner of each partition, or an empty string for one that has none. */
   List<String> owners(String queue) throws HQueueException {
-    return callAny("getQueueLocations", out -> out.string(1, queue), in -> in.list(Decoder::string));
+    return askAny(connection -> owners(connection, queue));
+  }
+
+  static List<String> owners(Connection connection, String queue) throws HQueueException {
+    return connection.call("getQueueLocations", out -> out.string(1, queue), in -> in.list(Decoder::string));
   }
 
   /** Returns a connection for the caller alone, who must release or close it. */
   Connection take() throws HQueueException {
-    for (Connection connection; (connection = pollIdle()) != null; connection.close()) {
-      if (connection.isAlive()) {
-        return connection;
+    Connection pooled = pollIdle();
+    if (pooled != null) {
+      if (pooled.isAlive()) {
+        pooled.isReused = true;
+        return pooled;
       }
+      // The others have been idle for longer, and checking each could take seconds.
+      pooled.close();
+      closeIdle();
     }
     int first = current();
     int fallback = -1;
@@ -142,7 +164,7 @@ final class Brokers implements AutoCloseable {
 
   synchronized void checkOpen() throws HQueueException {
     if (closed) {
-      throw new HQueueException(Code.CLOSED, "the queue has been closed");
+      throw new HQueueException(Code.CLOSED, "the client has been closed");
     }
   }
 
@@ -164,7 +186,7 @@ final class Brokers implements AutoCloseable {
     return connection;
   }
 
-  private void closeIdle() {
+  private synchronized void closeIdle() {
     idle.forEach(Connection::close);
     idle.clear();
   }

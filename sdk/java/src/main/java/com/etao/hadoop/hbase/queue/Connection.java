@@ -13,10 +13,9 @@ import java.util.concurrent.Future;
 import javax.net.ssl.SSLHandshakeException;
 import org.apache.thrift.TApplicationException;
 import org.apache.thrift.TException;
+import org.apache.thrift.protocol.TMessage;
 import org.apache.thrift.protocol.TMessageType;
 import org.apache.thrift.protocol.TProtocolException;
-import org.slf4j.Logger;
-import org.slf4j.LoggerFactory;
 
 /** A framed connection to one broker. One thread may send while another receives. Any I/O failure closes it. */
 final class Connection implements AutoCloseable {
@@ -26,9 +25,15 @@ final class Connection implements AutoCloseable {
   private static final int SMALL_FRAME_BYTES = 4096;
   /** Checking for a closed connection takes 1 ms, so one that has just been used is trusted. */
   private static final long TRUSTED_MS = 20;
-  private static final Logger LOG = LoggerFactory.getLogger(Connection.class);
+  /** A load balancer may silently forget a connection, so one that has been idle for this long must answer a ping within as long. */
+  static final long IDLE_MS = 2000;
+  private static final Log LOG = new Log(Connection.class);
 
   final String address;
+  /** Whether the connection has been used before and taken from a pool. */
+  boolean isReused;
+  /** Null unless the dialer has checked where the connection leads. */
+  Identity verified;
   private final Socket tcp;
   private final DataInputStream in;
   private final OutputStream out;
@@ -79,8 +84,14 @@ final class Connection implements AutoCloseable {
 
   /** {@code result} is null for a void method. */
   <T> T call(String method, Encoder.Fields arguments, Decoder.Value<T> result) throws HQueueException {
-    send(method, arguments);
-    return receive(method, result);
+    try {
+      send(method, arguments);
+      return receive(method, result);
+    } catch (RuntimeException | Error error) {
+      // The next call would read the rest of this reply.
+      close();
+      throw error;
+    }
   }
 
   /** Sends a call or, if {@code method} is null, a frame of a stream. */
@@ -116,15 +127,24 @@ final class Connection implements AutoCloseable {
   <T> T receive(String method, Decoder.Value<T> result) throws HQueueException {
     try {
       Decoder reply = readFrame();
-      if (reply.protocol().readMessageBegin().type == TMessageType.EXCEPTION) {
+      TMessage header = reply.protocol().readMessageBegin();
+      if (header.type == TMessageType.EXCEPTION) {
         TApplicationException error = TApplicationException.readFrom(reply.protocol());
         throw error.getType() == TApplicationException.UNKNOWN_METHOD
             ? new HQueueException(Code.UNSUPPORTED, "the broker at " + address + " is too old: it has no method " + method)
             : new HQueueException(Code.FAILED, method + " failed at " + address + ": " + error.getMessage());
       }
+      if (header.type != TMessageType.REPLY || !header.name.equals(method)) {
+        throw new TProtocolException("the peer sent something other than the reply to " + method);
+      }
       boolean hasField = reply.nextField();
       if (hasField && reply.field() == 1) {
-        throw HQueueException.read(reply);
+        HQueueException error = HQueueException.read(reply);
+        if (error.getCode() == Code.UNAUTHENTICATED) {
+          // Only a new connection can present new credentials.
+          close();
+        }
+        throw error;
       }
       if (result != null && !hasField) {
         throw new TProtocolException("the reply to " + method + " has no result");
@@ -169,8 +189,12 @@ final class Connection implements AutoCloseable {
 
   /** Whether an idle connection is still open. Otherwise a put on it would fail with an unknown outcome. */
   boolean isAlive() {
-    if (Threads.nowMs() - receivedMs < TRUSTED_MS) {
+    long idleMs = Threads.nowMs() - receivedMs;
+    if (idleMs < TRUSTED_MS) {
       return true;
+    }
+    if (idleMs > IDLE_MS) {
+      return answersPing();
     }
     try {
       tcp.setSoTimeout(1);
@@ -179,6 +203,19 @@ final class Connection implements AutoCloseable {
     } catch (IOException error) {
       return error instanceof SocketTimeoutException;
     }
+  }
+
+  /** Closes the connection unless it gets a reply of some kind. No other call may be in flight. */
+  boolean answersPing() {
+    int usualMs = timeoutMs;
+    setTimeout(Math.min(usualMs, IDLE_MS));
+    try {
+      call("ping", out -> { }, null);
+    } catch (HQueueException error) {
+      LOG.debug("a ping to {} failed: {}", address, error.getMessage());
+    }
+    setTimeout(usualMs);
+    return !isClosed();
   }
 
   boolean isClosed() {

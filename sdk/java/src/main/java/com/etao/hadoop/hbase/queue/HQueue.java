@@ -1,14 +1,13 @@
 package com.etao.hadoop.hbase.queue;
 
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
-import java.util.Set;
 import java.util.TreeMap;
-import java.util.concurrent.ConcurrentHashMap;
 
 /** The client of one queue. It connects when it is first used, and again whenever it has to. */
 public final class HQueue implements Queue {
@@ -16,8 +15,8 @@ public final class HQueue implements Queue {
   final Brokers brokers;
   final int retryForMs;
   final long bufferBytes;
-  final Set<HQueueSubscriber> subscribers = ConcurrentHashMap.newKeySet();
-  final Set<Producer> producers = ConcurrentHashMap.newKeySet();
+  final HQueueClient client;
+  private final boolean ownsClient;
 
   /** Takes its settings from {@link HQueueBuilder#fromEnvironment the environment}. */
   public HQueue(String queueName) throws HQueueException {
@@ -25,14 +24,20 @@ public final class HQueue implements Queue {
   }
 
   HQueue(HQueueBuilder builder) throws HQueueException {
-    name = builder.queueName;
-    brokers = builder.brokers();
-    retryForMs = builder.retryForMs;
-    bufferBytes = builder.bufferBytes;
+    this(builder.buildClient(), builder.queueName, true);
+  }
+
+  HQueue(HQueueClient client, String name, boolean ownsClient) {
+    this.client = client;
+    this.name = name;
+    this.ownsClient = ownsClient;
+    brokers = client.brokers;
+    retryForMs = client.retryForMs;
+    bufferBytes = client.bufferBytes;
   }
 
   public static HQueueBuilder builder(String queueName) {
-    return new HQueueBuilder(queueName);
+    return new HQueueBuilder(Objects.requireNonNull(queueName, "queueName"));
   }
 
   /** The partition of a key: its 64-bit FNV-1a hash modulo the partition count. */
@@ -52,7 +57,7 @@ public final class HQueue implements Queue {
   @Override
   public Producer createProducer() throws HQueueException {
     Producer producer = new Producer(this);
-    producers.add(producer);
+    client.producers.add(producer);
     return producer;
   }
 
@@ -102,20 +107,37 @@ public final class HQueue implements Queue {
   }
 
   @Override
-  public void close() throws HQueueException {
-    // Listeners may still use the producers.
-    subscribers.forEach(HQueueSubscriber::close);
-    HQueueException failure = null;
-    for (Producer producer : producers) {
-      try {
-        producer.close();
-      } catch (HQueueException error) {
-        failure = failure == null ? error : failure;
+  public boolean createIfMissing(int partitions, Duration ttl) throws HQueueException {
+    // Asking first needs no admin grant.
+    return !succeeds("describeQueue", out -> out.string(1, name), Code.NOT_FOUND) && succeeds("createQueue",
+        out -> out.struct(1, spec -> spec.string(1, name).i32(2, partitions).i64(3, ttl.getSeconds()).mapByName(4, Collections.emptyMap())), Code.EXISTS);
+  }
+
+  /** Returns false if the call fails with the expected code. */
+  private boolean succeeds(String method, Encoder.Fields arguments, Code expected) throws HQueueException {
+    try {
+      brokers.callAny(method, arguments, null);
+      return true;
+    } catch (HQueueException error) {
+      if (error.getCode() != expected) {
+        throw error;
       }
+      return false;
     }
-    brokers.close();
-    if (failure != null) {
-      throw failure;
-    }
+  }
+
+  @Override
+  public Lag getLag(String subscriber) throws HQueueException {
+    return SubscriberStatus.fetch(this, subscriber).lag;
+  }
+
+  @Override
+  public void close() throws HQueueException {
+    client.closeWithin(ownsClient ? null : this, Producer.DEFAULT_TIMEOUT);
+  }
+
+  @Override
+  public void close(Duration timeout) throws HQueueException {
+    client.closeWithin(ownsClient ? null : this, Threads.millis(timeout));
   }
 }

@@ -1,11 +1,6 @@
 package com.etao.hadoop.hbase.queue;
 
-import static java.nio.charset.StandardCharsets.UTF_8;
-
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
-import java.io.IOException;
-import java.nio.charset.StandardCharsets;
-import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.Paths;
 import java.time.Duration;
@@ -19,28 +14,33 @@ import java.util.Set;
 import java.util.function.Consumer;
 import javax.net.ssl.SSLContext;
 
-/** The settings of an {@link HQueue}. Files are read once, by {@link #build}. */
+/** The settings of an {@link HQueueClient} or an {@link HQueue}. Credential files are read again for each new connection. */
 public final class HQueueBuilder {
   /** Brokers recognize a repeated batch for twice this long. */
   private static final Duration MAX_RETRY = Duration.ofMinutes(5);
   private static final List<String> FALSE = Arrays.asList("0", "f", "false", "n", "no", "off");
 
+  /** Null in the builder of a client. */
   final String queueName;
+  int listenerThreads = Integer.MAX_VALUE;
+  Consumer<? super HQueueException> onError;
+  /** If set, a broker with this identity has named the addresses. */
+  Identity namedBy;
   int retryForMs = 60_000;
   long bufferBytes = 32 << 20;
   private String connect = "127.0.0.1:9190";
   private int connectTimeoutMs = 3000;
   private int timeoutMs = 30_000;
-  private boolean tls;
-  private SSLContext context;
-  private Path ca;
-  private Path certificate;
-  private Path key;
-  private String token;
-  private Path tokenFile;
+  boolean tls;
+  SSLContext context;
+  Path ca;
+  Path certificate;
+  Path key;
+  String token;
+  Path tokenFile;
 
   HQueueBuilder(String queueName) {
-    this.queueName = Objects.requireNonNull(queueName, "queueName");
+    this.queueName = queueName;
   }
 
   /**
@@ -138,9 +138,38 @@ public final class HQueueBuilder {
     return this;
   }
 
-  /** Checks the settings. It does not connect. */
+  /**
+   * How many listeners run at a time, over all subscribers that have no executor of their own. By default, only the concurrency of each
+   * subscriber limits them.
+   */
+  public HQueueBuilder listenerThreads(int threads) {
+    if (threads < 1) {
+      throw new IllegalArgumentException("listenerThreads must be positive, not " + threads);
+    }
+    listenerThreads = threads;
+    return this;
+  }
+
+  /**
+   * Receives the errors that have no caller: a subscriber's failures to attach, and a producer's dropped messages. It is called on a
+   * separate thread, as often as those errors are logged. What it throws is logged.
+   */
+  public HQueueBuilder onError(Consumer<? super HQueueException> callback) {
+    onError = Objects.requireNonNull(callback);
+    return this;
+  }
+
+  /** Checks the settings, and returns the queue that was named in {@link HQueue#builder}. It does not connect. */
   public HQueue build() throws HQueueException {
+    if (queueName == null) {
+      throw new IllegalStateException("this builder names no queue: call buildClient()");
+    }
     return new HQueue(this);
+  }
+
+  /** Checks the settings, and returns a client for any number of queues. It does not connect. */
+  public HQueueClient buildClient() throws HQueueException {
+    return new HQueueClient(this, brokers());
   }
 
   private static int positive(Duration timeout) {
@@ -155,48 +184,11 @@ public final class HQueueBuilder {
       throw new HQueueException(Code.INVALID, "the Java SDK does not support zk://: list one or more brokers as HOST:PORT");
     }
     Set<String> addresses = new LinkedHashSet<>();
-    for (String address : connect.trim().replaceAll("^hqueue://|/$", "").split(",", -1)) {
+    for (String address : connect.trim().replaceAll("(?<=^|,)\\s*hqueue://|/\\s*(?=,|$)", "").split(",", -1)) {
       Dialer.parse(address.trim());
       addresses.add(address.trim());
     }
-    String secret = loadToken();
-    SSLContext security = loadTls();
-    if (secret != null && security == null) {
-      throw new HQueueException(Code.INVALID, "a token is never sent in plaintext: turn on TLS, for example with HQUEUE_TLS_CA");
-    }
-    return new Brokers(new ArrayList<>(addresses), new Dialer(security, secret, connectTimeoutMs, timeoutMs));
-  }
-
-  private SSLContext loadTls() throws HQueueException {
-    if (context != null) {
-      return context;
-    }
-    if ((certificate == null) != (key == null)) {
-      throw new HQueueException(Code.INVALID, "HQUEUE_TLS_CERT and HQUEUE_TLS_KEY must be set together");
-    }
-    return tls || ca != null || certificate != null ? Pem.context(read("CA", ca), read("certificate", certificate), read("key", key)) : null;
-  }
-
-  private String loadToken() throws HQueueException {
-    String text = tokenFile == null ? token : read("token", tokenFile);
-    if (text != null && !text.trim().matches("\\p{Graph}{1,4095}")) {
-      throw new HQueueException(Code.INVALID, "expected one token and nothing else");
-    }
-    return text == null ? null : text.trim();
-  }
-
-  /** Accepts UTF-8, and the UTF-16 that a redirection in Windows PowerShell writes. */
-  private static String read(String what, Path file) throws HQueueException {
-    if (file == null) {
-      return null;
-    }
-    try {
-      byte[] bytes = Files.readAllBytes(file);
-      boolean isUtf16 = bytes.length > 0 && (bytes[0] & 0xfe) == 0xfe;
-      return new String(bytes, isUtf16 ? StandardCharsets.UTF_16 : UTF_8).replace("\uFEFF", "");
-    } catch (IOException error) {
-      // The file name is left out, because it may be the secret itself by mistake.
-      throw new HQueueException(Code.INVALID, "cannot read the " + what + " file: " + error.getClass().getSimpleName());
-    }
+    Dialer dialer = new Dialer(new CredentialSource(this), connectTimeoutMs, timeoutMs);
+    return new Brokers(new ArrayList<>(addresses), namedBy == null ? dialer : dialer.expecting(queueName, namedBy));
   }
 }

@@ -39,7 +39,7 @@ public final class HQueueException extends IOException {
     UNREACHABLE(0),
     /** The connection ended before the reply arrived. */
     CONNECTION_LOST(0),
-    /** The reply did not arrive in time. */
+    /** The reply did not arrive in time, or a send, flush or close timed out. */
     TIMEOUT(0),
     /** The broker's certificate is not trusted, or the broker rejected the client's. */
     UNTRUSTED(0),
@@ -63,6 +63,8 @@ public final class HQueueException extends IOException {
 
   private final Code code;
   private boolean followsUncertainAttempt;
+  private boolean neverSent;
+  private boolean foreign;
   private int reason;
 
   HQueueException(Code code, String message) {
@@ -97,6 +99,24 @@ public final class HQueueException extends IOException {
     return new HQueueException(Code.INTERRUPTED, "interrupted", cause);
   }
 
+  /** For an unchecked exception or error on one of the SDK's threads. */
+  static HQueueException unexpected(Throwable cause) {
+    return new HQueueException(Code.FAILED, cause.toString(), cause);
+  }
+
+  static HQueueException bufferFull(long waitedMs) {
+    HQueueException error = new HQueueException(Code.TIMEOUT, "the producer's buffer was full for " + waitedMs + " ms");
+    error.neverSent = true;
+    return error;
+  }
+
+  /** For an advertised address that is not known to lead to our cluster. What it answers says nothing about ours. */
+  static HQueueException foreign(String address, String why) {
+    HQueueException error = new HQueueException(Code.UNREACHABLE, "not using the advertised address " + address + ": " + why);
+    error.foreign = true;
+    return error;
+  }
+
   public Code getCode() {
     return code;
   }
@@ -112,7 +132,7 @@ public final class HQueueException extends IOException {
   }
 
   private boolean didNothing() {
-    return code == Code.UNREACHABLE
+    return neverSent || code == Code.UNREACHABLE
         || (code == Code.OFFLINE && (reason == NOT_OWNER || reason == NO_SESSION))
         || (code == Code.BUSY && reason == EARLIER_FAILED);
   }
@@ -133,6 +153,23 @@ public final class HQueueException extends IOException {
 
   private boolean isConnectionFailure() {
     return code == Code.UNREACHABLE || code == Code.CONNECTION_LOST || code == Code.TIMEOUT;
+  }
+
+  boolean isForeign() {
+    return foreign;
+  }
+
+  /** Whether a subscriber will keep getting this error until its credentials or settings are changed. */
+  boolean isRefusal() {
+    return !isRetryable() && code != Code.NOT_FOUND && code != Code.WRONG_STATE;
+  }
+
+  HQueueException withMessage(String message) {
+    HQueueException error = new HQueueException(code, message, this);
+    error.followsUncertainAttempt = followsUncertainAttempt;
+    error.neverSent = neverSent;
+    error.reason = reason;
+    return error;
   }
 
   HQueueException afterUncertainAttempt() {

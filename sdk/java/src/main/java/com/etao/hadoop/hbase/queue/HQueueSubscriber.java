@@ -1,66 +1,54 @@
 package com.etao.hadoop.hbase.queue;
 
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
-import java.util.ArrayList;
-import java.util.Collections;
-import java.util.HashMap;
-import java.util.HashSet;
-import java.util.LinkedHashSet;
-import java.util.List;
-import java.util.Map;
-import java.util.Set;
-import java.util.UUID;
+import java.io.UncheckedIOException;
 import java.util.concurrent.CountDownLatch;
-import java.util.concurrent.ExecutorService;
-import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
-import java.util.stream.Collectors;
-import org.slf4j.Logger;
-import org.slf4j.LoggerFactory;
 
 /**
  * Receives pushes and runs the listeners. It attaches to the owner of each partition, so it needs no port, and it attaches again after
  * any failure. A started subscriber keeps the JVM running until it is stopped. Thread-safe.
  */
 public final class HQueueSubscriber implements AutoCloseable {
-  private static final Logger LOG = LoggerFactory.getLogger(HQueueSubscriber.class);
+  private static final Log LOG = new Log(HQueueSubscriber.class);
+  /** How long the brokers get to store the last results after a drain has timed out. */
+  private static final long LAST_RESULTS_MS = 500;
+  private static final long EXIT_CHECK_MS = 100;
 
-  /** The attempts to attach to one address. */
-  private static final class Attempts {
-    int failures;
-    long nextMs = Threads.nowMs();
+  /** What a subscriber is doing, for health checks. More states may be added. */
+  public enum State {
+    /** It is attached to the owners of all its partitions. */
+    ACTIVE,
+    /** It has not been started, a broker is out of reach, or the queue is missing. Once started, it keeps trying. */
+    CONNECTING,
+    /** Its credentials or settings are rejected, or it does not trust the broker. It keeps trying, and rereads its credential files. */
+    REFUSED,
+    /** It is draining. */
+    STOPPING,
+    /** It has ended, and cannot be started again. */
+    STOPPED
   }
 
-  private final HQueue queue;
+  final HQueue queue;
   private final Subscription subscription;
   private final String label;
-  private final Encoder.Fields attach;
-  private final ExecutorService threads = Executors.newCachedThreadPool(Threads.named("subscriber"));
   private final Dispatcher dispatcher;
+  private final Attachments attachments;
   private final CountDownLatch stopped = new CountDownLatch(1);
-  /** Guards the fields below. */
+  private volatile HQueueException crash;
+  private volatile boolean timedOut;
+  /** Guards changes to the fields below. */
   private final Object lock = new Object();
-  private final Set<PushStream> streams = new HashSet<>();
-  private final Set<String> attaching = new HashSet<>();
-  private final Map<String, Attempts> attempts = new HashMap<>();
-  private Set<String> lastOwners = Collections.emptySet();
-  private String lastTried;
   private boolean started;
-  private boolean stopping;
+  private volatile Thread supervisor;
+  private volatile boolean stopping;
 
   HQueueSubscriber(HQueue queue, Subscription settings, Handler handler) {
     this.queue = queue;
     subscription = settings.copy();
     label = "subscriber " + subscription.name + " of " + queue.name;
-    String consumerId = newConsumerId();
-    attach = out -> out.string(1, queue.name).struct(2, subscription::writeRegistration).string(3, consumerId);
-    dispatcher = new Dispatcher(handler, subscription.executor == null ? threads : subscription.executor, subscription.concurrency);
-  }
-
-  /** Starts with the host's name, if that is known without a lookup, which may block. */
-  private static String newConsumerId() {
-    String host = System.getenv().getOrDefault("HOSTNAME", "");
-    return (host.matches("\\w[\\w.-]{0,99}") ? host : "java") + "-" + Long.toHexString(UUID.randomUUID().getLeastSignificantBits());
+    dispatcher = new Dispatcher(queue, subscription, handler);
+    attachments = new Attachments(queue, subscription, label, dispatcher);
   }
 
   /**
@@ -74,82 +62,69 @@ public final class HQueueSubscriber implements AutoCloseable {
       if (started || stopping) {
         throw new IllegalStateException(label + " has been started or stopped before");
       }
-      if (subscription.hasOptions()) {
-        subscription.create(queue);
-      }
-      PushStream first = attachFirst();
       started = true;
-      streams.add(first);
-      lastOwners = new LinkedHashSet<>(first.owners);
-      queue.subscribers.add(this);
-      String address = lastTried;
-      threads.execute(() -> serve(first, address));
-      Thread supervisor = new Thread(this::supervise, "hqueue-subscriber-" + subscription.name);
-      supervisor.setDaemon(false);
-      supervisor.start();
+      queue.client.started(this);
+    }
+    try {
+      launch(attachments.attachFirst());
+    } finally {
+      synchronized (lock) {
+        if (supervisor == null) {
+          started = false;
+          queue.client.stopped(this, null);
+        }
+      }
     }
   }
 
+  private void launch(PushStream first) {
+    synchronized (lock) {
+      if (!stopping) {
+        Thread thread = new Thread(() -> supervise(first), "hqueue-subscriber-" + subscription.name);
+        thread.setDaemon(false);
+        thread.start();
+        supervisor = thread;
+        Exit.SUBSCRIBERS.add(this);
+      }
+    }
+  }
+
+  /** Returns at once, without calling a broker. */
+  public State getState() {
+    return stopped.getCount() == 0 ? State.STOPPED : stopping ? State.STOPPING : attachments.state();
+  }
+
+  /** The last failure to attach or stay attached, even if the subscriber has recovered since. Null if there has been none. */
+  public HQueueException getLastError() {
+    return crash == null ? attachments.lastError() : crash;
+  }
+
   /**
-   * Lets the running listeners finish, waits until the brokers have stored the checkpoints, and disconnects. It gives up after the
-   * subscription's drain timeout. Called from a listener, it returns without waiting.
+   * Lets the listeners finish their current messages, waits until the brokers have stored the checkpoints, and disconnects. It gives up
+   * after the subscription's drain timeout. Called from a listener, it returns without waiting.
    *
    * @param reason for the log
    */
   public void stop(String reason) {
     beginStop(reason);
-    try {
-      if (!dispatcher.isInListener()) {
-        stopped.await();
-      }
-    } catch (InterruptedException error) {
-      Thread.currentThread().interrupt();
-    }
-  }
-
-  private void beginStop(String reason) {
-    synchronized (lock) {
-      if (!stopping) {
-        LOG.info("stopping {}: {}", label, reason);
-        stopping = true;
-        streams.forEach(PushStream::detach);
-        dispatcher.drain();
-        lock.notifyAll();
-      }
-      if (!started) {
-        stopped.countDown();
-      }
-    }
+    finishStop(Long.MAX_VALUE);
   }
 
   /**
-   * Blocks until the subscriber has stopped. When the JVM shuts down, for example on SIGTERM, the subscriber is drained and then all
-   * producers are flushed. The JVM does not wait for the code after this call.
+   * Blocks until the subscriber has stopped. When the JVM shuts down meanwhile, for example on SIGTERM, all subscribers of the process are
+   * drained together and then the producers are flushed. The JVM does not wait for the code after this call.
+   *
+   * @throws UncheckedIOException if the subscriber has stopped because of an internal failure
    */
   public void awaitStop() throws InterruptedException {
-    Thread hook = new Thread(this::shutDown, "hqueue-shutdown");
-    Runtime.getRuntime().addShutdownHook(hook);
+    Exit.beginRun();
     try {
       stopped.await();
     } finally {
-      try {
-        Runtime.getRuntime().removeShutdownHook(hook);
-      } catch (IllegalStateException error) {
-        LOG.debug("{} stopped during shutdown", label);
-      }
+      Exit.endRun();
     }
-  }
-
-  private void shutDown() {
-    beginStop("the JVM is shutting down");
-    try {
-      while (!stopped.await(Threads.EXIT_CHECK_MS, TimeUnit.MILLISECONDS)) {
-        dispatcher.finishExiting();
-      }
-      // The listeners may have passed acknowledged messages on to a producer of any queue.
-      Producer.flushAll();
-    } catch (InterruptedException error) {
-      Thread.currentThread().interrupt();
+    if (crash != null) {
+      throw new UncheckedIOException(crash);
     }
   }
 
@@ -159,138 +134,86 @@ public final class HQueueSubscriber implements AutoCloseable {
     stop("closed");
   }
 
-  private PushStream attachFirst() throws HQueueException {
-    HQueueException failure = null;
-    for (String address : queue.brokers.addresses) {
-      try {
-        lastTried = address;
-        return PushStream.attach(queue.brokers.dialer, address, attach);
-      } catch (HQueueException error) {
-        failure = failure == null || failure.isTransient() ? error : failure;
-      }
-    }
-    throw failure;
-  }
-
-  private void supervise() {
-    try {
-      synchronized (lock) {
-        while (!stopping) {
-          lock.wait(attachWhereDue());
+  void beginStop(String reason) {
+    synchronized (lock) {
+      if (!stopping) {
+        LOG.info("stopping {}: {}", label, reason);
+        attachments.detach();
+        dispatcher.drain();
+        stopping = true;
+        if (supervisor == null) {
+          release();
         }
       }
-      drain();
+    }
+  }
+
+  /** Waits for the drain, and cuts it short at the deadline. Returns false if it timed out. */
+  boolean finishStop(long deadlineMs) {
+    try {
+      if (!dispatcher.isInListener() && !stopped.await(deadlineMs - Threads.nowMs(), TimeUnit.MILLISECONDS)) {
+        supervisor.interrupt();
+        return false;
+      }
     } catch (InterruptedException error) {
-      LOG.warn("{} was interrupted, and stops without draining", label);
+      Thread.currentThread().interrupt();
+    }
+    return !timedOut;
+  }
+
+  private void supervise(PushStream first) {
+    try {
+      attachments.maintain(first);
+      drain();
+    } catch (InterruptedException | RuntimeException | Error error) {
+      crash = new HQueueException(Code.FAILED, label + " has stopped unexpectedly: " + error, error);
+      LOG.error("{}", crash.getMessage(), error);
+      queue.client.report(crash);
     } finally {
-      synchronized (lock) {
-        stopping = true;
-        streams.forEach(PushStream::close);
-        threads.shutdownNow();
-      }
-      queue.subscribers.remove(this);
-      stopped.countDown();
+      release();
     }
   }
 
-  private void drain() throws InterruptedException {
+  private void drain() {
     long deadlineMs = Threads.nowMs() + subscription.drainTimeoutMs;
-    if (!dispatcher.awaitIdle(deadlineMs)) {
-      LOG.warn("{} has listeners that did not finish in time; their messages will be delivered again", label);
-      dispatcher.abandon(push -> true);
-    }
-    synchronized (lock) {
-      for (long leftMs; !streams.isEmpty() && (leftMs = deadlineMs - Threads.nowMs()) > 0;) {
-        lock.wait(leftMs);
+    timedOut = !awaitDrained(deadlineMs);
+    if (timedOut) {
+      LOG.warn("{} did not drain in time; its unfinished messages will be delivered again", label);
+      dispatcher.answerRunning();
+      try {
+        attachments.awaitClosed(Threads.nowMs() + LAST_RESULTS_MS);
+      } catch (InterruptedException error) {
+        Thread.currentThread().interrupt();
       }
     }
   }
 
-  /** Starts the attempts that are due. Returns the time until the next one, or 0 if there is none. */
-  private long attachWhereDue() {
-    long waitMs = 0;
-    for (String address : missing()) {
-      long leftMs = attempts.computeIfAbsent(address, absent -> new Attempts()).nextMs - Threads.nowMs();
-      if (leftMs > 0) {
-        waitMs = waitMs == 0 ? leftMs : Math.min(waitMs, leftMs);
-      } else {
-        attaching.add(address);
-        lastTried = address;
-        threads.execute(() -> attachTo(address));
-      }
-    }
-    return waitMs;
-  }
-
-  /** The owners that have no stream or, if there is no stream at all, the next broker in turn. */
-  private List<String> missing() {
-    if (streams.isEmpty()) {
-      Set<String> known = new LinkedHashSet<>(queue.brokers.addresses);
-      known.addAll(lastOwners);
-      List<String> all = new ArrayList<>(known);
-      return attaching.isEmpty() ? Collections.singletonList(all.get((all.indexOf(lastTried) + 1) % all.size())) : Collections.emptyList();
-    }
-    lastOwners = streams.stream().flatMap(stream -> stream.owners.stream()).collect(Collectors.toCollection(LinkedHashSet::new));
-    attempts.keySet().retainAll(lastOwners);
-    List<String> missing = new ArrayList<>(lastOwners);
-    missing.removeIf(owner -> attaching.contains(owner) || streams.stream().anyMatch(stream -> stream.leadsTo(owner)));
-    return missing;
-  }
-
-  private void attachTo(String address) {
-    PushStream stream;
+  /** An interrupt counts as the deadline. */
+  private boolean awaitDrained(long deadlineMs) {
     try {
-      stream = PushStream.attach(queue.brokers.dialer, address, attach);
-    } catch (HQueueException error) {
-      synchronized (lock) {
-        attaching.remove(address);
-        backOff(address, error);
+      while (!dispatcher.awaitIdle(Math.min(deadlineMs, Threads.nowMs() + EXIT_CHECK_MS))) {
+        if (Threads.nowMs() >= deadlineMs) {
+          return false;
+        }
+        dispatcher.finishExiting();
       }
-      return;
+      return attachments.awaitClosed(deadlineMs);
+    } catch (InterruptedException error) {
+      return false;
     }
+  }
+
+  private void release() {
     synchronized (lock) {
-      attaching.remove(address);
-      if (stopping) {
-        stream.close();
-        return;
+      stopping = true;
+      try {
+        attachments.close();
+        dispatcher.close();
+      } finally {
+        Exit.SUBSCRIBERS.remove(this);
+        stopped.countDown();
+        queue.client.stopped(this, crash);
       }
-      attempts.remove(address);
-      streams.add(stream);
-      lock.notifyAll();
-    }
-    serve(stream, address);
-  }
-
-  private void serve(PushStream stream, String address) {
-    LOG.info("{} is attached to {}", label, address);
-    HQueueException end;
-    try {
-      threads.execute(stream::write);
-      end = stream.read(dispatcher, this::wake);
-    } catch (RuntimeException | Error error) {
-      stream.close();
-      end = new HQueueException(Code.FAILED, error.toString(), error);
-    }
-    synchronized (lock) {
-      streams.remove(stream);
-      lastTried = address;
-      backOff(address, end);
-    }
-  }
-
-  private void backOff(String address, HQueueException error) {
-    Attempts failed = attempts.computeIfAbsent(address, absent -> new Attempts());
-    // The first failures, and then about two a minute.
-    if (!stopping && (failed.failures < 2 || failed.failures % 40 == 0)) {
-      LOG.warn("{} is not attached to {}, and keeps trying: {}", label, address, error.getMessage());
-    }
-    failed.nextMs = Threads.nowMs() + Threads.backoffMs(failed.failures++);
-    lock.notifyAll();
-  }
-
-  private void wake() {
-    synchronized (lock) {
-      lock.notifyAll();
     }
   }
 }

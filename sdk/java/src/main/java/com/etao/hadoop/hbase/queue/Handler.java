@@ -10,7 +10,7 @@ interface Handler {
   static Handler ofListeners(List<MessageListener> listeners) {
     return push -> {
       try {
-        for (; push.consumed < push.messages.size() && !push.abandoned; push.consumed++) {
+        for (; push.consumed < push.messages.size() && !push.mustStop; push.consumed++) {
           for (MessageListener listener : listeners) {
             listener.onMessage(push.messages.get(push.consumed));
           }

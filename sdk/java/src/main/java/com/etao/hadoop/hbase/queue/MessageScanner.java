@@ -9,15 +9,13 @@ import java.util.List;
 import java.util.Map;
 import java.util.TreeMap;
 import org.apache.thrift.TException;
-import org.slf4j.Logger;
-import org.slf4j.LoggerFactory;
 
 /**
- * Reads stored messages, one partition after the other, without a subscription. After a failure it resumes behind the last message, for
+ * Reads stored messages, one partition after the other, without a subscription. After a failure it resumes after the last message, for
  * up to {@link HQueueBuilder#retryFor}; after an exception it can be called again. For one thread at a time.
  */
 public abstract class MessageScanner implements Closeable {
-  private static final Logger LOG = LoggerFactory.getLogger(MessageScanner.class);
+  private static final Log LOG = new Log(MessageScanner.class);
 
   private final HQueue queue;
   /** The partitions that have not ended, the current one first. */
@@ -33,6 +31,8 @@ public abstract class MessageScanner implements Closeable {
   private long damaged;
   private long expiredBefore;
   private long damagedBefore;
+  private Identity identity = Identity.UNKNOWN;
+  private long requestedMs;
   private boolean closed;
 
   MessageScanner(HQueue queue, Map<Short, Scan> scans) {
@@ -91,7 +91,8 @@ public abstract class MessageScanner implements Closeable {
       } catch (HQueueException error) {
         // A broker closes a scanner that is not used for 60 s.
         boolean isGone = scanner != null && error.getCode() == Code.NOT_FOUND;
-        HQueueException failure = isGone ? new HQueueException(Code.CONNECTION_LOST, error.getMessage(), error) : error;
+        boolean hasOldCredentials = error.getCode() == Code.UNAUTHENTICATED && connection != null && (connection.isReused || scanner != null);
+        HQueueException failure = isGone || hasOldCredentials ? new HQueueException(Code.CONNECTION_LOST, error.getMessage(), error) : error;
         if (connection != null) {
           queue.brokers.failed(connection.address, error);
         }
@@ -113,6 +114,10 @@ public abstract class MessageScanner implements Closeable {
     }
     List<Message> batch = connection.receive("messageScannerGetList", in -> in.list(Message::read));
     connection.receive("messageScannerReport", in -> readReport(in, partition));
+    if (Threads.nowMs() - requestedMs > Connection.IDLE_MS) {
+      // These replies may have arrived long ago. If the connection is dead, this closes it and the next read reopens the scanner.
+      connection.answersPing();
+    }
     if (batch.isEmpty()) {
       endPartition();
       return;
@@ -129,6 +134,11 @@ public abstract class MessageScanner implements Closeable {
 
   private void open(short partition, Scan scan) throws HQueueException {
     connection = queue.brokers.take();
+    Identity current = Identity.of(connection, queue.name);
+    if (current.hasOtherQueueThan(identity)) {
+      throw new HQueueException(Code.NOT_FOUND, "queue " + queue.name + " was dropped and created again during the scan");
+    }
+    identity = current.createdMs == null ? identity : current;
     Encoder.Fields range = out -> out.id(1, resume == null ? scan.start : resume).id(2, scan.stop).binaries(3, scan.topics);
     scanner = connection.call("messageScannerOpen", out -> out.string(1, queue.name).i16(2, partition).struct(3, range), Decoder::i32);
     expiredBefore = expired;
@@ -137,6 +147,7 @@ public abstract class MessageScanner implements Closeable {
   }
 
   private void request(Scan scan) throws HQueueException {
+    requestedMs = Threads.nowMs();
     connection.send("messageScannerGetList", out -> out.i32(1, scanner).i32(2, scan.batchSize));
     connection.send("messageScannerReport", out -> out.i32(1, scanner));
   }

@@ -10,6 +10,8 @@ import java.security.GeneralSecurityException;
 import java.security.KeyFactory;
 import java.security.KeyStore;
 import java.security.PrivateKey;
+import java.security.PublicKey;
+import java.security.Signature;
 import java.security.cert.Certificate;
 import java.security.cert.CertificateFactory;
 import java.security.spec.PKCS8EncodedKeySpec;
@@ -58,11 +60,31 @@ final class Pem {
     }
     PKCS8EncodedKeySpec encoded = new PKCS8EncodedKeySpec(Base64.getMimeDecoder().decode(pem.group(1)));
     PrivateKey privateKey = KeyFactory.getInstance(chain[0].getPublicKey().getAlgorithm()).generatePrivate(encoded);
+    checkPair(privateKey, chain[0].getPublicKey());
     KeyStore store = emptyStore();
     store.setKeyEntry("key", privateKey, NO_PASSWORD, chain);
     KeyManagerFactory factory = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
     factory.init(store, NO_PASSWORD);
     return factory.getKeyManagers();
+  }
+
+  /** The two files of a renewed certificate are replaced one after the other. */
+  private static void checkPair(PrivateKey key, PublicKey certified) throws GeneralSecurityException, IOException {
+    Signature signature;
+    switch (key.getAlgorithm()) {
+      case "RSA": signature = Signature.getInstance("SHA256withRSA"); break;
+      case "EC": signature = Signature.getInstance("SHA256withECDSA"); break;
+      case "EdDSA": signature = Signature.getInstance("EdDSA"); break;
+      default: return;
+    }
+    signature.initSign(key);
+    signature.update((byte) 0);
+    byte[] signed = signature.sign();
+    signature.initVerify(certified);
+    signature.update((byte) 0);
+    if (!signature.verify(signed)) {
+      throw new IOException("the key does not belong to the certificate");
+    }
   }
 
   private static Certificate[] certificates(String source, String pem) throws GeneralSecurityException, IOException {

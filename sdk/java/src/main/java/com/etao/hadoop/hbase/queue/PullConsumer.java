@@ -6,40 +6,61 @@ import java.util.ArrayDeque;
 import java.util.ArrayList;
 import java.util.Deque;
 import java.util.List;
-import org.slf4j.Logger;
-import org.slf4j.LoggerFactory;
 
 /**
  * Fetches a subscriber's messages at the application's pace, starting at the last commit. For one thread at a time. Two pull consumers
  * with the same name both get every message, unless their partitions differ.
  */
 public final class PullConsumer implements AutoCloseable {
-  private static final Logger LOG = LoggerFactory.getLogger(PullConsumer.class);
+  private static final Log LOG = new Log(PullConsumer.class);
   /** A broker runs up to 64 calls of one connection at a time. */
   private static final int GROUP_PARTITIONS = 48;
   private static final int GROUP_MESSAGES = 1000;
+  /** No further reply is read beyond this size. One reply has up to 8 MiB, or one larger message. */
+  private static final long GROUP_BYTES = 8 << 20;
   /** The longest wait of one fetch, if one group covers all partitions and if not. */
   private static final long LONG_WAIT_MS = 1000;
   private static final long SHORT_WAIT_MS = 100;
 
   private final HQueue queue;
   private final String name;
-  private final List<byte[]> topics;
-  private final boolean readsAll;
+  private final Subscription subscription;
   private final List<PullCursor> cursors = new ArrayList<>();
   private final Deque<PullCursor> filled = new ArrayDeque<>();
-  private int nextGroup;
+  private Identity identity;
+  /** The cursor at which the next group starts, and how many it has. Groups shrink while messages are large. */
+  private int nextCursor;
+  private int groupSize = GROUP_PARTITIONS;
   private long damaged;
   private boolean closed;
 
   PullConsumer(HQueue queue, Subscription subscription) throws HQueueException {
     this.queue = queue;
     name = subscription.name;
-    topics = subscription.topics;
-    readsAll = subscription.partitions.isEmpty();
-    subscription.create(queue);
-    subscription.partitions.forEach(partition -> cursors.add(new PullCursor(partition)));
-    addPartitions(queue.getPartitionCount());
+    this.subscription = subscription.copy();
+    queue.brokers.askAny(connection -> open(connection, this.subscription));
+  }
+
+  /** Creates the subscriber if it is missing, and starts at its checkpoints. */
+  private boolean open(Connection connection, Subscription settings) throws HQueueException {
+    settings.create(connection, queue.name);
+    int partitions = Brokers.owners(connection, queue.name).size();
+    identity = Identity.of(connection, queue.name);
+    cursors.clear();
+    filled.clear();
+    settings.partitions.forEach(partition -> cursors.add(new PullCursor(partition)));
+    addPartitions(partitions);
+    return true;
+  }
+
+  /** Starts over, and returns true, if the error is about a subscriber or partition that is gone because the queue was created again. */
+  private boolean followRecreation(HQueueException error) throws HQueueException {
+    boolean isNew = (error.getCode() == Code.NOT_FOUND || error.getCode() == Code.INVALID) && queue.brokers.askAny(
+        connection -> Identity.of(connection, queue.name).hasOtherQueueThan(identity) && open(connection, subscription.fromEarliest()));
+    if (isNew) {
+      LOG.warn("queue {} was created again, and subscriber {} continues in the new queue", queue.name, name);
+    }
+    return isNew;
   }
 
   /**
@@ -77,7 +98,7 @@ public final class PullConsumer implements AutoCloseable {
   /**
    * Durably acknowledges the messages that {@link #next} has returned. Closing does not commit.
    *
-   * @return false if a seek has moved the subscriber back; reading then continues from there
+   * @return false if a seek has moved the subscriber back or the queue was created again; reading then continues from there
    */
   public boolean commit() throws HQueueException {
     checkOpen();
@@ -87,6 +108,9 @@ public final class PullConsumer implements AutoCloseable {
       try {
         all &= cursor.commit(queue, name);
       } catch (HQueueException error) {
+        if (followRecreation(error)) {
+          return false;
+        }
         failure = error;
         if (error.getCode() != Code.OFFLINE) {
           break;
@@ -117,45 +141,57 @@ public final class PullConsumer implements AutoCloseable {
   }
 
   private void addPartitions(int count) {
-    while (readsAll && cursors.size() < count) {
+    while (subscription.partitions.isEmpty() && cursors.size() < count) {
       cursors.add(new PullCursor((short) cursors.size()));
     }
   }
 
   /** Asks each group of partitions in turn until one has messages. Only the last group waits. */
   private void fetchUntilFilled(long deadlineMs) throws HQueueException {
-    int groups = (cursors.size() + GROUP_PARTITIONS - 1) / GROUP_PARTITIONS;
-    for (int asked = 1; asked <= groups && filled.isEmpty(); asked++) {
+    for (int asked = 0; asked < cursors.size() && filled.isEmpty();) {
       if (Thread.interrupted()) {
         throw HQueueException.interrupted(new InterruptedException());
       }
-      nextGroup = (nextGroup + 1) % groups;
-      int from = nextGroup * GROUP_PARTITIONS;
-      List<PullCursor> group = new ArrayList<>(cursors.subList(from, Math.min(from + GROUP_PARTITIONS, cursors.size())));
+      int size = Math.min(groupSize, cursors.size() - asked);
+      List<PullCursor> group = new ArrayList<>();
+      while (group.size() < size) {
+        nextCursor %= cursors.size();
+        group.add(cursors.get(nextCursor++));
+      }
+      asked += size;
       long nowMs = Threads.nowMs();
       group.removeIf(cursor -> cursor.restUntilMs > nowMs);
-      long waitMs = asked < groups ? 0 : Math.max(0, Math.min(deadlineMs - nowMs, groups == 1 ? LONG_WAIT_MS : SHORT_WAIT_MS));
+      long waitMs = asked < cursors.size() ? 0 : Math.max(0, Math.min(deadlineMs - nowMs, size == cursors.size() ? LONG_WAIT_MS : SHORT_WAIT_MS));
       if (group.isEmpty()) {
         Threads.sleep(Math.min(waitMs, SHORT_WAIT_MS));
-      } else {
-        fetch(group, waitMs);
+      } else if (!fetch(group, waitMs)) {
+        asked = 0;
       }
     }
   }
 
   /**
    * Waits at all partitions of a group at once. A reply ends the waits of the calls before it, so the first reply is followed by a call
-   * that does not wait, which ends the rest.
+   * that does not wait, which ends the rest. Returns false if all partitions must be asked again.
    */
-  private void fetch(List<PullCursor> group, long waitMs) throws HQueueException {
+  private boolean fetch(List<PullCursor> group, long waitMs) throws HQueueException {
     Connection connection = queue.brokers.take();
     try {
       connection.setTimeout(queue.brokers.dialer.timeoutMs + waitMs);
       for (PullCursor cursor : group) {
-        connection.send("fetch", cursor.fetch(queue.name, name, topics, GROUP_MESSAGES / group.size(), waitMs));
+        connection.send("fetch", cursor.fetch(queue.name, name, subscription.topics, GROUP_MESSAGES / group.size(), waitMs));
       }
+      long bytes = 0;
       for (PullCursor cursor : group) {
+        if (bytes >= GROUP_BYTES) {
+          // Unread replies would hold the broker's memory, so they are discarded and their partitions come first next time.
+          connection.close();
+          nextCursor = cursors.indexOf(cursor);
+          groupSize = filled.size();
+          return true;
+        }
         receive(connection, cursor);
+        bytes += cursor.buffered.stream().mapToLong(Message::size).sum();
         if (cursor == group.get(0)) {
           connection.send("getQueueLocations", out -> out.string(1, queue.name));
         }
@@ -163,9 +199,14 @@ public final class PullConsumer implements AutoCloseable {
       addPartitions(connection.receive("getQueueLocations", in -> in.list(Decoder::string)).size());
       connection.setTimeout(queue.brokers.dialer.timeoutMs);
       queue.brokers.release(connection);
+      groupSize = bytes <= GROUP_BYTES / 2 ? Math.min(2 * groupSize, GROUP_PARTITIONS) : groupSize;
+      return true;
     } catch (HQueueException error) {
       connection.close();
       queue.brokers.failed(connection.address, error);
+      if ((error.getCode() == Code.UNAUTHENTICATED && connection.isReused) || followRecreation(error)) {
+        return false;
+      }
       throw error;
     }
   }

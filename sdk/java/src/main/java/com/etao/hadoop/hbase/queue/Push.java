@@ -24,7 +24,11 @@ final class Push {
   List<Message> messages = Collections.emptyList();
   /** The broker no longer waits for the answer. */
   volatile boolean abandoned;
-  int consumed;
+  /** No further message may start. */
+  volatile boolean mustStop;
+  final long arrivedMs = Threads.nowMs();
+  volatile int consumed;
+  boolean isAnswered;
   private String ordering = "";
   private Set<Object> claims;
   /** Applies if a message is left, so a push that is never run is answered busy. */
@@ -81,17 +85,19 @@ final class Push {
       if (failure != BUSY) {
         LOG.warn("the listener failed on partition {}, id {}", partition, messages.get(consumed).getId(), error);
       }
-    } catch (RuntimeException unprintable) {
+    } catch (RuntimeException | Error unprintable) {
       reason = error.getClass().getName();
     }
   }
 
-  /** The TPushResult. */
+  /** The TPushResult as of now. */
   Encoder.Fields result() {
+    int count = consumed;
+    int outcome = failure;
     return out -> {
-      out.i64(1, id).i32(2, consumed);
-      if (consumed < messages.size()) {
-        out.i32(3, failure).string(4, reason);
+      out.i64(1, id).i32(2, count);
+      if (count < messages.size()) {
+        out.i32(3, outcome).string(4, reason);
       }
     };
   }

@@ -11,33 +11,32 @@ import org.apache.thrift.TException;
 
 /** An attached connection to one broker. One thread reads pushes, and another writes results and heartbeats. */
 final class PushStream implements AutoCloseable {
-  private static final int ATTACH_TIMEOUT_MS = 5000;
   private static final int SILENT_HEARTBEATS = 5;
   /** Keeps a frame under 1 MiB even if every result has the longest reason. */
   private static final int MAX_RESULTS = 256;
 
   private final Connection connection;
   /** The broker's advertised address, which may differ from the dialed one. */
-  private String address = "";
+  String address = "";
+  final Identity identity;
+  /** Null if the broker is too old to say. */
+  String queueId;
+  List<String> warnings = Collections.emptyList();
+  /** The concurrency that the broker asked for when the stream began, or 0. */
+  private int connections;
   private int heartbeatMs = 1000;
   volatile List<String> owners = Collections.emptyList();
   private volatile HQueueException farewell;
-  private final Deque<Push> answered = new ArrayDeque<>();
+  private final Deque<Encoder.Fields> answered = new ArrayDeque<>();
   private boolean detachDue;
 
-  private PushStream(Connection connection) {
+  private PushStream(Connection connection, Identity identity) {
     this.connection = connection;
+    this.identity = identity;
   }
 
-  static PushStream attach(Dialer dialer, String address, Encoder.Fields arguments) throws HQueueException {
-    Connection connection = dialer.dial(address);
-    try {
-      connection.setTimeout(ATTACH_TIMEOUT_MS);
-      return connection.call("attach", arguments, new PushStream(connection)::readAttached);
-    } catch (HQueueException error) {
-      connection.close();
-      throw error;
-    }
+  static PushStream attach(Connection connection, Identity identity, Encoder.Fields arguments) throws HQueueException {
+    return connection.call("attach", arguments, new PushStream(connection, identity)::readAttached);
   }
 
   private PushStream readAttached(Decoder in) throws TException {
@@ -46,11 +45,18 @@ final class PushStream implements AutoCloseable {
         case 1: address = in.string(); break;
         case 2: owners = in.list(Decoder::string); break;
         case 3: heartbeatMs = Math.max(1, in.i32()); break;
+        case 4: queueId = in.string(); break;
+        case 5: warnings = in.list(Decoder::string); break;
+        case 6: connections = in.i32(); break;
         default: in.skip();
       }
     }
     connection.setTimeout((long) SILENT_HEARTBEATS * heartbeatMs);
     return this;
+  }
+
+  String dialed() {
+    return connection.address;
   }
 
   boolean leadsTo(String broker) {
@@ -60,6 +66,7 @@ final class PushStream implements AutoCloseable {
   /** Reads until the stream ends, and returns why it did. */
   HQueueException read(Dispatcher dispatcher, Runnable ownersChanged) {
     try {
+      dispatcher.suggestConcurrency(connections);
       while (farewell == null) {
         connection.receiveFrame(in -> readFrame(in, dispatcher, ownersChanged)).forEach(dispatcher::submit);
       }
@@ -82,6 +89,7 @@ final class PushStream implements AutoCloseable {
         case 2: cancelled.addAll(in.list(Decoder::i64)); break;
         case 3: owners = in.list(Decoder::string); ownersChanged.run(); break;
         case 4: farewell = HQueueException.read(in); break;
+        case 5: dispatcher.suggestConcurrency(in.i32()); break;
         default: in.skip();
       }
     }
@@ -100,6 +108,8 @@ final class PushStream implements AutoCloseable {
       }
     } catch (HQueueException error) {
       farewell = farewell == null ? error : farewell;
+    } catch (RuntimeException | Error error) {
+      farewell = HQueueException.unexpected(error);
     } catch (InterruptedException error) {
       Thread.currentThread().interrupt();
     } finally {
@@ -112,7 +122,7 @@ final class PushStream implements AutoCloseable {
     if (answered.isEmpty() && !detachDue && !connection.isClosed()) {
       wait(heartbeatMs - heartbeatMs / 4);
     }
-    List<Push> results = new ArrayList<>();
+    List<Encoder.Fields> results = new ArrayList<>();
     while (!answered.isEmpty() && results.size() < MAX_RESULTS) {
       results.add(answered.remove());
     }
@@ -120,7 +130,7 @@ final class PushStream implements AutoCloseable {
     detachDue = false;
     return out -> {
       if (!results.isEmpty()) {
-        out.structs(1, results, Push::result);
+        out.structs(1, results, result -> result);
       }
       if (detach) {
         out.bool(2, true);
@@ -128,9 +138,13 @@ final class PushStream implements AutoCloseable {
     };
   }
 
+  /** Only the first answer to a push counts. */
   synchronized void answer(Push push) {
-    answered.add(push);
-    notifyAll();
+    if (!push.isAnswered) {
+      push.isAnswered = true;
+      answered.add(push.result());
+      notifyAll();
+    }
   }
 
   /** Asks the broker to stop pushing, and to close the stream when it has all results. */

@@ -1,6 +1,7 @@
 package com.etao.hadoop.hbase.queue;
 
 import java.io.Closeable;
+import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
 import java.util.Map;
@@ -62,7 +63,29 @@ public interface Queue extends Closeable {
   /** Asks the broker how many partitions the queue has. */
   int getPartitionCount() throws HQueueException;
 
-  /** Drains the queue's subscribers, flushes its producers, and closes its connections. Throws as {@link Producer#close} does. */
+  /**
+   * Creates the queue unless it exists, and returns whether it did. An existing queue keeps its settings, and needs no admin grant.
+   *
+   * @param ttl how long a message is kept, at least one second
+   */
+  default boolean createIfMissing(int partitions, Duration ttl) throws HQueueException {
+    throw new UnsupportedOperationException("createIfMissing");
+  }
+
+  /** Asks the broker what a subscriber has not consumed yet. Fails with {@code NOT_FOUND} if there is no such subscriber. */
+  default Lag getLag(String subscriber) throws HQueueException {
+    throw new UnsupportedOperationException("getLag");
+  }
+
+  /**
+   * Drains the subscribers and closes the producers that this object has created. It also closes the connections, unless they belong to an
+   * {@link HQueueClient}. Throws as {@link Producer#close()} does.
+   */
   @Override
   void close() throws HQueueException;
+
+  /** Like {@link #close()}, with a timeout as in {@link HQueueClient#close(Duration)}. */
+  default void close(Duration timeout) throws HQueueException {
+    close();
+  }
 }

@@ -1,21 +1,19 @@
 package com.etao.hadoop.hbase.queue;
 
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
-import java.util.Objects;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Executor;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
-import org.slf4j.Logger;
-import org.slf4j.LoggerFactory;
 
 /** Where a producer sends a partition: to its owner if that can be reached, otherwise to the configured broker. Thread-safe. */
 final class Routes implements AutoCloseable {
-  private static final Logger LOG = LoggerFactory.getLogger(Routes.class);
+  private static final Log LOG = new Log(Routes.class);
   /** The least time between two refreshes, normally and while an owner cannot be reached. */
   private static final long REFRESH_MS = 250;
   private static final long RELINK_MS = 5000;
@@ -24,6 +22,7 @@ final class Routes implements AutoCloseable {
   /** How long the partition count in a reply is used for keys, and how long a key waits for a new one. */
   private static final long COUNT_MS = 1000;
   private static final long RECOUNT_TIMEOUT_MS = 3000;
+  private static final long WARN_MS = 300_000;
 
   private final HQueue queue;
   private final Executor executor;
@@ -37,6 +36,9 @@ final class Routes implements AutoCloseable {
   private volatile boolean lacksOwner;
   /** Advertised addresses are not dialed until a put has been forwarded. */
   private volatile boolean wantsLinks;
+  /** Of the configured broker that named the owners. */
+  private volatile Identity identity = Identity.UNKNOWN;
+  private long nextWarningMs = Threads.nowMs();
   private boolean refreshing;
   private long nextRefreshMs = Threads.nowMs();
   private boolean closed;
@@ -44,14 +46,24 @@ final class Routes implements AutoCloseable {
   Routes(HQueue queue, Executor executor) throws HQueueException {
     this.queue = queue;
     this.executor = executor;
-    setOwners(queue.brokers.owners(queue.name));
+    locate();
+    probe(queue.brokers);
+  }
+
+  /** Fails if the broker is too old or the caller may not produce. */
+  private void probe(Brokers brokers) throws HQueueException {
+    brokers.callAny("publishMany", arguments(Collections.emptyList()), null);
+  }
+
+  private Encoder.Fields arguments(List<Encoder.Fields> requests) {
+    return out -> out.string(1, queue.name).structs(2, requests, request -> request);
   }
 
   /** Asks a broker if the count is old: an idle producer gets no replies, so it would not notice added partitions. */
-  int partitions() {
+  int partitions(long timeoutMs) {
     if (Threads.nowMs() >= countExpiresMs) {
       try {
-        if (!startRecount().await(RECOUNT_TIMEOUT_MS, TimeUnit.MILLISECONDS)) {
+        if (!startRecount().await(Math.min(timeoutMs, RECOUNT_TIMEOUT_MS), TimeUnit.MILLISECONDS) && timeoutMs > 0) {
           keepCount();
         }
       } catch (InterruptedException error) {
@@ -64,11 +76,10 @@ final class Routes implements AutoCloseable {
   private synchronized CountDownLatch startRecount() {
     if (!closed && recounted.getCount() == 0) {
       CountDownLatch done = new CountDownLatch(1);
-      recounted = done;
       long deadlineMs = Threads.nowMs() + RECOUNT_TIMEOUT_MS;
       executor.execute(() -> {
         try {
-          setOwners(queue.brokers.owners(queue.name));
+          locate();
         } catch (HQueueException error) {
           // If this took longer than the wait, batches may have been stored since.
           if (Threads.nowMs() < deadlineMs) {
@@ -78,6 +89,7 @@ final class Routes implements AutoCloseable {
           done.countDown();
         }
       });
+      recounted = done;
     }
     return recounted;
   }
@@ -98,8 +110,33 @@ final class Routes implements AutoCloseable {
     return partition < known.size() ? known.get(partition) : "";
   }
 
-  Brokers to(String owner) {
-    return links.getOrDefault(owner, queue.brokers);
+  boolean exists(int partition) {
+    return partition < partitions;
+  }
+
+  /** Makes one attempt, and leaves its outcome in each batch. */
+  void publish(String owner, List<Encoder.Fields> requests, List<Batch> batches) {
+    Brokers brokers = links.getOrDefault(owner, queue.brokers);
+    try {
+      brokers.publish(arguments(requests), batches);
+    } catch (HQueueException error) {
+      // Another call has just closed the link, or the owner has been downgraded. The next attempt takes the configured broker.
+      boolean isLinkGone = brokers != queue.brokers && (error.getCode() == Code.CLOSED || error.getCode() == Code.UNSUPPORTED);
+      HQueueException failure = isLinkGone ? new HQueueException(Code.UNREACHABLE, "cannot reach " + owner, error) : error;
+      batches.forEach(batch -> batch.error = failure);
+    }
+    for (Batch batch : batches) {
+      if (batch.error == null) {
+        succeeded(owner, batch.result);
+      } else {
+        failed(owner, batch.error);
+      }
+    }
+    if (batches.stream().anyMatch(batch -> batch.error != null && batch.error.getCode() == Code.INVALID && exists(batch.partition))) {
+      // The partition may be gone, because the queue has been created again.
+      countExpiresMs = Threads.nowMs();
+      partitions(RECOUNT_TIMEOUT_MS);
+    }
   }
 
   /** Chooses a random partition. A batch cannot change its partition once it is sent, so the owner should be up. */
@@ -116,20 +153,20 @@ final class Routes implements AutoCloseable {
     return (short) random;
   }
 
-  void succeeded(String owner, PutResult result) {
+  private void succeeded(String owner, PutResult result) {
     failedMs.remove(owner);
-    if (result.forwarded || lacksOwner || result.partitions > owners.size()) {
+    if (result.forwarded || lacksOwner || result.partitions != owners.size()) {
       learn(result);
       startRefresh();
     }
     countExpiresMs = Threads.nowMs() + COUNT_MS;
   }
 
-  void failed(String owner, HQueueException error) {
+  private void failed(String owner, HQueueException error) {
     if (error.isTransient()) {
       failedMs.put(owner, Threads.nowMs());
     }
-    // The configured broker has the last word on anything but an overload, since the link may lead elsewhere by now.
+    // The configured broker has the last word on anything but an overload.
     Brokers link = error.getCode() == Code.BUSY && !error.needsAnotherBroker() ? null : links.remove(owner);
     if (link != null) {
       link.close();
@@ -146,18 +183,17 @@ final class Routes implements AutoCloseable {
 
   private synchronized void startRefresh() {
     if (!closed && !refreshing && Threads.nowMs() >= nextRefreshMs) {
-      refreshing = true;
       executor.execute(this::refresh);
+      refreshing = true;
     }
   }
 
   private void refresh() {
     boolean reachedAll = true;
     try {
-      List<String> current = queue.brokers.owners(queue.name);
-      setOwners(current);
-      for (String owner : new HashSet<>(current)) {
-        if (wantsLinks && !owner.isEmpty() && !links.containsKey(owner)) {
+      locate();
+      for (String owner : new HashSet<>(owners)) {
+        if (identity != Identity.UNKNOWN && !owner.isEmpty() && !links.containsKey(owner)) {
           reachedAll &= link(owner);
         }
       }
@@ -171,37 +207,50 @@ final class Routes implements AutoCloseable {
     }
   }
 
-  private synchronized void setOwners(List<String> current) {
+  private void locate() throws HQueueException {
+    queue.brokers.askAny(connection -> {
+      setOwners(Brokers.owners(connection, queue.name), wantsLinks ? Identity.of(connection, queue.name) : Identity.UNKNOWN);
+      return null;
+    });
+  }
+
+  private synchronized void setOwners(List<String> current, Identity source) {
+    for (Map.Entry<String, Brokers> link : links.entrySet()) {
+      if (!source.matches(identity) || !current.contains(link.getKey())) {
+        links.remove(link.getKey());
+        link.getValue().close();
+      }
+    }
+    failedMs.keySet().retainAll(current);
+    identity = source;
     owners = current;
     partitions = current.size();
     countExpiresMs = Threads.nowMs() + COUNT_MS;
     lacksOwner = current.contains("");
   }
 
-  /** Behind NAT or a tunnel, an advertised address may lead to another cluster. The queue's creation time tells them apart. */
-  private boolean link(String owner) throws HQueueException {
-    Long expected = createdMs(queue.brokers);
-    Brokers link = queue.brokers.only(owner);
+  private boolean link(String owner) {
+    Identity expected = identity;
+    Brokers link = queue.brokers.learned(owner, queue.name, expected);
     try {
-      if (Objects.equals(createdMs(link), expected) && add(owner, link)) {
+      probe(link);
+      if (add(owner, link, expected)) {
         return true;
       }
     } catch (HQueueException error) {
-      LOG.debug("cannot reach the owner {} directly: {}", owner, error.getMessage());
+      if (error.isForeign() && Threads.nowMs() >= nextWarningMs) {
+        nextWarningMs = Threads.nowMs() + WARN_MS;
+        LOG.warn("puts to {} go through the configured broker: {}", queue.name, error.getMessage());
+      } else {
+        LOG.debug("cannot reach the owner {} directly: {}", owner, error.getMessage());
+      }
     }
     link.close();
     return false;
   }
 
-  private Long createdMs(Brokers brokers) throws HQueueException {
-    return brokers.callAny("describeQueue", out -> out.string(1, queue.name), in -> in.only(6, Decoder::i64));
-  }
-
-  private synchronized boolean add(String owner, Brokers link) {
-    if (!closed) {
-      links.put(owner, link);
-    }
-    return !closed;
+  private synchronized boolean add(String owner, Brokers link, Identity verified) {
+    return !closed && verified.matches(identity) && links.putIfAbsent(owner, link) == null;
   }
 
   @Override

@@ -21,18 +21,19 @@ public final class Subscription {
   final Set<Short> partitions = new TreeSet<>();
   final List<byte[]> topics = new ArrayList<>();
   int concurrency = 16;
+  boolean concurrencyIsDefault = true;
   Executor executor;
   int drainTimeoutMs = 30_000;
   private final Map<Short, MessageID> partitionStarts = new TreeMap<>();
   private final Map<String, byte[]> options = new TreeMap<>();
   private String start;
 
-  /** Subscribes to all topics. Processes that use the same name share the messages. */
+  /** Subscribes to the topics that the operator has set, or to all. Processes that use the same name share the messages. */
   public Subscription(String name) {
     this.name = Objects.requireNonNull(name, "name");
   }
 
-  /** Subscribes to these topics, or to all if the set is null or empty. */
+  /** Subscribes to these topics. A null or empty set names none, as in {@link #Subscription(String)}. */
   public Subscription(String name, Set<String> topics) {
     this(name);
     if (topics != null) {
@@ -66,12 +67,13 @@ public final class Subscription {
     return this;
   }
 
-  /** How many listener calls run at a time, from 1 to 256. Default: 16. */
+  /** How many listener calls run at a time, from 1 to 256. Default: the subscriber's {@code connections} option if that is a number, or 16. */
   public Subscription setConcurrency(int calls) {
     if (calls < 1 || calls > 256) {
       throw new IllegalArgumentException("the concurrency is 1 to 256, not " + calls);
     }
     concurrency = calls;
+    concurrencyIsDefault = false;
     return this;
   }
 
@@ -89,6 +91,7 @@ public final class Subscription {
 
   Subscription copy() {
     Subscription copy = new Subscription(name).setStart(start).setConcurrency(concurrency).setExecutor(executor);
+    copy.concurrencyIsDefault = concurrencyIsDefault;
     copy.drainTimeoutMs = drainTimeoutMs;
     copy.topics.addAll(topics);
     copy.partitions.addAll(partitions);
@@ -97,24 +100,32 @@ public final class Subscription {
     return copy;
   }
 
+  /** The same subscription for a queue that has been created again, all of whose messages are new. */
+  Subscription fromEarliest() {
+    Subscription copy = copy().setStart("earliest");
+    copy.partitionStarts.clear();
+    return copy;
+  }
+
   boolean hasOptions() {
     return !options.isEmpty();
   }
 
-  void writeRegistration(Encoder out) throws TException {
+  /** {@code queueId} is null in the first registration. */
+  void writeRegistration(Encoder out, int maxConcurrency, String queueId) throws TException {
     out.string(1, name).string(2, "").binaries(3, topics).i16s(4, partitions).string(5, start).mapByPartition(6, partitionStarts)
-        .string(9, Integer.toString(concurrency));
+        .string(9, Integer.toString(Math.min(concurrency, maxConcurrency))).bool(11, concurrencyIsDefault).string(12, queueId).mapByName(13, options);
   }
 
   /** Adds the subscriber to the queue, unless it exists. */
-  void create(HQueue queue) throws HQueueException {
+  void create(Connection connection, String queue) throws HQueueException {
     if (!partitionStarts.isEmpty()) {
       throw new HQueueException(Code.INVALID, "a start id per partition cannot be combined with options or pulling: use setStart");
     }
     Encoder.Fields spec = out -> out.string(1, name).binaries(2, Collections.emptyList()).binaries(3, topics).i16s(4, partitions)
-        .string(5, start).mapByName(6, options);
+        .string(5, start).mapByName(6, options).bool(8, true);
     try {
-      queue.brokers.callAny("addSubscriber", out -> out.string(1, queue.name).struct(2, spec), null);
+      connection.call("addSubscriber", out -> out.string(1, queue).struct(2, spec), null);
     } catch (HQueueException error) {
       if (error.getCode() != Code.EXISTS) {
         throw error;

@@ -8,11 +8,11 @@ import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.BooleanSupplier;
 
 /** The SDK's threads. None of the shared ones stays while there is nothing to do. */
 final class Threads {
-  /** How often a shutdown hook checks {@link #isExiting}. */
-  static final long EXIT_CHECK_MS = 100;
+  private static final long ORIGIN_NANOS = System.nanoTime();
   private static final ScheduledThreadPoolExecutor TIMER = new ScheduledThreadPoolExecutor(1, named("timer"));
 
   static {
@@ -44,9 +44,21 @@ final class Threads {
         .anyMatch(frame -> frame.getClassName().equals("java.lang.Shutdown") && frame.getMethodName().equals("exit"));
   }
 
-  /** A monotonic clock. */
+  /** Waits on a monitor that the caller holds. Returns false if the condition is still false at the deadline. */
+  static boolean await(Object monitor, BooleanSupplier condition, long deadlineMs) throws InterruptedException {
+    while (!condition.getAsBoolean()) {
+      long leftMs = deadlineMs - nowMs();
+      if (leftMs <= 0) {
+        return false;
+      }
+      monitor.wait(leftMs);
+    }
+    return true;
+  }
+
+  /** A monotonic clock that is never negative. */
   static long nowMs() {
-    return TimeUnit.NANOSECONDS.toMillis(System.nanoTime());
+    return TimeUnit.NANOSECONDS.toMillis(System.nanoTime() - ORIGIN_NANOS);
   }
 
   /** Converts a duration to what a socket timeout can hold, about 24 days at most. */

@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import java.nio.file.Path;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.Callable;
@@ -51,6 +52,14 @@ final class Fixtures {
     HQueueException error = (HQueueException) (thrown instanceof ExecutionException ? thrown.getCause() : thrown);
     assertEquals(code, error.getCode(), error.toString());
     return error;
+  }
+
+  /** A JVM whose output goes to a file. */
+  static ProcessBuilder java(String classPath, Path output, String... arguments) {
+    String java = Path.of(System.getProperty("java.home"), "bin", "java").toString();
+    ProcessBuilder builder = new ProcessBuilder(java, "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", classPath);
+    builder.command().addAll(List.of(arguments));
+    return builder.redirectErrorStream(true).redirectOutput(output.toFile());
   }
 
   /** The test's timeout ends the wait. */

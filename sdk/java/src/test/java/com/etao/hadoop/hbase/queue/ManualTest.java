@@ -19,7 +19,7 @@ import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.junit.jupiter.api.io.TempDir;
 
-/** Compiles the examples of docs/java.md for Java 8, and runs them: the statements as one program, and then the test class. */
+/** Compiles the examples of docs/java.md for Java 8, and runs them: the statements as one program, and then the test class. See also SpringBootTest. */
 class ManualTest {
   private static final String IMPORTS = String.join("", "import com.etao.hadoop.hbase.queue.*; import com.etao.hadoop.hbase.queue.testing.*;",
       "import java.time.*; import java.util.Collections; import java.util.concurrent.*; import org.junit.jupiter.api.*;",
@@ -31,7 +31,8 @@ class ManualTest {
   @Test
   void theExamplesWork(@TempDir Path directory) throws Exception {
     Map<Boolean, String> code = Pattern.compile("(?s)```java\n(.*?)```").matcher(Files.readString(Path.of("../../docs/java.md"))).results()
-        .map(block -> block.group(1)).collect(Collectors.partitioningBy(block -> block.startsWith("class "), Collectors.joining()));
+        .map(block -> block.group(1)).filter(block -> !block.startsWith("@Configuration"))
+        .collect(Collectors.partitioningBy(block -> block.startsWith("class "), Collectors.joining()));
     Path source = Files.writeString(directory.resolve("Manual.java"), IMPORTS + code.get(true)
         + "public class Manual { public static void statements() throws Exception {\n" + code.get(false).replaceAll("broker\\d:9190", broker.getAddress()) + "}\n"
         + "public static void test() throws Exception { OrdersTest test = new OrdersTest();"
@@ -49,7 +50,7 @@ class ManualTest {
       System.setOut(standard);
       System.clearProperty("hqueue.connect");
     }
-    for (String line : List.of("stored as ", "billing order 18, attempt 1", "reporting order 18", "found order 18")) {
+    for (String line : List.of("stored as ", "billing order 18, attempt 1", "reporting order 18", "found order 18", "ACTIVE with a lag of 0")) {
       assertTrue(printed.toString().contains(line), printed.toString());
     }
   }

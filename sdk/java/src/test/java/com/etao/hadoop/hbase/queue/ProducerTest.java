@@ -62,7 +62,7 @@ class ProducerTest {
       producer.send(message("first"));
       Thread second = new Thread(() -> producer.send(message("second")));
       second.start();
-      await(() -> second.getState() == Thread.State.WAITING && !drain(direct.getQueueScanner(new Scan())).isEmpty());
+      await(() -> second.getState() == Thread.State.TIMED_WAITING && !drain(direct.getQueueScanner(new Scan())).isEmpty());
       proxy.cut();
       second.join();
     }
@@ -104,6 +104,52 @@ class ProducerTest {
     assertTrue(assertThrows(HQueueException.class, queue::close).mayHaveTakenEffect());
     assertTrue(sent.isCompletedExceptionally());
     assertFalse(failure(Code.UNREACHABLE, behind::get).mayHaveTakenEffect());
+  }
+
+  @Test
+  void aCallbackThatNeedsTheSendersLockHoldsUpNeitherFlushNorGet() throws Exception {
+    BROKER.createQueue("locked", 1);
+    List<String> order = new ArrayList<>();
+    try (Proxy proxy = new Proxy(BROKER.getAddress()); Queue queue = HQueue.builder("locked").connect(proxy.address()).bufferBytes(1).build()) {
+      Producer producer = queue.createProducer();
+      proxy.dropsReplies = true;
+      synchronized (order) {
+        producer.send(message("a")).thenRun(() -> {
+          synchronized (order) {
+            order.add("a");
+          }
+        });
+        proxy.cut();
+        CompletableFuture<PutResult> second = producer.send(message("b"));
+        second.thenRun(() -> order.add("b"));
+        producer.flush();
+        assertEquals(second.get().getId(), second.join().getId());
+      }
+    }
+    assertEquals(List.of("a", "b"), order);
+  }
+
+  @Test
+  void messagesThatFitOnlySeparatelyAreStored() throws Exception {
+    Queue queue = BROKER.createQueue("small", 1);
+    BROKER.run("alter", "small", "--max-bytes", "100KB", "--when-full", "drop_oldest", "--yes");
+    try (Producer producer = queue.createProducer()) {
+      for (int n = 0; n < 900; n++) {
+        producer.send(new Message("t", new byte[1000]));
+      }
+      assertEquals(0, producer.send(message("last")).get().getPartition());
+    }
+  }
+
+  @Test
+  void messagesWithoutAKeyLeaveAPartitionThatIsGone() throws Exception {
+    Queue queue = BROKER.createQueue("shrunk", 64);
+    try (Producer producer = queue.createProducer()) {
+      BROKER.run("disable", "shrunk");
+      BROKER.run("drop", "shrunk", "--yes");
+      assertTrue(queue.createIfMissing(1, Duration.ofDays(1)));
+      assertEquals(0, producer.send(message("v")).get().getPartition());
+    }
   }
 
   @Test

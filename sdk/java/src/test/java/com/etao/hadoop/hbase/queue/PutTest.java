@@ -118,6 +118,20 @@ class PutTest {
     assertEquals("before after", values(drain(queue.getQueueScanner(new Scan()))));
   }
 
+  /** This is how a batch job connects to the broker of its split. */
+  @Test
+  void anAddressThatAnotherClusterNamedIsNotUsed() throws Exception {
+    HQueue direct = (HQueue) BROKER.createQueue("named", 1);
+    HQueueBuilder builder = HQueue.builder("named").connect(BROKER.getAddress());
+    builder.namedBy = new Identity("another", 1L);
+    failure(Code.UNREACHABLE, () -> builder.build().put(message("foreign")));
+    builder.namedBy = direct.brokers.askAny(connection -> Identity.of(connection, "named"));
+    try (Queue queue = builder.build()) {
+      queue.put(message("ours"));
+    }
+    assertEquals("ours", values(drain(direct.getQueueScanner(new Scan()))));
+  }
+
   @Test
   void invalidSettingsAreRejected() {
     for (String brokers : List.of("", "host", "a:1,", "a:70000", "zk://a:2181", "http://a:1")) {

@@ -6,8 +6,10 @@ import static com.etao.hadoop.hbase.queue.Fixtures.message;
 import static com.etao.hadoop.hbase.queue.Fixtures.putWords;
 import static com.etao.hadoop.hbase.queue.Fixtures.values;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.etao.hadoop.hbase.queue.testing.TestBroker;
+import java.nio.file.Files;
 import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Arrays;
@@ -15,6 +17,7 @@ import java.util.List;
 import java.util.concurrent.CopyOnWriteArrayList;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
+import org.junit.jupiter.api.io.TempDir;
 
 class ShutdownTest {
   @RegisterExtension
@@ -41,6 +44,39 @@ class ShutdownTest {
       Thread.sleep(1000);
       proxy.cut();
     }
+  }
+
+  /** Sends from a shutdown hook, after the SDK's own hook has ended, and never flushes. */
+  static final class LateSender {
+    private LateSender() {}
+
+    public static void main(String[] arguments) throws Exception {
+      Producer producer = HQueue.builder("late").connect(arguments[0]).build().createProducer();
+      Runtime.getRuntime().addShutdownHook(new Thread(() -> {
+        while (!Exit.isLate() || Thread.getAllStackTraces().keySet().stream().anyMatch(thread -> thread.getName().equals("hqueue-shutdown"))) {
+          Thread.yield();
+        }
+        producer.send(message("late"));
+      }));
+      producer.send(new Message("", "no topic"));
+      producer.send(message("early"));
+    }
+  }
+
+  @Test
+  void aCarelessProgramWithoutALoggerStoresItsMessagesOrSaysSo(@TempDir Path directory) throws Exception {
+    Queue queue = BROKER.createQueue("late", 1);
+    String withoutBinding = System.getProperty("java.class.path").replace("slf4j-simple", "absent");
+    Path output = directory.resolve("output");
+    Process program = Fixtures.java(withoutBinding, output, LateSender.class.getName(), BROKER.getAddress()).start();
+    try {
+      assertEquals(0, program.waitFor());
+    } finally {
+      program.destroyForcibly();
+    }
+    String log = Files.readString(output);
+    assertTrue(log.contains("dropped 1 message for queue late"), log);
+    assertTrue(values(drain(queue.getQueueScanner(new Scan()))).equals("early late") || log.contains("the JVM is exiting"), log);
   }
 
   @Test

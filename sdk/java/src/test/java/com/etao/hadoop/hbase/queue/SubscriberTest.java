@@ -8,7 +8,9 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import com.etao.hadoop.hbase.queue.HQueueSubscriber.State;
 import com.etao.hadoop.hbase.queue.testing.TestBroker;
+import java.io.PrintStream;
 import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
@@ -173,6 +175,71 @@ class SubscriberTest {
       }
     }
     assertEquals(List.of("stuck", "stuck"), seen);
+  }
+
+  @Test
+  void aCloseThatTimesOutAcknowledgesTheFinishedPartOfAPush() throws Exception {
+    Queue queue = BROKER.createQueue("partial", 1);
+    putWords(queue, 0, "a b stuck");
+    HQueueClient client = HQueueClient.builder().connect(BROKER.getAddress()).buildClient();
+    client.queue("partial").subscribe(quick(), message -> {
+      seen.add(message.getText());
+      new CountDownLatch(message.getText().equals("stuck") ? 1 : 0).await();
+    });
+    await(() -> seen.contains("stuck"));
+    failure(Code.TIMEOUT, () -> client.close(Duration.ofMillis(50)));
+    await(() -> queue.getLag("s").getMessages() == 1);
+  }
+
+  @Test
+  void aDirectExecutorDoesNotBlockTheStream() throws Exception {
+    Queue queue = BROKER.createQueue("direct", 2);
+    CountDownLatch both = new CountDownLatch(2);
+    try (HQueueSubscriber subscriber = queue.subscribe(quick().setExecutor(Runnable::run), message -> {
+      both.countDown();
+      both.await();
+    })) {
+      putWords(queue, 0, "a");
+      putWords(queue, 1, "b");
+      both.await();
+    }
+    assertEquals(0, queue.getLag("s").getMessages());
+  }
+
+  @Test
+  void runFailsWhenTheThreadOfASubscriberDies() throws Exception {
+    BROKER.createQueue("dying", 1);
+    try (HQueueClient client = HQueueClient.builder().connect(BROKER.getAddress()).buildClient()) {
+      HQueueSubscriber other = client.queue("dying").subscribe(quick(), this::script);
+      client.queue("dying").subscribe(new Subscription("victim"), this::script);
+      Thread.getAllStackTraces().keySet().stream().filter(thread -> thread.getName().endsWith("-victim")).forEach(Thread::interrupt);
+      failure(Code.FAILED, client::run);
+      assertEquals(State.STOPPED, other.getState());
+    }
+  }
+
+  @Test
+  void aBlockedAppenderDoesNotStopARecovery() throws Exception {
+    Queue queue = BROKER.createQueue("logging", 1);
+    PrintStream standard = System.err;
+    CompletableFuture<Void> unblocked = new CompletableFuture<>();
+    System.setErr(new PrintStream(standard) {
+      @Override
+      public void println(String line) {
+        unblocked.join();
+      }
+    });
+    try (HQueueSubscriber subscriber = queue.subscribe(quick(), this::script); Producer producer = queue.createProducer()) {
+      BROKER.kill();
+      producer.send((short) 7, message("dropped"));
+      producer.send(message("a"));
+      BROKER.start();
+      failure(Code.INVALID, producer::flush);
+      await(() -> seen.contains("a#1"));
+    } finally {
+      System.setErr(standard);
+      unblocked.complete(null);
+    }
   }
 
   @Test

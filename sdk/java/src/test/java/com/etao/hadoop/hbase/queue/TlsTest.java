@@ -52,6 +52,12 @@ class TlsTest {
         Thread.sleep(50);
         assertEquals(1, writer.getPartitionCount(), "an idle TLS connection survives its check");
       }
+      try (Queue queue = builder.get().tlsCa(ca).tlsIdentity(identity.get(0), identity.get(1)).build()) {
+        auth("add", "other", "--grant", "produce:q");
+        Path otherKey = Path.of(auth("cert", "other", "--kind", "client").split("\n")[1]);
+        Files.write(identity.get(1), Files.readAllBytes(otherKey));
+        assertEquals(1, queue.getPartitionCount(), "a half-replaced pair of files is not used");
+      }
       String otherName = broker.getAddress().replace("127.0.0.1", "localhost");
       SSLContext context = Pem.context(Files.readString(ca), null, null);
       failure(Code.UNTRUSTED, builder.get().sslContext(context).connect(otherName).build()::getPartitionCount);

@@ -4,10 +4,11 @@ import com.etao.hadoop.hbase.queue.thrift.generated.TClusterStatus;
 import com.etao.hadoop.hbase.queue.thrift.generated.TQueueDescription;
 import com.etao.hadoop.hbase.queue.thrift.generated.TQueueStatus;
 import java.util.List;
+import java.util.Objects;
 import javax.net.ssl.SSLContext;
 import org.apache.thrift.TBase;
 
-/** What the formats need beyond the SDK's API: status calls, and PEM text that comes from HDFS. It is shaded along with the SDK. */
+/** What the formats need beyond the SDK's API: status calls, identities, and PEM text that comes from HDFS. It is shaded along with the SDK. */
 public final class SdkInternals {
   private SdkInternals() {}
 
@@ -29,6 +30,19 @@ public final class SdkInternals {
 
   public static List<String> dataLocations(HQueue queue) throws HQueueException {
     return queue.brokers.call("getDataLocations", out -> out.string(1, queue.name), in -> in.list(Decoder::string));
+  }
+
+  /** The identity of the client's cluster as text, for {@link #expect}. */
+  public static String identity(HQueue queue) throws HQueueException {
+    Identity identity = queue.brokers.askAny(connection -> Identity.of(connection, queue.name));
+    return Objects.toString(identity.createdMs, "") + " " + Objects.toString(identity.clusterId, "");
+  }
+
+  /** Makes every connection check that it leads to the cluster with this identity. Null turns the check off. */
+  public static HQueueBuilder expect(HQueueBuilder builder, String identity) {
+    String[] parts = identity == null ? null : identity.split(" ", 2);
+    builder.namedBy = parts == null ? null : new Identity(parts[1].isEmpty() ? null : parts[1], parts[0].isEmpty() ? null : Long.valueOf(parts[0]));
+    return builder;
   }
 
   public static HQueueException offline(String message) {

@@ -4,6 +4,7 @@ import com.etao.hadoop.hbase.queue.HQueue;
 import com.etao.hadoop.hbase.queue.HQueueBuilder;
 import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import com.etao.hadoop.hbase.queue.SdkInternals;
 import java.io.Closeable;
 import java.io.IOException;
 import java.time.Duration;
@@ -28,28 +29,33 @@ final class Brokers implements Closeable {
     T on(HQueue queue) throws HQueueException;
   }
 
+  private final Set<String> configured;
   private final List<String> addresses;
   private final HQueueBuilder builder;
   private final long patienceMs;
   private final Progressable progress;
+  /** The cluster that an address must lead to, unless it is configured. */
+  private String identity;
   private int at;
   private HQueue client;
 
-  /**
-   * @param setting INPUT_CONNECT or OUTPUT_CONNECT
-   * @param first host:port to ask first; empty: the first of those in the configuration
-   */
-  Brokers(Configuration conf, String setting, String queue, String first, Progressable progress) throws HQueueRefusedException {
-    Set<String> all = new LinkedHashSet<>();
-    if (!first.isEmpty()) {
-      all.add(first);
-    }
-    all.addAll(HQueueConfiguration.addresses(conf, setting));
-    addresses = new ArrayList<>(all);
+  /** @param setting INPUT_CONNECT or OUTPUT_CONNECT */
+  Brokers(Configuration conf, String setting, String queue, Progressable progress) throws HQueueRefusedException {
+    configured = new LinkedHashSet<>(HQueueConfiguration.addresses(conf, setting));
+    addresses = new ArrayList<>(configured);
     builder = HQueue.builder(queue).timeout(Duration.ofMillis(duration(conf, HQueueConfiguration.CALL_TIMEOUT, 30))).retryFor(Duration.ZERO);
     patienceMs = duration(conf, HQueueConfiguration.PATIENCE, 120);
     new Credentials(conf, setting.equals(HQueueConfiguration.INPUT_CONNECT) ? "input" : "output").applyTo(builder);
     this.progress = progress;
+  }
+
+  /** Tries this address first, unless it is empty. A broker of the given cluster has named it. */
+  void prefer(String address, String cluster) {
+    if (!address.isEmpty()) {
+      addresses.remove(address);
+      addresses.add(0, address);
+      identity = cluster;
+    }
   }
 
   private static long duration(Configuration conf, String setting, int usualSeconds) throws HQueueRefusedException {
@@ -77,14 +83,14 @@ final class Brokers implements Closeable {
       String address = addresses.get(at);
       HQueueException trouble;
       try {
-        client = client == null ? builder.connect(address).build() : client;
+        client = client == null ? SdkInternals.expect(builder, configured.contains(address) ? null : identity).connect(address).build() : client;
         return call.on(client);
       } catch (HQueueException error) {
         trouble = error;
       }
       close();
       untrusted = trouble.getCode() == Code.UNTRUSTED ? untrusted + 1 : 0;
-      if (untrusted == addresses.size()) {
+      if (untrusted == configured.size()) {
         throw new HQueueRefusedException(what + ": " + trouble.getMessage(), trouble);
       }
       if (untrusted == 0 && !trouble.isRetryable()) {

@@ -56,14 +56,15 @@ public class HQueueInputFormat extends InputFormat<HQueueMessageKey, BytesWritab
     Range range = new Range(conf, System.currentTimeMillis());
     // Settings that only the tasks use: better refused here than there.
     HQueueRecordReader.check(conf);
-    try (Brokers brokers = new Brokers(conf, HQueueConfiguration.INPUT_CONNECT, queue, "", () -> { })) {
+    try (Brokers brokers = new Brokers(conf, HQueueConfiguration.INPUT_CONNECT, queue, () -> { })) {
       String what = "splits of queue " + queue;
       TQueueStatus status = brokers.call(what, client -> allOnline(queue, SdkInternals.status(client)));
       List<String> locations = brokers.call(what, client -> allServed(queue, SdkInternals.dataLocations(client)));
       Set<String> known = addresses(brokers.call(what, SdkInternals::cluster));
+      String identity = brokers.call(what, SdkInternals::identity);
       List<InputSplit> splits = new ArrayList<>();
       for (TPartitionStatus partition : status.getPartitions()) {
-        splits.add(range.split(queue, partition, Location.of(locations.get(partition.getPartition()), known)));
+        splits.add(range.split(queue, partition, Location.of(locations.get(partition.getPartition()), known, identity)));
       }
       LOG.info("{}: {}", what, splits);
       return splits;

@@ -13,6 +13,8 @@ public class HQueueInputSplit extends InputSplit implements Writable {
   private String host = "";
   /** host:port of a broker there; empty: none is known. */
   private String broker = "";
+  /** Of the cluster that named the broker. */
+  private String identity = "";
   private MessageID start = Ids.FIRST;
   private MessageID stop = Ids.FIRST;
   /** The last message of the range is known to be this one; null: it is not known. */
@@ -25,6 +27,7 @@ public class HQueueInputSplit extends InputSplit implements Writable {
     this.partition = partition;
     host = at.host;
     broker = at.broker;
+    identity = at.identity;
     this.start = start;
     this.stop = stop;
     this.last = last;
@@ -48,6 +51,10 @@ public class HQueueInputSplit extends InputSplit implements Writable {
   /** The end of the range (exclusive). */
   public String getStop() {
     return stop.toString();
+  }
+
+  String identity() {
+    return identity;
   }
 
   MessageID start() {
@@ -90,6 +97,7 @@ public class HQueueInputSplit extends InputSplit implements Writable {
       write(out, last);
     }
     out.writeLong(bytes);
+    out.writeUTF(identity);
   }
 
   @Override
@@ -101,6 +109,7 @@ public class HQueueInputSplit extends InputSplit implements Writable {
     stop = read(in);
     last = in.readBoolean() ? read(in) : null;
     bytes = in.readLong();
+    identity = in.readUTF();
   }
 
   private static void write(DataOutput out, MessageID id) throws IOException {

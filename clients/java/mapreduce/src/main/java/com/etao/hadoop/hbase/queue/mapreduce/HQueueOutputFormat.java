@@ -39,7 +39,7 @@ public class HQueueOutputFormat extends OutputFormat<Writable, Writable> {
     Configuration conf = context.getConfiguration();
     String queue = HQueueConfiguration.required(conf, HQueueConfiguration.OUTPUT_QUEUE);
     HQueueRecordWriter.check(conf);
-    try (Brokers brokers = new Brokers(conf, HQueueConfiguration.OUTPUT_CONNECT, queue, "", () -> { })) {
+    try (Brokers brokers = new Brokers(conf, HQueueConfiguration.OUTPUT_CONNECT, queue, () -> { })) {
       TQueueDescription found = brokers.call("output into queue " + queue, SdkInternals::describe);
       if (!"enabled".equals(found.getState())) {
         throw new HQueueRefusedException("output into queue " + queue + ": it is " + found.getState() + " and takes no messages");

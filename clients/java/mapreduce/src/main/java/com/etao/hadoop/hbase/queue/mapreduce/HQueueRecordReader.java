@@ -67,7 +67,8 @@ public class HQueueRecordReader extends RecordReader<HQueueMessageKey, BytesWrit
     topics = HQueueConfiguration.topics(conf);
     batch = HQueueConfiguration.number(conf, HQueueConfiguration.INPUT_BATCH, 1000, 1_000_000);
     failsOnMissing = HQueueConfiguration.oneOf(conf, HQueueConfiguration.INPUT_ON_MISSING, "count", "fail").equals("fail");
-    brokers = new Brokers(conf, HQueueConfiguration.INPUT_CONNECT, queue, this.split.getBroker(), context);
+    brokers = new Brokers(conf, HQueueConfiguration.INPUT_CONNECT, queue, context);
+    brokers.prefer(this.split.getBroker(), this.split.identity());
     isAtEnd = this.split.isEmpty();
   }
 

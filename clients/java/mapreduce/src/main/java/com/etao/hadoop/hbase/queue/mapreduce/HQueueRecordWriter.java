@@ -65,7 +65,7 @@ public class HQueueRecordWriter extends RecordWriter<Writable, Writable> {
     batchMessages = HQueueConfiguration.number(conf, HQueueConfiguration.OUTPUT_BATCH, 1000, 100_000);
     batchBytes =
         HQueueConfiguration.number(conf, HQueueConfiguration.OUTPUT_BATCH_BYTES, 1 << 20, HQueueConfiguration.MAX_BATCH_BYTES);
-    brokers = new Brokers(conf, HQueueConfiguration.OUTPUT_CONNECT, queue, "", context);
+    brokers = new Brokers(conf, HQueueConfiguration.OUTPUT_CONNECT, queue, context);
   }
 
   @Override

@@ -7,20 +7,23 @@ final class Location {
   final String host;
   /** host:port of a broker on that host; empty: none is known. */
   final String broker;
+  /** Of the cluster that named the broker. */
+  final String identity;
 
-  private Location(String host, String broker) {
+  private Location(String host, String broker, String identity) {
     this.host = host;
     this.broker = broker;
+    this.identity = identity;
   }
 
   /** @param address host:port, as getDataLocations names it */
-  static Location of(String address, Collection<String> brokers) {
+  static Location of(String address, Collection<String> brokers, String identity) {
     String host = host(address);
     if (brokers.contains(address)) {
-      return new Location(host, address);
+      return new Location(host, address, identity);
     }
     String there = brokers.stream().filter(broker -> host(broker).equals(host)).findFirst().orElse("");
-    return new Location(host, there);
+    return new Location(host, there, identity);
   }
 
   private static String host(String address) {

@@ -1,0 +1,236 @@
+package com.etao.hadoop.hbase.queue;
+
+import com.etao.hadoop.hbase.queue.HQueueSubscriber.State;
+import java.util.ArrayList;
+import java.util.Arrays;
+import java.util.Collections;
+import java.util.Comparator;
+import java.util.HashMap;
+import java.util.HashSet;
+import java.util.Iterator;
+import java.util.LinkedHashSet;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.stream.Collectors;
+
+/** Keeps a stream open to each owner of a subscriber's partitions. Thread-safe. */
+final class Attachments {
+  private static final Log LOG = new Log(HQueueSubscriber.class);
+  /** The pause before another attempt at an address that led elsewhere. */
+  private static final long FOREIGN_MS = 5000;
+  /** The least time between two reports of the same problem. */
+  private static final long REPORT_MS = 30_000;
+
+  /** The failed attempts to attach to one address. */
+  private static final class Attempts {
+    int failures;
+    boolean isRefused;
+    long nextMs = Threads.nowMs();
+  }
+
+  private final HQueue queue;
+  private final String label;
+  private final Registration registration;
+  private final Dispatcher dispatcher;
+  private final ExecutorService threads = Executors.newCachedThreadPool(Threads.named("subscriber"));
+  private final Set<PushStream> streams = new HashSet<>();
+  private final Set<String> attaching = new HashSet<>();
+  private final Map<String, Attempts> attempts = new HashMap<>();
+  /** By advertised address, the configured address that last led to that broker. Behind a port mapping, only the latter works. */
+  private final Map<String, String> aliases = new HashMap<>();
+  private final Map<String, Long> reportedMs = new HashMap<>();
+  private Set<String> lastOwners = Collections.emptySet();
+  private HQueueException lastError;
+  private boolean detached;
+
+  Attachments(HQueue queue, Subscription subscription, String label, Dispatcher dispatcher) {
+    this.queue = queue;
+    this.label = label;
+    this.dispatcher = dispatcher;
+    registration = new Registration(queue, subscription, dispatcher.pool.size);
+  }
+
+  /** Attaches to one of the configured brokers. No listener runs before {@link #maintain}. */
+  PushStream attachFirst() throws HQueueException {
+    HQueueException failure = null;
+    for (Iterator<String> rest = queue.brokers.addresses.iterator(); rest.hasNext();) {
+      try {
+        PushStream stream = registration.attach(rest.next(), !rest.hasNext());
+        add(stream);
+        return stream;
+      } catch (HQueueException error) {
+        failure = failure == null || failure.isTransient() ? error : failure;
+      }
+    }
+    throw failure;
+  }
+
+  /** Follows the owners until {@link #detach}. */
+  synchronized void maintain(PushStream first) throws InterruptedException {
+    threads.execute(() -> serve(first));
+    while (!detached) {
+      wait(attachWhereDue());
+    }
+  }
+
+  synchronized State state() {
+    if (!streams.isEmpty() && owners().stream().allMatch(this::hasStream)) {
+      return State.ACTIVE;
+    }
+    return attempts.values().stream().anyMatch(failed -> failed.isRefused) ? State.REFUSED : State.CONNECTING;
+  }
+
+  synchronized HQueueException lastError() {
+    return lastError;
+  }
+
+  synchronized void detach() {
+    detached = true;
+    streams.forEach(PushStream::detach);
+    notifyAll();
+  }
+
+  /** Returns false if a broker has not closed its stream by the deadline. */
+  synchronized boolean awaitClosed(long deadlineMs) throws InterruptedException {
+    return Threads.await(this, streams::isEmpty, deadlineMs);
+  }
+
+  synchronized void close() {
+    detached = true;
+    streams.forEach(PushStream::close);
+    threads.shutdown();
+  }
+
+  /** Starts the attempts that are due. Returns the time until the next one, or 0 if there is none. */
+  private long attachWhereDue() {
+    long waitMs = 0;
+    for (List<String> choices : missing()) {
+      if (Collections.disjoint(choices, attaching)) {
+        choices.forEach(this::attemptsAt);
+        String address = Collections.min(choices, Comparator.comparingLong(choice -> attemptsAt(choice).nextMs));
+        long leftMs = attemptsAt(address).nextMs - Threads.nowMs();
+        if (leftMs > 0) {
+          waitMs = waitMs == 0 ? leftMs : Math.min(waitMs, leftMs);
+        } else {
+          attaching.add(address);
+          threads.execute(() -> attachTo(address));
+        }
+      }
+    }
+    return waitMs;
+  }
+
+  /** For each stream that is missing, the addresses to try in turn. With no stream at all, any broker will do. */
+  private List<List<String>> missing() {
+    List<List<String>> missing = new ArrayList<>();
+    if (streams.isEmpty()) {
+      missing.add(new ArrayList<>(queue.brokers.addresses));
+      missing.get(0).addAll(lastOwners);
+    } else {
+      lastOwners = owners();
+      lastOwners.stream().filter(owner -> !hasStream(owner)).forEach(owner -> missing.add(Arrays.asList(owner, aliases.getOrDefault(owner, owner))));
+    }
+    attempts.keySet().removeIf(address -> missing.stream().noneMatch(choices -> choices.contains(address)));
+    return missing;
+  }
+
+  private Set<String> owners() {
+    return streams.stream().flatMap(stream -> stream.owners.stream()).filter(owner -> !owner.isEmpty())
+        .collect(Collectors.toCollection(LinkedHashSet::new));
+  }
+
+  private boolean hasStream(String owner) {
+    return streams.stream().anyMatch(stream -> stream.leadsTo(owner));
+  }
+
+  private Attempts attemptsAt(String address) {
+    return attempts.computeIfAbsent(address, absent -> new Attempts());
+  }
+
+  private void attachTo(String address) {
+    try {
+      PushStream stream = registration.attach(address, false);
+      if (add(stream)) {
+        serve(stream);
+      }
+    } catch (HQueueException | RuntimeException | Error error) {
+      synchronized (this) {
+        attaching.remove(address);
+        backOff(address, error instanceof HQueueException ? (HQueueException) error : HQueueException.unexpected(error));
+      }
+    }
+  }
+
+  /** Returns false, and closes the stream, if the subscriber is stopping. */
+  private synchronized boolean add(PushStream stream) {
+    String address = stream.dialed();
+    attaching.remove(address);
+    if (detached) {
+      stream.close();
+      return false;
+    }
+    if (queue.brokers.addresses.contains(address)) {
+      aliases.values().remove(address);
+      aliases.put(stream.address, address);
+      // The configured address may lead to another cluster than before.
+      streams.stream().filter(other -> !queue.brokers.addresses.contains(other.dialed()) && !other.identity.matches(stream.identity))
+          .forEach(PushStream::close);
+    }
+    attempts.remove(address);
+    streams.add(stream);
+    lastOwners = owners();
+    LOG.info("{} is attached to {}", label, address);
+    stream.warnings.stream().filter(this::isReportDue).forEach(warning -> LOG.warn("{}: {}", label, warning));
+    notifyAll();
+    return true;
+  }
+
+  private void serve(PushStream stream) {
+    HQueueException end;
+    try {
+      threads.execute(stream::write);
+      end = stream.read(dispatcher, this::wake);
+    } catch (RuntimeException | Error error) {
+      stream.close();
+      end = HQueueException.unexpected(error);
+    }
+    synchronized (this) {
+      streams.remove(stream);
+      backOff(stream.dialed(), end);
+    }
+  }
+
+  private void backOff(String address, HQueueException error) {
+    notifyAll();
+    if (detached) {
+      return;
+    }
+    Attempts failed = attemptsAt(address);
+    failed.nextMs = Threads.nowMs() + (error.isForeign() ? FOREIGN_MS : Threads.backoffMs(failed.failures++));
+    failed.isRefused = error.isRefusal();
+    // A refusal says more than another broker that is out of reach.
+    lastError = failed.isRefused || state() != State.REFUSED ? error : lastError;
+    if (isReportDue(address + " " + error.getCode() + " " + error.isForeign())) {
+      String text = label + (failed.isRefused ? " is refused by " : " is not attached to ") + address + ", and keeps trying: " + error.getMessage();
+      if (failed.isRefused) {
+        LOG.error("{}", text);
+      } else {
+        LOG.warn("{}", text);
+      }
+      queue.client.report(error.withMessage(text));
+    }
+  }
+
+  private boolean isReportDue(String problem) {
+    long nowMs = Threads.nowMs();
+    reportedMs.values().removeIf(time -> nowMs - time >= REPORT_MS);
+    return reportedMs.putIfAbsent(problem, nowMs) == null;
+  }
+
+  private synchronized void wake() {
+    notifyAll();
+  }
+}

@@ -1,0 +1,161 @@
+package com.etao.hadoop.hbase.queue;
+
+import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import java.io.Closeable;
+import java.time.Duration;
+import java.util.HashSet;
+import java.util.List;
+import java.util.Objects;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Consumer;
+import java.util.stream.Collectors;
+
+/** A client for all queues of a cluster, which share its connections, listener threads and error callback. Thread-safe. */
+public final class HQueueClient implements Closeable {
+  private static final Log LOG = new Log(HQueueClient.class);
+
+  final Brokers brokers;
+  final int retryForMs;
+  final long bufferBytes;
+  final ListenerPool listeners;
+  final Set<Producer> producers = ConcurrentHashMap.newKeySet();
+  /** Null without a callback. */
+  private final Mailbox<HQueueException> errors;
+  /** The running subscribers. Its monitor also guards {@code crash}. */
+  private final Set<HQueueSubscriber> subscribers = new HashSet<>();
+  private HQueueException crash;
+
+  HQueueClient(HQueueBuilder builder, Brokers brokers) {
+    this.brokers = brokers;
+    retryForMs = builder.retryForMs;
+    bufferBytes = builder.bufferBytes;
+    listeners = new ListenerPool(builder.listenerThreads);
+    Consumer<? super HQueueException> callback = builder.onError;
+    errors = callback == null ? null : new Mailbox<>("errors", error -> {
+      try {
+        callback.accept(error);
+      } catch (Throwable failure) {
+        LOG.warn("the error callback failed", failure);
+      }
+    });
+  }
+
+  /** Returns a builder, to be finished with {@link HQueueBuilder#buildClient}. */
+  public static HQueueBuilder builder() {
+    return new HQueueBuilder(null);
+  }
+
+  /** Returns a handle for a queue, without calling a broker. It need not be closed. */
+  public Queue queue(String name) {
+    return new HQueue(this, Objects.requireNonNull(name, "name"), false);
+  }
+
+  /**
+   * Blocks until all subscribers of this client have stopped. When the JVM shuts down meanwhile, for example on SIGTERM, all subscribers of
+   * the process are drained together and then the producers are flushed. The JVM does not wait for the code after this call.
+   *
+   * @throws HQueueException if a subscriber has stopped because of an internal failure. The others are drained first.
+   */
+  public void run() throws HQueueException, InterruptedException {
+    Exit.beginRun();
+    try {
+      HQueueException failure;
+      synchronized (subscribers) {
+        while (!subscribers.isEmpty() && crash == null) {
+          subscribers.wait();
+        }
+        failure = crash;
+        crash = null;
+      }
+      if (failure != null) {
+        stop("another subscriber has failed");
+        throw failure;
+      }
+    } finally {
+      Exit.endRun();
+    }
+  }
+
+  /** Drains all subscribers together, as {@link HQueueSubscriber#stop} does for one. This ends {@link #run}. The client stays usable. */
+  public void stop(String reason) {
+    drain(null, reason, Long.MAX_VALUE);
+  }
+
+  /** Drains the subscribers, and then closes the producers and connections. Throws as {@link Producer#close()} does. */
+  @Override
+  public void close() throws HQueueException {
+    closeWithin(null, Producer.DEFAULT_TIMEOUT);
+  }
+
+  /**
+   * Like {@link #close()}, but after this time it interrupts the listeners, drops the unsent messages and fails with {@code TIMEOUT}. The
+   * messages of those listeners are delivered again.
+   */
+  public void close(Duration timeout) throws HQueueException {
+    closeWithin(null, Threads.millis(timeout));
+  }
+
+  /** Closes what one handle has created or, if {@code only} is null, the whole client. */
+  void closeWithin(HQueue only, long timeoutMs) throws HQueueException {
+    long deadlineMs = timeoutMs < 0 ? Long.MAX_VALUE : Threads.nowMs() + timeoutMs;
+    // Listeners may still use the producers.
+    boolean drained = drain(only, "closed", deadlineMs);
+    HQueueException failure = null;
+    for (Producer producer : producers) {
+      try {
+        if (only == null || producer.queue == only) {
+          producer.closeWithin(timeoutMs < 0 ? timeoutMs : Math.max(0, deadlineMs - Threads.nowMs()));
+        }
+      } catch (HQueueException error) {
+        failure = failure == null ? error : failure;
+      }
+    }
+    if (only == null) {
+      brokers.close();
+      listeners.close();
+    }
+    if (failure != null) {
+      throw failure;
+    }
+    if (!drained && timeoutMs >= 0) {
+      throw new HQueueException(Code.TIMEOUT, "close timed out before the subscribers had drained");
+    }
+  }
+
+  /** Returns false if a subscriber did not drain in time. */
+  private boolean drain(HQueue only, String reason, long deadlineMs) {
+    List<HQueueSubscriber> chosen;
+    synchronized (subscribers) {
+      chosen = subscribers.stream().filter(subscriber -> only == null || subscriber.queue == only).collect(Collectors.toList());
+    }
+    chosen.forEach(subscriber -> subscriber.beginStop(reason));
+    boolean drained = true;
+    for (HQueueSubscriber subscriber : chosen) {
+      drained &= subscriber.finishStop(deadlineMs);
+    }
+    return drained;
+  }
+
+  void started(HQueueSubscriber subscriber) {
+    synchronized (subscribers) {
+      subscribers.add(subscriber);
+    }
+  }
+
+  /** {@code failure} is null after an ordinary stop. */
+  void stopped(HQueueSubscriber subscriber, HQueueException failure) {
+    synchronized (subscribers) {
+      subscribers.remove(subscriber);
+      crash = crash == null ? failure : crash;
+      subscribers.notifyAll();
+    }
+  }
+
+  /** Passes an error that has been logged to the callback, unless that is far behind. */
+  void report(HQueueException error) {
+    if (errors != null) {
+      errors.offer(error);
+    }
+  }
+}

@@ -1,0 +1,66 @@
+import ch.qos.logback.classic.Logger;
+import ch.qos.logback.classic.spi.ILoggingEvent;
+import ch.qos.logback.core.AppenderBase;
+import com.etao.hadoop.hbase.queue.HQueueClient;
+import com.etao.hadoop.hbase.queue.HQueueSubscriber;
+import com.etao.hadoop.hbase.queue.Message;
+import com.etao.hadoop.hbase.queue.Producer;
+import jakarta.annotation.PreDestroy;
+import java.io.IOException;
+import org.slf4j.LoggerFactory;
+import org.springframework.boot.SpringApplication;
+import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
+import org.springframework.context.annotation.Import;
+import org.springframework.web.bind.annotation.GetMapping;
+import org.springframework.web.bind.annotation.RestController;
+
+/** A service that sends from requests, from a log appender and while its beans are destroyed. */
+@EnableAutoConfiguration
+@Import(Queues.class)
+@RestController
+public class Shop {
+  private final Producer invoices;
+  private final HQueueSubscriber billing;
+
+  Shop(HQueueClient hqueue, Producer invoices, HQueueSubscriber billing) throws IOException {
+    this.invoices = invoices;
+    this.billing = billing;
+    Producer logs = hqueue.queue("logs").createProducer();
+    AppenderBase<ILoggingEvent> shipper = new AppenderBase<>() {
+      @Override
+      protected void append(ILoggingEvent event) {
+        logs.send(new Message("log", event.getFormattedMessage())).join();
+      }
+    };
+    shipper.start();
+    ((Logger) LoggerFactory.getLogger("com.etao")).addAppender(shipper);
+  }
+
+  public static void main(String[] arguments) {
+    SpringApplication.run(Shop.class, arguments);
+  }
+
+  @GetMapping("/send")
+  void send() {
+    invoices.send(new Message("t", "outage"));
+  }
+
+  /** Continues when standard input has ended and the SDK's shutdown hook is not running. */
+  @GetMapping("/slow")
+  String slow() throws IOException, InterruptedException {
+    System.out.println("the slow request has begun");
+    System.in.readAllBytes();
+    for (Thread thread : Thread.getAllStackTraces().keySet()) {
+      if (thread.getName().equals("hqueue-shutdown")) {
+        thread.join();
+      }
+    }
+    invoices.send(new Message("t", "request"));
+    return billing.getState().name();
+  }
+
+  @PreDestroy
+  void destroy() {
+    invoices.send(new Message("t", "bean"));
+  }
+}
