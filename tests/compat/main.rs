@@ -2,5 +2,8 @@
 
 mod api;
 mod api_39afb96;
+mod api_9ad9738;
+mod opened;
 mod second_release;
 mod stored_data;
+mod third_release;

@@ -2,43 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use hqueue_storage::file_queue::FileQueue;
 use hqueue_tests::cluster::{SESSION, fresh_root, shared_zookeeper};
 use hqueue_tests::{Broker, Hand, Meeting, Setup};
 use serde_json::{Value, json};
-use tempfile::TempDir;
 
-fn fixture(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("compat/fixtures").join(name)
-}
-
-fn unpack(archive: &str) -> TempDir {
-    let dir = tempfile::tempdir().unwrap();
-    assert!(Command::new("tar").arg("-xzf").arg(fixture(archive)).arg("-C").arg(dir.path()).status().unwrap().success());
-    dir
-}
+use crate::opened::{assert_contains, fixture, unpack};
+use crate::third_release;
 
 /// The JSON documents that a command prints.
 fn output(broker: &Broker, args: &[&str]) -> Vec<Value> {
     let done = broker.run(&[args, &["--format", "json"]].concat());
     serde_json::Deserializer::from_str(done.text()).into_iter().map(Result::unwrap).collect()
-}
-
-/// Equality, except that objects may have gained fields.
-pub(crate) fn assert_contains(actual: &Value, released: &Value, path: &str) {
-    match released {
-        Value::Object(fields) => {
-            fields.iter().for_each(|(name, value)| assert_contains(&actual[name], value, &format!("{path}.{name}")));
-        }
-        Value::Array(items) => {
-            assert_eq!(actual.as_array().map(Vec::len), Some(items.len()), "length of {path}");
-            items.iter().enumerate().for_each(|(n, item)| assert_contains(&actual[n], item, &format!("{path}[{n}]")));
-        }
-        _ => assert_eq!(actual, released, "{path}"),
-    }
 }
 
 fn assert_answers_as_released(broker: &Broker, expected: &Value) {
@@ -83,6 +59,11 @@ fn a_clustered_data_directory_opens_with_its_znodes() {
         client.create(path, payload);
     }
     assert_opens("v1/cluster.tar.gz", Some(Meeting { zookeeper, session_timeout: SESSION.to_owned() }));
+}
+
+#[test]
+fn a_data_directory_of_the_third_release_opens() {
+    third_release::assert_opens("9ad9738/standalone.tar.gz", |_| Setup::default());
 }
 
 #[test]

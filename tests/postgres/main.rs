@@ -1,6 +1,7 @@
 //! Messages and metadata in a real PostgreSQL.
 
 mod cluster;
+mod compat;
 mod connecting;
 mod coordinator;
 mod disk_full;
