@@ -30,13 +30,14 @@ def test_the_filter_of_an_earlier_process_is_replaced(broker: Broker, launch: La
     later.wait_for("done", "wanted")
 
 
-def test_a_filter_that_skips_waiting_messages_is_logged(broker: Broker, launch: Launch) -> None:
+@pytest.mark.parametrize("call", ["subscribe", "pull"])
+def test_a_filter_that_skips_waiting_messages_is_logged(broker: Broker, launch: Launch, call: str) -> None:
     broker.create_queue("q")
     broker.add_subscriber("--topic", "t")
     broker.put("waiting")
     app = launch(broker.url)
-    app.call("subscribe q s topic=other")
-    wait("the broker's warning in the log", lambda: app.logged("skip"))
+    app.call(f"{call} q s topic=other")
+    wait("a warning in the log", lambda: app.logged("skip"))
 
 
 def test_the_default_concurrency_follows_the_operator(broker: Broker, launch: Launch) -> None:
