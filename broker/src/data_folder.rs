@@ -87,6 +87,12 @@ impl DataFolder {
         })
     }
 
+    /// Whether the broker has ever registered in a cluster, as opposed to running standalone.
+    #[must_use]
+    pub fn has_been_member(&self) -> bool {
+        self.path.join(SESSIONS_FILE).exists()
+    }
+
     /// The broker's name: made at the first start, kept in the folder.
     pub fn broker_name(&self) -> Result<String, DataFolderError> {
         let path = self.path.join(BROKER_NAME_FILE);
@@ -151,6 +157,7 @@ fn lock(dir: &Path) -> Result<File, DataFolderError> {
     Ok(file)
 }
 
+const SESSIONS_FILE: &str = "sessions";
 /// So many sessions are remembered: more than can live at the same time.
 const REMEMBERED: usize = 16;
 
@@ -166,7 +173,7 @@ impl SessionBook {
     /// Reads the book; one that is missing or cannot be read is empty: then nodes of earlier sessions are waited for.
     #[must_use]
     pub fn open(folder: &DataFolder) -> Self {
-        let path = folder.path.join("sessions");
+        let path = folder.path.join(SESSIONS_FILE);
         let text = fs::read_to_string(&path).unwrap_or_default();
         let known = text.lines().filter_map(|line| line.trim().parse().ok()).collect();
         Self { path, known: Mutex::new(known) }

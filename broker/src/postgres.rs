@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_coordination::{BoxFuture, SharedCoordinator};
-use hqueue_postgres::{Database, PostgresCoordinator, PostgresStore, StoreOptions};
+use hqueue_postgres::{Database, ErrorKind, PostgresCoordinator, PostgresStore, StoreOptions};
 use hqueue_protocol::log_gate::LogGate;
 use hqueue_storage::admin::StoreAdmin;
 use hqueue_storage::clock::SystemClock;
@@ -37,7 +37,15 @@ pub fn open<'a>(
             let data = folder.path().display();
             return Err(refuse(format!("the data directory {data} contains the messages of a local log: use another directory")));
         }
-        let (database, coordinator) = connect(postgres).await.map_err(|error| refuse(error.to_string()))?;
+        let cluster = folder.cluster_id().map_err(|error| refuse(error.to_string()))?.filter(|_| folder.has_been_member());
+        let (database, coordinator) = connect(postgres, cluster.is_some()).await.map_err(|error| match cluster {
+            Some(id) if error.kind() == ErrorKind::Missing => refuse(format!(
+                "{error}, but this broker belongs to cluster {id}: check the URL, or restore the database first. To start a new, \
+                 empty cluster, remove {}",
+                folder.cluster_file().display()
+            )),
+            _ => refuse(error.to_string()),
+        })?;
         let mut limits = StoreOptions::default();
         limits.tail_bytes = tail_bytes;
         let session = Arc::new(SessionOnly(Lease::new(&coordinator)));
@@ -47,11 +55,15 @@ pub fn open<'a>(
     })
 }
 
-async fn connect(postgres: &PostgresOptions) -> Result<(Database, PostgresCoordinator), hqueue_postgres::Error> {
+async fn connect(
+    postgres: &PostgresOptions,
+    must_exist: bool,
+) -> Result<(Database, PostgresCoordinator), hqueue_postgres::Error> {
     let warnings = LogGate::new(LOG_INTERVAL);
     loop {
         let attempt = async {
-            let database = Database::open(postgres.url.clone()).await?;
+            let url = postgres.url.clone();
+            let database = if must_exist { Database::open_existing(url).await? } else { Database::open(url).await? };
             let coordinator = PostgresCoordinator::connect(&database, postgres.session_timeout).await?;
             Ok::<_, hqueue_postgres::Error>((database, coordinator))
         };

@@ -7,6 +7,7 @@ use futures_util::future::BoxFuture;
 use crate::config::PostgresUrl;
 use crate::connection::Listener;
 use crate::error::Error;
+use crate::schema::IfMissing;
 use crate::server::Server;
 use crate::slot::Slot;
 use crate::{pooler, schema};
@@ -21,14 +22,22 @@ impl Database {
     /// # Errors
     /// One attempt is made. [`Error::is_retryable`] says whether another is worthwhile.
     pub async fn open(url: PostgresUrl) -> Result<Self, Error> {
-        Self::prepare(Server::new(url)).await
+        Self::prepare(Server::new(url), IfMissing::Create).await
     }
 
-    fn prepare(server: Server) -> BoxFuture<'static, Result<Self, Error>> {
+    /// Like [`open`](Self::open), but never creates anything.
+    ///
+    /// # Errors
+    /// The kind is [`Missing`](crate::ErrorKind::Missing) if the database has no cluster in this schema.
+    pub async fn open_existing(url: PostgresUrl) -> Result<Self, Error> {
+        Self::prepare(Server::new(url), IfMissing::Fail).await
+    }
+
+    fn prepare(server: Server, if_missing: IfMissing) -> BoxFuture<'static, Result<Self, Error>> {
         Box::pin(async move {
             pooler::check(&server.dial().await?, &server.dial().await?).await?;
             let (connection, _) = server.connect(None, None).await?;
-            schema::ensure(&connection, &server.url.schema).await.map_err(|error| error.context(&server.url))?;
+            schema::ensure(&connection, &server.url.schema, if_missing).await.map_err(|error| error.context(&server.url))?;
             Ok(Self(Arc::new(server)))
         })
     }

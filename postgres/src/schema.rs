@@ -11,14 +11,20 @@ const FORMAT: i32 = 1;
 /// Run once, in one transaction with the `format` table. A table that goes missing later is never created again empty.
 const TABLES: &[&str] = &[include_str!("coordinator/tables.sql"), include_str!("store/tables.sql")];
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IfMissing {
+    Create,
+    Fail,
+}
+
 /// Quotes an identifier.
 pub(crate) fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
 /// Safe when brokers start together. After an error the connection must be dropped.
-pub(crate) async fn ensure(connection: &Connection, schema: &str) -> Result<(), Error> {
-    create_and_check(connection, schema).await.map_err(|error| {
+pub(crate) async fn ensure(connection: &Connection, schema: &str, if_missing: IfMissing) -> Result<(), Error> {
+    create_and_check(connection, schema, if_missing).await.map_err(|error| {
         let advice = match error.code() {
             Some(&SqlState::INSUFFICIENT_PRIVILEGE) => "create the schema, and grant this role USAGE and CREATE on it",
             Some(&SqlState::DUPLICATE_TABLE | &SqlState::DUPLICATE_FUNCTION) => {
@@ -30,7 +36,7 @@ pub(crate) async fn ensure(connection: &Connection, schema: &str) -> Result<(), 
     })
 }
 
-async fn create_and_check(connection: &Connection, schema: &str) -> Result<(), Error> {
+async fn create_and_check(connection: &Connection, schema: &str, if_missing: IfMissing) -> Result<(), Error> {
     const LOCK: &str = "SELECT pg_advisory_xact_lock(hashtext('hqueue'), hashtext($1))";
     const EXISTING: &str = "
         SELECT EXISTS (SELECT FROM pg_namespace WHERE nspname = $1),
@@ -38,6 +44,9 @@ async fn create_and_check(connection: &Connection, schema: &str) -> Result<(), E
     connection.batch("BEGIN").await?;
     connection.execute(LOCK, &[&schema]).await?;
     let existing = connection.query_one(EXISTING, &[&schema]).await?;
+    if if_missing == IfMissing::Fail && !existing.get::<_, bool>(1) {
+        return Err(Error::new(ErrorKind::Missing, format!("there is no cluster in the schema {}", quoted(schema))));
+    }
     // IF NOT EXISTS would need the right to create schemas, even if there is nothing to do.
     if !existing.get::<_, bool>(0) {
         connection.batch(&format!("CREATE SCHEMA {}", quoted(schema))).await?;
