@@ -232,6 +232,17 @@ struct TRegistered {
   4: optional list<string> warnings
 }
 
+/** What a consumer that registers itself in ZooKeeper writes to its nodes. */
+struct TPrepared {
+  /** Empty: all. */
+  1: list<binary> topics,
+  /** Empty: all. */
+  2: list<i16> partitions,
+  /** As in TRegistered. */
+  3: string queueID,
+  4: optional list<string> warnings
+}
+
 /** Tells a client which installation a connection leads to. */
 struct TIdentity {
   /** An opaque value that all brokers of a cluster share. A standalone broker has a new one after each start. */
@@ -439,7 +450,9 @@ service HQueueService {
    * Identifies the cluster, and answers at once. Call it first on every connection to an address that a broker named, and compare the
    * result with that of a configured broker. The queue's name may be empty, and the queue need not exist.
    */
-  TIdentity identify(1: Text queueName) throws (1: HQueueError error)
+  TIdentity identify(1: Text queueName) throws (1: HQueueError error),
+  /** Creates or changes the subscriber as `subscribe` does, but registers no endpoint. For consumers that write their own znodes. */
+  TPrepared prepareSubscriber(1: Text queueName, 2: TRegistration registration) throws (1: HQueueError error)
 }
 
 /** The settings of a new queue. */

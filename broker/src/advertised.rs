@@ -1,10 +1,13 @@
 //! The address that a broker tells others.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
 
 use tokio::net::UdpSocket;
 
 use crate::options::{Coordination, Options, ProcessOptions};
+
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// No address can be told.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -13,10 +16,14 @@ pub enum AdvertiseError {
     Invalid(String),
     #[error("the broker listens on {0} and found no address that others can reach: set --advertise")]
     Unknown(SocketAddr),
+    #[error("{0}")]
+    Taken(String),
 }
 
-/// What was asked for; else where it listens, or where that is everywhere, the address by which it reaches ZooKeeper or PostgreSQL.
+/// The given address, or else the one that the broker listens on. A wildcard is replaced with the address by which this machine reaches
+/// ZooKeeper or PostgreSQL, or on a standalone broker with that of its host name.
 pub async fn advertised(options: &Options, process: &ProcessOptions, bound: SocketAddr) -> Result<String, AdvertiseError> {
+    let mut port = bound.port();
     if let Some(address) = &options.advertise {
         let valid = address.rsplit_once(':').is_some_and(|(host, port)| {
             !host.is_empty() && !host.contains(char::is_whitespace) && port.parse::<u16>().is_ok_and(|port| port > 0)
@@ -24,13 +31,17 @@ pub async fn advertised(options: &Options, process: &ProcessOptions, bound: Sock
         if !valid {
             return Err(AdvertiseError::Invalid(address.clone()));
         }
-        warn_if_unreachable(address).await;
-        return Ok(address.clone());
+        let Some(wildcard) = address.parse::<SocketAddr>().ok().filter(|given| given.ip().to_canonical().is_unspecified()) else {
+            warn_if_unreachable(address).await;
+            return Ok(address.clone());
+        };
+        tracing::warn!("{} cannot be dialed, so this machine's address is advertised instead", wildcard.ip());
+        port = wildcard.port();
     }
     let servers = match (&process.postgres, &options.coordination) {
         (Some(postgres), _) => postgres.url.addresses(),
         (None, Coordination::ZooKeeper(zookeeper)) => zookeeper.hosts.clone(),
-        (None, Coordination::Embedded) => return Ok(bound.to_string()),
+        (None, Coordination::Embedded) => return Ok(SocketAddr::new(host_address(bound.ip()).await, port).to_string()),
     };
     let ip = if bound.ip().is_unspecified() {
         own_address_towards(&servers).await.ok_or(AdvertiseError::Unknown(bound))?
@@ -40,7 +51,21 @@ pub async fn advertised(options: &Options, process: &ProcessOptions, bound: Sock
     if ip.is_loopback() {
         tracing::warn!("{ip} is advertised: brokers and clients on other machines cannot reach it");
     }
-    Ok(SocketAddr::new(ip, bound.port()).to_string())
+    Ok(SocketAddr::new(ip, port).to_string())
+}
+
+/// An address of this machine that a socket bound to `bound` accepts.
+async fn host_address(bound: IpAddr) -> IpAddr {
+    if !bound.is_unspecified() {
+        return bound;
+    }
+    let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
+    let found = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((host.trim(), 0))).await;
+    let is_ours = |address: &SocketAddr| {
+        address.is_ipv4() == bound.is_ipv4() && !address.ip().is_unspecified() && std::net::UdpSocket::bind(address).is_ok()
+    };
+    let loopback = if bound.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() };
+    found.into_iter().flatten().flatten().find(is_ours).map_or(loopback, |address| address.ip())
 }
 
 async fn warn_if_unreachable(address: &str) {
@@ -65,4 +90,15 @@ async fn own_address_towards(servers: &[String]) -> Option<IpAddr> {
         }
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_wildcard_becomes_an_address_of_this_machine() {
+        let address = host_address(Ipv4Addr::UNSPECIFIED.into()).await;
+        assert!(!address.is_unspecified() && std::net::UdpSocket::bind((address, 0)).is_ok(), "{address}");
+    }
 }

@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use hqueue_coordination::embedded::{EmbeddedCoordinator, JOURNAL_NAME};
 use hqueue_coordination::zookeeper::ZooKeeperCoordinator;
 use hqueue_coordination::{NodeKind, SharedCoordinator, parent_of};
-use hqueue_metadata::{BrokerRecord, MemberRecord, MetadataStore, Record, paths};
+use hqueue_metadata::{BrokerRecord, MetadataStore, Record, paths};
 use hqueue_protocol::dial::{AllowList, DialOptions};
 use hqueue_protocol::server::{Server, ServerOptions};
 use hqueue_storage::disk::{Disk, RealDisk};
@@ -22,11 +22,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::advertised::advertised;
 use crate::api::{AccessControl, BrokerIdentity};
-use crate::cluster::{Balancer, Claims, Cluster, Lease, Members, Peers, Versions};
-use crate::data_folder::{DataFolder, SessionBook};
+use crate::data_folder::DataFolder;
 use crate::gateway::ThriftGateway;
 use crate::http::{self, Guard, MetricsSource};
 use crate::identity;
+use crate::join::{Applicant, announce};
 use crate::memory::MemoryBudgets;
 use crate::options::{Coordination, Options, ProcessOptions};
 use crate::permissions;
@@ -101,7 +101,7 @@ impl Broker {
             (None, None) => Arc::new(open_embedded(&folder, Arc::clone(&disk))?),
         };
         let (metadata, scope) = (MetadataStore::new(Arc::clone(&coordinator)), TaskScope::current());
-        identity::check(&metadata, &folder, !is_cluster).await?;
+        let cluster_id = identity::check(&metadata, &folder, !is_cluster).await?;
         let store = match store {
             Some(store) => store,
             None => open_store(&options, &process, &memory.plan, &folder, &metadata, &name, disk).await?,
@@ -114,11 +114,15 @@ impl Broker {
             name: name.clone(),
             address: advertised(&options, &process, address).await?,
             data: folder.path().to_owned(),
+            // A copy of a standalone broker's data directory is another installation.
+            cluster_id: if is_cluster { cluster_id } else { uuid::Uuid::new_v4().to_string() },
         };
         let record = BrokerRecord { tls: access.is_secured(), ..BrokerRecord::new(identity.address.clone(), Moment::now().0) };
         let placement = if is_cluster {
             secure_cluster(&access, &*coordinator, zookeeper.as_deref(), &name, address, &identity.address).await?;
-            join(&coordinator, &folder, &name, record, store.capabilities().is_shared, &access, &scope).await
+            let is_address_given = options.advertise.is_some();
+            let applicant = Applicant { identity: &identity, record, is_address_given, folder: &folder, access: &access };
+            applicant.join(&coordinator, store.capabilities().is_shared, &scope).await?
         } else {
             coordinator.create(&paths::broker(&name), &record.to_payload(), NodeKind::Ephemeral).await?;
             Placement::Standalone
@@ -164,11 +168,9 @@ impl Broker {
         // If the caller abandons the start, the ports close again.
         let abandoned = close_listeners.drop_guard();
         services.reconciler.loaded(Duration::MAX).await;
+        announce(services.router.placement(), &scope).await;
         let close_listeners = abandoned.disarm();
         source.started.store(true, Ordering::Relaxed);
-        if let Some(cluster) = services.router.placement().cluster() {
-            cluster.members.serve();
-        }
         tracing::info!(broker = name, %address, data = %folder.path().display(), "serving");
         Ok(Self {
             address,
@@ -259,34 +261,6 @@ async fn connect_zookeeper(options: &Options, access: &AccessControl) -> Option<
         // A permanent error returns immediately.
         tokio::time::sleep_until(began + WAIT_LOG_INTERVAL).await;
     }
-}
-
-/// Becomes one of the brokers.
-async fn join(
-    coordinator: &SharedCoordinator,
-    folder: &DataFolder,
-    name: &str,
-    record: BrokerRecord,
-    is_shared: bool,
-    access: &AccessControl,
-    scope: &TaskScope,
-) -> Placement {
-    let book = Arc::new(SessionBook::open(folder));
-    let record = MemberRecord::new(BrokerRecord { starting: is_shared, ..record }, is_shared.then_some(true));
-    let members = Arc::new(Members::new(Arc::clone(coordinator), Arc::clone(&book), name.to_owned(), record));
-    let balancer = Arc::new(Balancer::new(Arc::clone(coordinator), Arc::clone(&members), Arc::clone(&book), is_shared));
-    scope.spawn(Arc::clone(&members).run(scope.stop.clone()));
-    members.registered().await;
-    scope.spawn(Arc::clone(&balancer).run(scope.stop.clone()));
-    let claims =
-        Claims { coordinator: Arc::clone(coordinator), lease: Lease::new(&**coordinator), book, broker: name.to_owned() };
-    let tls = access.security().map(|security| security.broker_connector().clone());
-    let peers = Peers::new(Arc::clone(&members), tls, access.accepts_plaintext());
-    let versions = Versions::new(MetadataStore::new(Arc::clone(coordinator)), Arc::clone(&members), !is_shared);
-    let cluster = Arc::new(Cluster { members, balancer, claims, peers, versions });
-    let tracked = Arc::clone(&cluster);
-    scope.spawn_until_stop(async move { tracked.versions.run(&tracked.peers).await });
-    if is_shared { Placement::Shared(cluster) } else { Placement::Pinned(cluster) }
 }
 
 /// Queues that nobody knows of any more must not be taken for rubbish.

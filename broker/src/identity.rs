@@ -15,9 +15,9 @@ pub enum IdentityError {
     #[error(transparent)]
     DataFolder(#[from] DataFolderError),
     #[error(
-        "the data directory {folder} belongs to cluster {known}, but this is {found}: check the ZooKeeper address, its \
-         root and the mode. If ZooKeeper's data was lost, remove {file}, start again and restore the queues with create \
-         --adopt"
+        "the data directory {folder} belongs to cluster {known}, but this is {found}: check the address of ZooKeeper or \
+         PostgreSQL, its root or schema, and the mode. To join it anyway, remove {file}. If ZooKeeper's data was lost, do that \
+         and then restore the queues with create --adopt"
     )]
     Other { folder: String, file: String, known: String, found: String },
     #[error(
@@ -27,8 +27,8 @@ pub enum IdentityError {
     Decommissioned { broker: String, folder: String },
 }
 
-/// Compares the ids, and creates one if there is none. `is_embedded` means that the metadata is stored in this directory.
-pub async fn check(metadata: &MetadataStore, folder: &DataFolder, is_embedded: bool) -> Result<(), IdentityError> {
+/// Returns the cluster's id, and creates one if there is none. `is_embedded` means that the metadata is stored in this directory.
+pub async fn check(metadata: &MetadataStore, folder: &DataFolder, is_embedded: bool) -> Result<String, IdentityError> {
     retry_startup(|| metadata.check_format()).await?;
     let (broker, path) = (folder.broker_name()?, folder.path().display().to_string());
     let tombstone = paths::decommissioned(&broker);
@@ -36,17 +36,19 @@ pub async fn check(metadata: &MetadataStore, folder: &DataFolder, is_embedded: b
         return Err(IdentityError::Decommissioned { broker, folder: path });
     }
     let proposed = match (folder.cluster_id()?, retry_startup(|| metadata.cluster_id()).await?) {
-        (Some(known), Some(found)) if known == found => return Ok(()),
+        (Some(known), Some(found)) if known == found => return Ok(known),
         // The operator has truncated the journal.
         (Some(known), None) if is_embedded => known,
-        (Some(known), found) if folder.has_queues() => {
+        (Some(known), found) if folder.has_queues() || (folder.has_been_member() && !is_embedded) => {
             let (file, found) =
                 (folder.cluster_file().display().to_string(), found.unwrap_or_else(|| "one without an id".into()));
             return Err(IdentityError::Other { folder: path, file, known, found });
         }
         _ => Uuid::new_v4().to_string(),
     };
-    Ok(folder.keep_cluster_id(&retry_startup(|| metadata.create_cluster_id(&proposed)).await?)?)
+    let id = retry_startup(|| metadata.create_cluster_id(&proposed)).await?;
+    folder.keep_cluster_id(&id)?;
+    Ok(id)
 }
 
 #[cfg(test)]

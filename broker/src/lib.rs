@@ -16,6 +16,7 @@ mod footprint;
 mod gateway;
 mod http;
 mod identity;
+mod join;
 mod limit;
 mod memory;
 #[cfg(not(feature = "postgres"))]

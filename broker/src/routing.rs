@@ -99,8 +99,8 @@ impl Router {
         self.lease.session().is_some()
     }
 
-    pub fn name_conflict(&self) -> Option<String> {
-        self.placement.cluster()?.members.name_conflict()
+    pub fn conflict(&self) -> Option<String> {
+        self.placement.cluster()?.conflict()
     }
 
     /// Fails without a session: what this broker knows about the cluster may then be outdated.

@@ -8,7 +8,7 @@ use hqueue_protocol::text::bracket_hint;
 use serde::{Deserialize, Serialize};
 
 use crate::record::{Record, from_json, text};
-use crate::{Connections, ProtocolChoice, SubscriptionOptions, TransportChoice};
+use crate::{Connections, ProtocolChoice, SubscriptionConfig, SubscriptionOptions, TransportChoice};
 
 /// The most connections that an endpoint can ask for.
 pub const MAX_CONNECTIONS: u16 = 256;
@@ -125,12 +125,22 @@ pub struct EndpointRecord {
     /// The id of a consumer that is attached to the broker that wrote the node. Its address is never dialed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attached: Option<String>,
+    /// `connections` is an SDK's default, which a number in the subscription's options overrides.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub connections_is_default: bool,
 }
 
 impl EndpointRecord {
     #[must_use]
     pub const fn listening(address: AddressRecord, stream: bool) -> Self {
-        Self { address, stream, attached: None }
+        Self { address, stream, attached: None, connections_is_default: false }
+    }
+
+    /// The endpoint's connections in a subscription with these options. `None` leaves them to the subscription.
+    #[must_use]
+    pub fn connections(&self, options: &SubscriptionConfig) -> Option<Connections> {
+        let of_operator = options.connections.filter(|set| self.connections_is_default && *set != Connections::Auto);
+        of_operator.or(self.address.connections)
     }
 
     /// Validates the consumer's id.
@@ -138,17 +148,20 @@ impl EndpointRecord {
         if !(1..=128).contains(&consumer.len()) || !consumer.bytes().all(|b| b.is_ascii_alphanumeric() || b"_.-".contains(&b)) {
             return Err("invalid consumer id: expected 1 to 128 of the characters A-Z a-z 0-9 _ . -".to_owned());
         }
-        Ok(Self { address, stream: false, attached: Some(consumer.to_owned()) })
+        Ok(Self { address, stream: false, attached: Some(consumer.to_owned()), connections_is_default: false })
     }
 }
 
 impl Record for EndpointRecord {
     fn from_payload(payload: &[u8]) -> Result<Self, String> {
         let address = AddressRecord::from_payload(payload)?;
-        match from_json(payload) {
-            Ok(Self { attached: Some(consumer), .. }) => Self::attached(address, &consumer),
-            Ok(Self { stream, .. }) => Ok(Self::listening(address, stream)),
-            Err(_) => Ok(Self::listening(address, false)),
-        }
+        let Ok(Self { stream, attached, connections_is_default, .. }) = from_json(payload) else {
+            return Ok(Self::listening(address, false));
+        };
+        let endpoint = match attached {
+            Some(consumer) => Self::attached(address, &consumer)?,
+            None => Self::listening(address, stream),
+        };
+        Ok(Self { connections_is_default, ..endpoint })
     }
 }

@@ -18,6 +18,7 @@ mod queue;
 mod record;
 mod registration;
 mod store;
+mod subscriber;
 mod subscription;
 #[cfg(test)]
 mod tests;
@@ -38,6 +39,7 @@ pub use queue::{FormerPartitions, FullPolicy, QueueRecord, QueueState, Retention
 pub use record::{Record, Versioned};
 pub use registration::RegistrationWriter;
 pub use store::{FORMAT_VERSION, MetadataStore};
+pub use subscriber::SubscriberRecord;
 pub use subscription::SubscriptionRecord;
 pub use topics::{TopicsRecord, check_topics};
 pub use webhook::{MAX_SIGNING_SECRETS, SecretsRecord, SigningSecret, WebhookUrl, is_webhook};

@@ -111,11 +111,9 @@ fn advertised_addresses() {
     assert!(cluster.brokers[0].log().contains("127.0.0.1 is advertised: brokers and clients on other machines cannot reach it"));
     let meeting = || Meeting { zookeeper: cluster.zookeeper().to_owned(), session_timeout: "10s".to_owned() };
     let nowhere = format!("127.0.0.1:{}", free_port());
-    for (advertise, warning) in [
-        ("no-such-host.invalid:9190", "cannot be resolved"),
-        ("0.0.0.0:9190", "0.0.0.0 is advertised"),
-        (nowhere.as_str(), "127.0.0.1 is advertised"),
-    ] {
+    for (advertise, warning) in
+        [("no-such-host.invalid:9190", "cannot be resolved"), (nowhere.as_str(), "127.0.0.1 is advertised")]
+    {
         let flags = vec!["--advertise".to_owned(), advertise.to_owned()];
         let broker = Broker::with(Setup { meeting: Some(meeting()), flags, ..Setup::default() });
         assert!(broker.log().contains(warning), "{advertise}");

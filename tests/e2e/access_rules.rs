@@ -27,7 +27,7 @@ const RULES: &[(&str, &str)] = &[
     ),
     (
         "monitor operator producer consumer mailer billing owner root",
-        "describeQueue getQueueLocations getDataLocations listDelayed",
+        "identify describeQueue getQueueLocations getDataLocations listDelayed",
     ),
     ("monitor operator consumer mailer billing owner root", "queueStatus listSubscribers explainMessage previewSeek"),
     ("operator root", "isBalancerOn"),
@@ -36,7 +36,7 @@ const RULES: &[(&str, &str)] = &[
         "putMessage putMessages putMessageWithPid putMessagesWithPid putMessagesForIds publish publishMany cancelDelayed",
     ),
     ("consumer mailer billing owner root", "messageScannerOpen"),
-    ("consumer mailer owner root", "fetch commit commitFetched subscribe attach addSubscriber seekSubscriber"),
+    ("consumer mailer owner root", "fetch commit commitFetched subscribe prepareSubscriber attach addSubscriber seekSubscriber"),
     ("owner root", "createQueue alterQueue enableQueue disableQueue truncateQueue dropQueue redriveDeadLetters dropDeadLetters"),
     (
         "owner root",

@@ -8,6 +8,7 @@ mod disk_full;
 mod features;
 mod fencing;
 mod history;
+mod identity;
 mod manual;
 mod operating;
 mod pooler;

@@ -14,11 +14,13 @@ mod diagnostics;
 mod enrollment;
 mod figures;
 mod forward;
+mod greeter;
 mod json_call;
 mod leases;
 mod leftovers;
 mod merge;
 mod messages;
+mod narrowing;
 mod poll;
 mod positions;
 mod producer;
@@ -57,10 +59,12 @@ use self::enrollment::Enrollment;
 use self::figures::Figures;
 pub use self::figures::{INTERVAL_MS, ReadHistory, ReadLag, ReadUsage};
 pub use self::forward::EncodedPut;
+use self::greeter::Greeter;
 pub use self::json_call::{JsonArgs, JsonCall};
 pub use self::leftovers::FindLeftover;
 use self::leftovers::Leftovers;
 use self::messages::MessageAdmin;
+pub use self::narrowing::Narrowing;
 use self::poll::Poller;
 pub use self::poll::{AwaitMessages, Polled};
 use self::positions::Positions;
@@ -117,6 +121,7 @@ pub struct Api {
     delayed: DelayedAdmin,
     cluster: ClusterAdmin,
     status: Status,
+    greeter: Greeter,
 }
 
 impl Api {
@@ -141,7 +146,8 @@ impl Api {
         let records = || Arc::clone(&records);
         let retained = || Arc::clone(&memory.retained);
         let positions = Arc::new(Positions::new(metadata(), registry(), router(), records()));
-        let enrollment = Enrollment { records: records(), positions: Arc::clone(&positions), retained: retained() };
+        let enrollment =
+            Enrollment { records: records(), positions: Arc::clone(&positions), retained: retained(), router: router() };
         let attach = AttachContext {
             address: identity.address.clone(),
             metadata: metadata(),
@@ -191,6 +197,7 @@ impl Api {
             ),
             delayed: DelayedAdmin::new(registry(), router()),
             cluster: ClusterAdmin::new(metadata(), registry(), placement.clone()),
+            greeter: Greeter::new(&identity, registry(), router()),
             status: Status::new(identity, Arc::clone(&access), registry(), router(), store()),
             seeks: Seeks::new(metadata(), registry(), router(), records(), checkpoints()),
             attachments: Attachments::new(attach, enrollment),
@@ -270,6 +277,10 @@ impl Api {
 
     pub fn cluster(&self) -> &ClusterAdmin {
         &self.cluster
+    }
+
+    pub fn greeter(&self) -> &Greeter {
+        &self.greeter
     }
 
     pub fn status(&self) -> &Status {

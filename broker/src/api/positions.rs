@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue_coordination::{CoordinationError, MAX_PAYLOAD_BYTES, Node, Observed, delete_tree};
-use hqueue_metadata::{Checkpoint, MetadataError, MetadataStore, Record, SubscriptionRecord, paths};
+use hqueue_metadata::{Checkpoint, MetadataError, MetadataStore, Record, SubscriberRecord, paths};
 use hqueue_protocol::generated::{TErrorCode, TSubscriberSpec};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::names::SubscriberName;
@@ -49,7 +49,7 @@ impl Positions {
         &self,
         queue: &Queue,
         name: &str,
-        record: &SubscriptionRecord,
+        record: &SubscriberRecord,
         position_of: impl Fn(i16) -> Position,
     ) -> Result<Charge, Refusal> {
         check_size(record)?;
@@ -197,7 +197,7 @@ impl Positions {
     }
 }
 
-pub(super) fn check_size(record: &SubscriptionRecord) -> Result<(), Refusal> {
+pub(super) fn check_size(record: &impl Record) -> Result<(), Refusal> {
     let size = record.to_payload().len();
     if size <= MAX_PAYLOAD_BYTES {
         return Ok(());

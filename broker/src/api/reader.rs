@@ -21,6 +21,7 @@ use hqueue_protocol::stored::{StoredSlice, fetch_result_with};
 use hqueue_protocol::wire::{Protocol, WireError};
 use tokio::time::{Instant, sleep_until};
 
+use super::narrowing::note_pull;
 use super::relay::Relay;
 use super::{Messages, RequestContext};
 use crate::catalog::{Queue, QueueRegistry};
@@ -100,6 +101,7 @@ impl Reader {
             let commit = OptionFuture::from(fetches.of(args.partition).map(|commits| commits.notified()));
             let found = self.read(tenant, &queue, &args, count, deadline, interrupt).await?;
             if !found.slices.is_empty() || found.damaged > 0 || Instant::now() >= deadline || interrupt.is_told() {
+                note_pull(&queue, &args.what);
                 for slice in &found.slices {
                     queue.ownership.add_traffic(args.partition, slice.count.into(), slice.bytes.len() as u64);
                 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_metadata::{AddressRecord, EndpointRecord, MetadataStore, RegistrationWriter, TopicsRecord};
-use hqueue_protocol::generated::{TErrorCode, TRegistered};
+use hqueue_protocol::generated::{TErrorCode, TPrepared, TRegistered};
 use hqueue_protocol::rpc;
 use parking_lot::Mutex;
 use uuid::Uuid;
@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::access::{AccessControl, Holder};
 use super::enrollment::{Enrollment, Wanted};
 use super::leases::Leases;
+use super::narrowing::Narrowing;
 use super::registration_calls::{ForwardedRenew, ForwardedUnsubscribe, RegistrationArgs};
 use super::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::{Queue, QueueRegistry};
@@ -95,12 +96,13 @@ impl Registrations {
     pub async fn subscribe(&self, context: RequestContext, args: rpc::SubscribeArgs) -> Result<TRegistered, Refusal> {
         let (queue, request, id) = (self.registry.find(&args.queue_name).await?, args.registration, fastrand::i64(1..));
         let address = AddressRecord::from_registration(&request, id).map_err(Refusal::invalid)?;
-        let endpoint = EndpointRecord::listening(address.clone(), request.accepts_stream == Some(true));
-        let wanted = Wanted::parse(&queue, request)?;
+        let mut endpoint = EndpointRecord::listening(address.clone(), request.accepts_stream == Some(true));
+        endpoint.connections_is_default = request.connections_is_default == Some(true);
+        let mut wanted = Wanted::parse(&queue, request)?;
         let name = wanted.name.clone();
         self.enrollment.records.check_endpoint(&address.address)?;
         self.router.placement().require(&Feature::of_registration(&address)).await?;
-        let _lock = self.enrollment.records.lock(&queue, &name).await?;
+        let locked = self.enrollment.lock(&queue, &mut wanted).await?;
         // A second registration of the same address comes from a restarted process.
         for replaced in self.leases.remove_if(|r| r.belongs_to(&queue, &name) && r.address == address.address) {
             replaced.remove_nodes().await;
@@ -109,7 +111,7 @@ impl Registrations {
         self.metadata.check_registration_fits(queue.name.as_str(), &name, &partitions)?;
         let tenant = context.tenant(&args.queue_name);
         let memory = self.enrollment.retained.registration(tenant, partitions.len(), &wanted.record.topics)?;
-        self.enrollment.create_or_extend(&queue, &wanted).await?;
+        let enrolled = self.enrollment.enroll(&queue, &locked, &wanted).await?;
         let registration = Arc::new(Registration {
             id,
             _memory: memory,
@@ -134,7 +136,20 @@ impl Registrations {
                 .wait_until(APPLY_TIMEOUT, || queue.subscription(&name).is_ok_and(|s| s.endpoint_of(id).is_some()))
                 .await;
         }
-        Ok(TRegistered::new(id, to_i64(LIFETIME.as_millis()), None, None))
+        Ok(TRegistered::new(id, to_i64(LIFETIME.as_millis()), queue.uid.to_string(), enrolled.warnings))
+    }
+
+    /// Does the part of [`subscribe`](Self::subscribe) that a consumer with its own ZooKeeper session needs.
+    pub async fn prepare(&self, _: RequestContext, args: rpc::PrepareSubscriberArgs) -> Result<TPrepared, Refusal> {
+        let queue = self.registry.find(&args.queue_name).await?;
+        let mut wanted = Wanted::parse(&queue, args.registration)?;
+        let locked = self.enrollment.lock(&queue, &mut wanted).await?;
+        let enrolled = self.enrollment.enroll(&queue, &locked, &wanted).await?;
+        Ok(TPrepared::new(wanted.record.topics, wanted.record.partitions, queue.uid.to_string(), enrolled.warnings))
+    }
+
+    pub async fn count_skipped(&self, _: RequestContext, change: Narrowing) -> Result<Option<u64>, Refusal> {
+        change.count(&*self.registry.find(change.queue.as_bytes()).await?, &self.router).await
     }
 
     /// Extends a registration's lease, on whichever broker holds it.

@@ -31,6 +31,8 @@ pub struct BrokerIdentity {
     pub name: String,
     pub address: String,
     pub data: std::path::PathBuf,
+    /// What `identify` reports.
+    pub cluster_id: String,
 }
 
 #[derive(Debug)]
@@ -133,7 +135,7 @@ impl Status {
             }
         };
         warnings.extend(self.outage_warning());
-        warnings.extend(self.router.name_conflict());
+        warnings.extend(self.router.conflict());
         warnings.extend(probe.warning(&self.identity.name));
         Ok(TQueueStatus {
             dead_letters: Some(summary::dead_letters(&self.registry, &args.queue_name)),
@@ -188,7 +190,7 @@ impl Status {
             Some(outage) => warnings.push(outage),
             None => warnings.extend(self.store.inspect().await),
         }
-        warnings.extend(self.router.name_conflict());
+        warnings.extend(self.router.conflict());
         warnings.extend(probe.warning(&self.identity.name));
         Ok(TClusterStatus {
             brokers: Some(self.brokers()),
@@ -206,10 +208,12 @@ impl Status {
             Some(queue) => queue,
             None => self.registry.find(&args.queue_name).await?,
         };
+        let may_name =
+            |address: &str| self.router.placement().cluster().is_some_and(|cluster| cluster.peers.trust.may_name(address));
         let location = |p| match self.router.route(&queue, p, Access::Write) {
             Route::Local => self.identity.address.clone().into_bytes(),
-            Route::Remote(address) => address.into_bytes(),
-            Route::Pending(_) | Route::Offline(_) => Vec::new(),
+            Route::Remote(address) if may_name(&address) => address.into_bytes(),
+            Route::Remote(_) | Route::Pending(_) | Route::Offline(_) => Vec::new(),
         };
         Ok((0..queue.partitions()).map(location).collect())
     }

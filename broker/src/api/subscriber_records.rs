@@ -1,11 +1,12 @@
 //! Subscription records, and the lock that serializes the commands on one subscriber across the cluster.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue_coordination::{Claim, Node, Observed, claim};
-use hqueue_metadata::{MetadataStore, SubscriptionRecord, paths};
+use hqueue_metadata::{MetadataStore, OptionError, SubscriberRecord, SubscriptionRecord, paths};
 use hqueue_protocol::dial::AllowList;
 use hqueue_protocol::generated::TErrorCode;
 use tokio::sync::MutexGuard;
@@ -102,14 +103,14 @@ impl SubscriberRecords {
     }
 
     /// Reads the stored record. A subscriber that was registered by hand has none.
-    pub(super) async fn stored(&self, queue: &Queue, name: &str) -> Result<Option<SubscriptionRecord>, Refusal> {
+    pub(super) async fn stored(&self, queue: &Queue, name: &str) -> Result<Option<SubscriberRecord>, Refusal> {
         Ok(self.metadata.get(&record_path(queue, name)?).await?.map(|found| found.record))
     }
 
     /// Reads the record. Without one, a subscriber has the defaults and reads the partitions where it has a checkpoint.
     pub(super) async fn find(&self, queue: &Queue, name: &str) -> Result<Option<SubscriptionRecord>, Refusal> {
         if let Some(record) = self.stored(queue, name).await? {
-            return Ok(Some(record));
+            return Ok(Some(record.subscription));
         }
         let read = |p| async move { self.metadata.coordinator().get(&paths::checkpoint(queue.name.as_str(), p, name)).await };
         let nodes: Vec<_> = stream::iter(0..queue.partitions()).map(read).buffered(CONCURRENT_REQUESTS).try_collect().await?;
@@ -131,7 +132,7 @@ impl SubscriberRecords {
     }
 
     /// Writes a new record, after its checkpoints, and waits until the subscription runs on this broker.
-    pub(super) async fn create(&self, queue: &Queue, name: &str, record: &SubscriptionRecord) -> Result<(), Refusal> {
+    pub(super) async fn create(&self, queue: &Queue, name: &str, record: &SubscriberRecord) -> Result<(), Refusal> {
         if !self.metadata.create(&record_path(queue, name)?, record).await? {
             return Err(already_exists(queue, name));
         }
@@ -151,18 +152,18 @@ impl SubscriberRecords {
         &self,
         queue: &Queue,
         name: &str,
-        change: impl Fn(&mut SubscriptionRecord) -> Result<(), Refusal>,
+        change: impl Fn(&mut SubscriberRecord) -> Result<(), Refusal>,
     ) -> Result<SubscriptionRecord, Refusal> {
         let path = record_path(queue, name)?;
         loop {
             if let Some(updated) = self.metadata.update(&path, &change).await? {
-                return Ok(updated.record);
+                return Ok(updated.record.subscription);
             }
-            let implied = self.require(queue, name).await?;
+            let implied = SubscriberRecord::from_consumer(self.require(queue, name).await?);
             let mut record = implied.clone();
             change(&mut record)?;
             if record == implied || self.metadata.create(&path, &record).await? {
-                return Ok(record);
+                return Ok(record.subscription);
             }
         }
     }
@@ -171,6 +172,12 @@ impl SubscriberRecords {
     pub(super) async fn delete(&self, queue: &Queue, name: &str) -> Result<bool, Refusal> {
         Ok(self.metadata.delete(&record_path(queue, name)?).await?)
     }
+}
+
+/// Sets the named options and validates them together with the others.
+pub(super) fn apply_options(record: &mut SubscriptionRecord, options: &BTreeMap<String, String>) -> Result<(), OptionError> {
+    options.iter().try_for_each(|(name, value)| record.options.set(name, value))?;
+    record.options.check()
 }
 
 /// Fails for an invalid name, which could otherwise address another znode.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_metadata::{OPTION_NAMES, OptionError, SubscriptionConfig, SubscriptionRecord, check_topics};
+use hqueue_metadata::{OPTION_NAMES, SubscriberRecord, SubscriptionConfig, SubscriptionRecord, check_topics};
 use hqueue_protocol::generated::{TErrorCode, TSubscriberChanges};
 use hqueue_protocol::rpc;
 
@@ -12,7 +12,7 @@ use super::RequestContext;
 use super::positions::{Positions, check_name, check_partitions, parse_position};
 use super::registrations::Registrations;
 use super::subscriber_endpoints::SubscriberEndpoints;
-use super::subscriber_records::{SubscriberRecords, already_exists};
+use super::subscriber_records::{SubscriberRecords, already_exists, apply_options};
 use crate::catalog::{Queue, QueueRegistry};
 use crate::cluster::Feature;
 use crate::limit;
@@ -77,6 +77,11 @@ impl SubscriptionAdmin {
             return Err(already_exists(&queue, &name));
         }
         self.endpoints.prepare(queue.name.as_str(), &name, &mut record, spec.addresses, spec.secrets, headers).await?;
+        let record = if spec.from_consumer == Some(true) {
+            SubscriberRecord::from_consumer(record)
+        } else {
+            SubscriberRecord::from_operator(record)
+        };
         let added = self.positions.create_subscriber(&queue, &name, &record, |_| from).await;
         if record.secrets.is_some() {
             self.endpoints.prune(queue.name.as_str(), &name).await;
@@ -155,10 +160,10 @@ impl SubscriptionAdmin {
         let added = addresses.as_ref().map_or(0, Vec::len).saturating_sub(next.addresses.len());
         let _memory = (added > 0).then(|| self.positions.admit(&queue, name, &[], added)).transpose()?;
         self.endpoints.prepare(queue.name.as_str(), name, &mut next, addresses, secrets, headers).await?;
-        let change = |record: &mut SubscriptionRecord| {
+        let change = |record: &mut SubscriberRecord| {
             (record.addresses, record.secrets) = (next.addresses.clone(), next.secrets);
             if let Some(topics) = &topics {
-                (record.topics, record.retained_topics) = (topics.clone(), None);
+                record.set_operator_topics(topics.clone());
             }
             apply_options(record, &options).map_err(unchanged)
         };
@@ -232,7 +237,7 @@ impl SubscriptionAdmin {
     async fn set_paused(&self, queue: &[u8], name: &[u8], paused: bool) -> Result<(), Refusal> {
         let (queue, name) = (self.registry.find(queue).await?, &*String::from_utf8_lossy(name));
         let _lock = self.records.lock(&queue, name).await?;
-        let change = |record: &mut SubscriptionRecord| {
+        let change = |record: &mut SubscriberRecord| {
             (record.paused, record.pause_reason) = (paused, None);
             Ok(())
         };
@@ -280,12 +285,6 @@ impl SubscriptionAdmin {
 /// Removes the webhook headers from the options, which are logged and stored in the open.
 fn take_headers(options: &mut BTreeMap<String, String>) -> Result<Option<FixedHeaders>, Refusal> {
     options.remove(HEADERS_OPTION).as_deref().map(FixedHeaders::parse).transpose().map_err(Refusal::invalid)
-}
-
-/// Sets the named options and validates them together with the others.
-fn apply_options(record: &mut SubscriptionRecord, options: &BTreeMap<String, String>) -> Result<(), OptionError> {
-    options.iter().try_for_each(|(name, value)| record.options.set(name, value))?;
-    record.options.check()
 }
 
 #[cfg(test)]

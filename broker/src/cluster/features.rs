@@ -17,6 +17,7 @@ pub(super) enum Release {
     First,
     Second,
     V0_1_1,
+    V0_1_2,
 }
 
 impl Release {
@@ -24,7 +25,10 @@ impl Release {
     pub(super) fn of_version(version: &str) -> Option<Self> {
         let mut numbers = version.split(['.', '-', '+']).map(|number| number.parse::<u32>().ok());
         let version = [numbers.next()??, numbers.next()??, numbers.next()??];
-        (version >= [0, 1, 1]).then_some(Self::V0_1_1)
+        [([0, 1, 2], Self::V0_1_2), ([0, 1, 1], Self::V0_1_1)]
+            .into_iter()
+            .find(|(since, _)| version >= *since)
+            .map(|found| found.1)
     }
 
     pub(super) fn of_record(record: &VersionRecord) -> Self {
@@ -38,6 +42,7 @@ impl fmt::Display for Release {
             Self::First => "the first release of 0.1.0",
             Self::Second => "0.1.0",
             Self::V0_1_1 => "0.1.1",
+            Self::V0_1_2 => "0.1.2",
         })
     }
 }
@@ -99,8 +104,9 @@ mod tests {
     #[test]
     fn later_versions_support_everything() {
         for version in [env!("CARGO_PKG_VERSION"), "0.1.10", "0.2.0-rc1", "1.0.0"] {
-            assert_eq!(Release::of_version(version), Some(Release::V0_1_1), "{version}");
+            assert_eq!(Release::of_version(version), Some(Release::V0_1_2), "{version}");
         }
+        assert_eq!(Release::of_version("0.1.1"), Some(Release::V0_1_1));
         assert_eq!(["0.1.0", "", "1", "next"].map(Release::of_version), [None; 4]);
     }
 }

@@ -39,6 +39,7 @@ pub struct Members {
     book: Arc<SessionBook>,
     name: String,
     record: Mutex<MemberRecord>,
+    cluster_id: Mutex<Option<String>>,
     /// Has our node looked at although nothing has changed in coordination.
     nudge: Notify,
     brokers: watch::Sender<Arc<Brokers>>,
@@ -52,7 +53,7 @@ impl Members {
         let lease = Lease::new(&*coordinator);
         let record = Mutex::new(record);
         let (brokers, registered) = (watch::Sender::new(Arc::default()), watch::Sender::new(None));
-        Self { coordinator, lease, book, name, record, nudge: Notify::new(), brokers, registered }
+        Self { coordinator, lease, book, name, record, cluster_id: Mutex::default(), nudge: Notify::new(), brokers, registered }
     }
 
     fn record(&self) -> MemberRecord {
@@ -61,8 +62,9 @@ impl Members {
 
     /// Our door is open.
     pub fn serve(&self) {
-        self.record.lock().broker.starting = false;
-        self.nudge.notify_one();
+        if std::mem::take(&mut self.record.lock().broker.starting) {
+            self.nudge.notify_one();
+        }
     }
 
     /// Tells the balancer whether this broker can reach the shared store.
@@ -86,6 +88,16 @@ impl Members {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// The id that the metadata had when it was last read.
+    pub(super) fn cluster_id(&self) -> Option<String> {
+        self.cluster_id.lock().clone()
+    }
+
+    /// The session in which this broker is registered, if that is certain to be alive.
+    pub(super) fn session(&self) -> Option<i64> {
+        self.lease.session().filter(|session| *self.registered.borrow() == Some(*session))
     }
 
     /// Explains it if another process has registered under this broker's name.
@@ -150,6 +162,9 @@ impl Members {
                 Vec::new()
             }
         };
+        let root = watched.node(paths::BROKERS).await.map_err(|_| CoordinationError::Closed)?;
+        *self.cluster_id.lock() =
+            root.map(|node| String::from_utf8_lossy(&node.payload).trim().to_owned()).filter(|id| !id.is_empty());
         names.iter().for_each(|name| watched.expect_node(&paths::broker(name)));
         let mut brokers = Brokers::new();
         for name in names {

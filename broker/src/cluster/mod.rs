@@ -2,6 +2,8 @@
 //!
 //! ```text
 //! Members     registers this broker and tracks the others
+//! Trust       checks that a member's address leads to that member; `greetings` finds members of a copied cluster
+//! OwnAddress  checks that the advertised address does not lead to another broker
 //! Versions    rejects a Feature until every broker supports it
 //! Balancer    assigns partitions while this broker wins the Election; `spreading` plans, `grace` debounces membership changes
 //!             `outages` leaves out brokers that cannot reach the store, `load` moves partitions off overloaded ones
@@ -16,18 +18,21 @@ mod claims;
 mod election;
 mod features;
 mod grace;
+mod greetings;
 mod lease;
 mod lines;
 mod load;
 mod marks;
 mod members;
 mod outages;
+mod own_address;
 mod ownership;
 mod pace;
 mod peers;
 #[cfg(test)]
 mod simulation;
 mod spreading;
+mod trust;
 mod versions;
 
 use std::sync::Arc;
@@ -35,14 +40,17 @@ use std::sync::Arc;
 pub use balancer::Balancer;
 pub use claims::{Claimed, Claims, release};
 pub use features::Feature;
+pub use greetings::{Greet, greet_members};
 pub use lease::Lease;
 pub use lines::Lines;
 pub use load::{Traffic, report_load};
 pub use marks::BrokerMarks;
 pub use members::{Members, hex};
+pub use own_address::OwnAddress;
 pub use ownership::{Ownership, Stay};
 pub use pace::{Pace, retry_startup};
 pub use peers::Peers;
+pub use trust::Trust;
 pub use versions::Versions;
 
 /// What a broker among others works with.
@@ -53,4 +61,16 @@ pub struct Cluster {
     pub claims: Claims,
     pub peers: Peers,
     pub versions: Versions,
+    pub own_address: OwnAddress,
+}
+
+impl Cluster {
+    /// Explains it if another broker has this one's name or address, or another cluster has replaced the metadata.
+    pub fn conflict(&self) -> Option<String> {
+        let (name, ours) = (self.members.name(), &self.peers.trust.cluster_id);
+        let replaced = self.members.cluster_id().filter(|found| found != ours).map(|found| {
+            format!("{name} belongs to cluster {ours}, but the metadata is now that of {found}: see docs/recovery.md")
+        });
+        replaced.or_else(|| self.members.name_conflict()).or_else(|| self.own_address.conflict())
+    }
 }

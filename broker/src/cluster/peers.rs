@@ -8,6 +8,7 @@ use hqueue_protocol::client::{ClientOptions, Credentials, RpcClient};
 use hqueue_protocol::tls::TlsConnector;
 use parking_lot::Mutex;
 
+use super::trust::{Trust, is_wildcard};
 use super::{Lines, Members};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -20,6 +21,7 @@ const LARGE_REPLIES: usize = 2;
 #[derive(Debug)]
 pub struct Peers {
     members: Arc<Members>,
+    pub trust: Arc<Trust>,
     tls: Option<TlsConnector>,
     /// Whether a broker that does not announce TLS is called in plaintext.
     allow_plaintext: bool,
@@ -34,8 +36,8 @@ struct Clients {
 }
 
 impl Peers {
-    pub fn new(members: Arc<Members>, tls: Option<TlsConnector>, allow_plaintext: bool) -> Self {
-        Self { members, tls, allow_plaintext, by_address: Mutex::default() }
+    pub fn new(members: Arc<Members>, trust: Trust, tls: Option<TlsConnector>, allow_plaintext: bool) -> Self {
+        Self { members, trust: Arc::new(trust), tls, allow_plaintext, by_address: Mutex::default() }
     }
 
     #[must_use]
@@ -54,16 +56,25 @@ impl Peers {
         if let Some(clients) = known.get(address).filter(|clients| clients.uses_tls == tls.is_some()) {
             return clients.clone();
         }
-        let options = ClientOptions { connect_timeout: CONNECT_TIMEOUT, ..ClientOptions::new(vec![address.to_owned()]) };
-        let common = RpcClient::new(options).with_large_replies(LARGE_REPLIES).with_credentials(credentials(tls));
-        let clients = Clients { lines: Arc::new(Lines::new(common.clone(), credentials(tls))), common, uses_tls: tls.is_some() };
+        let credentials = self.checked(tls);
+        let common = client(address).with_large_replies(LARGE_REPLIES).with_credentials(credentials.clone());
+        let clients = Clients { lines: Arc::new(Lines::new(common.clone(), credentials)), common, uses_tls: tls.is_some() };
         known.insert(address.to_owned(), clients.clone());
         clients
     }
 
     #[must_use]
     pub fn credentials(&self, address: &str) -> Credentials {
-        credentials(self.connector(address))
+        self.checked(self.connector(address))
+    }
+
+    /// A connection of its own that is not checked, for finding out who answers at an address.
+    pub(super) fn probe(&self, address: &str) -> RpcClient {
+        client(address).with_credentials(credentials(self.connector(address)))
+    }
+
+    fn checked(&self, tls: Option<&TlsConnector>) -> Credentials {
+        credentials(tls).with_check(Arc::clone(&self.trust) as _)
     }
 
     /// Drops the clients of all other addresses. Their calls go on only while that broker responds.
@@ -78,6 +89,11 @@ impl Peers {
         let is_plaintext = || self.members.brokers().values().any(|broker| broker.address == address && !broker.tls);
         self.tls.as_ref().filter(|_| !(self.allow_plaintext && is_plaintext()))
     }
+}
+
+fn client(address: &str) -> RpcClient {
+    let addresses = if is_wildcard(address) { Vec::new() } else { vec![address.to_owned()] };
+    RpcClient::new(ClientOptions { connect_timeout: CONNECT_TIMEOUT, ..ClientOptions::new(addresses) })
 }
 
 fn credentials(tls: Option<&TlsConnector>) -> Credentials {

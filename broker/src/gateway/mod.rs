@@ -12,7 +12,8 @@ use hqueue_protocol::stored::{self, PutShape};
 
 use self::connection::Connection;
 use crate::api::{Api, Caller, FindLeftover, ForwardedRenew, ForwardedUnsubscribe, RequestContext, SearchMessages};
-use crate::api::{AwaitMessages, JsonArgs, JsonCall, ReadDelayed, ReadHistory, ReadLag, ReadUsage};
+use crate::api::{AwaitMessages, JsonArgs, JsonCall, Narrowing, ReadDelayed, ReadHistory, ReadLag, ReadUsage};
+use crate::cluster::Greet;
 use crate::limit;
 use crate::memory::Pool;
 use crate::routing::Origin;
@@ -148,11 +149,13 @@ fn client_call(api: Arc<Api>, caller: Caller, method: &[u8], call: &Call) -> Rep
         SeekSubscriber => seeks.seek,
         PreviewSeek => seeks.preview_seek,
         Subscribe => registrations.subscribe,
+        PrepareSubscriber => registrations.prepare,
         Renew => registrations.renew,
         Unsubscribe => registrations.unsubscribe,
         ListSubscribers => status.subscribers,
         QueueStatus => status.queue,
         ClusterStatus => status.cluster,
+        Identify => greeter.identify,
         Ping => status.ping,
         GetQueueLocations => status.locations,
         GetDataLocations => status.data_locations,
@@ -174,6 +177,9 @@ fn owner_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call
         let handler = move |args| async move { api.registrations().unsubscribe_local(context, args).await };
         return codec::handle::<ForwardedUnsubscribe, _>(call, handler);
     }
+    if is::<Greet>(method) {
+        return codec::handle::<Greet, _>(call, move |_| ready(api.greeter().greet(context)));
+    }
     if is::<SearchMessages>(method) {
         let handler = move |args| async move { api.browser().search_local(context, args).await };
         return codec::handle::<SearchMessages, _>(call, handler);
@@ -190,6 +196,7 @@ fn owner_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call
     }
     answer! {
         AwaitMessages => poller.await_local,
+        Narrowing => registrations.count_skipped,
         ReadDelayed => delayed.read,
         ReadHistory => figures.history_local,
         ReadLag => figures.lag_local,

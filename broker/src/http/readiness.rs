@@ -11,7 +11,7 @@ pub(super) fn problems(registry: &QueueRegistry, router: &Router, store: &dyn Me
     if !router.has_session() {
         problems.push(format!("no {} session", router.lease().service()));
     }
-    problems.extend(router.name_conflict());
+    problems.extend(router.conflict());
     problems.extend(store.outage());
     // Queues that are still opening do not count, or creating one would take every broker out of service.
     let failed = registry.unavailable().into_iter().filter(|queue| registry.error(&queue.name).is_some());

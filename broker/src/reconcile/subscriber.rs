@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{Node, Watched};
-use hqueue_metadata::{Record, SubscriptionRecord, TopicsRecord, is_webhook, paths};
+use hqueue_metadata::{Record, SubscriberRecord, SubscriptionRecord, TopicsRecord, is_webhook, paths};
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::id::MessageId;
 use tokio::time::{Instant, sleep_until};
@@ -103,7 +103,9 @@ impl<'a> Subscriber<'a> {
     pub(super) async fn reconcile(&mut self, listed: Listed) -> Result<(), Refusal> {
         self.faults.clear();
         self.watched.wake_on_change(self.queue.inbox.waker(Change::Subscriber(Arc::clone(&self.name)))).begin();
-        let mut record = if listed.has_record { self.read_record().await? } else { None };
+        let stored = if listed.has_record { self.read_record().await? } else { None };
+        let notice = stored.as_ref().and_then(SubscriberRecord::warning).map(|(text, until)| (text.to_owned(), Moment(until)));
+        let mut record = stored.map(|stored| stored.subscription);
         self.is_inherited |= listed.is_inherited;
         let fixed = match &record {
             Some(record) => self.fixed_endpoints(record).await?,
@@ -128,15 +130,16 @@ impl<'a> Subscriber<'a> {
             }
         }
         self.is_inherited &= !is_readable;
-        let members =
-            Members::read(&**self.parent.metadata.coordinator(), &mut self.watched, &checkpoints, &mut self.faults).await?;
-        self.watched.end();
         // A subscriber that was registered by hand has no record and gets the defaults.
         let (is_stored, mut record) = (is_readable && record.is_some(), record.unwrap_or_default());
+        let coordinator = &**self.parent.metadata.coordinator();
+        let members = Members::read(coordinator, &mut self.watched, &checkpoints, &record.options, &mut self.faults).await?;
+        self.watched.end();
         let retained = record.retained_topics.take();
         let Some(subscription) = self.subscription_for(&record).await else { return Ok(()) };
         self.is_configured |= is_stored || (is_readable && !members.requests().is_empty());
         subscription.set_record_stored(is_stored);
+        subscription.reporter().set_notice(notice);
         subscription.set_paused(record.paused);
         // Topics come before endpoints, so that nothing unwanted is pushed.
         let (retain, warning) = self.apply_topics(&subscription, &members, retained.clone());
@@ -253,11 +256,10 @@ impl<'a> Subscriber<'a> {
         Ok(endpoints.map_err(|fault| self.faults.insert(paths::subscriber(queue, &self.name), fault)).unwrap_or_default())
     }
 
-    async fn read_record(&mut self) -> Result<Option<SubscriptionRecord>, Refusal> {
+    async fn read_record(&mut self) -> Result<Option<SubscriberRecord>, Refusal> {
         let path = paths::subscriber(self.queue.name.as_str(), &self.name);
         let parse = |node: Node| {
-            let record =
-                SubscriptionRecord::from_payload(&node.payload).map_err(|e| format!("the options cannot be read: {e}"))?;
+            let record = SubscriberRecord::from_payload(&node.payload).map_err(|e| format!("the options cannot be read: {e}"))?;
             record.check(self.queue.partitions()).map(|()| record)
         };
         let parsed = self.watched.node(&path).await?.map(parse);

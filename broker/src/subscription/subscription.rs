@@ -350,11 +350,11 @@ impl Subscription {
     pub fn warnings(&self) -> Vec<String> {
         let partitions = self.summaries();
         let of_partitions = warnings::of_partitions(self.reporter(), self.options().max_span, &partitions);
-        let stored = self.warnings.lock().clone();
+        let stored = self.warnings.lock().clone().into_iter().chain(self.reporter().notice());
         let endpoints = self.group().endpoints();
         let unserved = if endpoints.is_empty() { None } else { warnings::of_unserved(self.unserved(&partitions)) };
         let filter = warnings::of_topics(self.filter().topics(), self.reporter());
-        stored.into_iter().chain(warnings::of_endpoints(&endpoints)).chain(unserved).chain(filter).chain(of_partitions).collect()
+        stored.chain(warnings::of_endpoints(&endpoints)).chain(unserved).chain(filter).chain(of_partitions).collect()
     }
 
     fn unserved<'a>(&'a self, partitions: &'a [(i16, Summary)]) -> impl Iterator<Item = i16> + 'a {

@@ -41,7 +41,12 @@ pub(super) async fn start_within(
     let (dir, disk) = (tempfile::tempdir().unwrap(), || Arc::new(RealDisk));
     let metadata = MetadataStore::new(Arc::new(EmbeddedCoordinator::open(disk(), &dir.path().join("metadata")).unwrap()));
     let store = Arc::new(SegmentStore::open(StoreOptions::new(dir.path()), Arc::new(SystemClock::default()), disk()).unwrap());
-    let identity = BrokerIdentity { name: "test".to_owned(), address: "localhost:1".to_owned(), data: ".".into() };
+    let identity = BrokerIdentity {
+        name: "test".to_owned(),
+        address: "localhost:1".to_owned(),
+        data: ".".into(),
+        cluster_id: "test".to_owned(),
+    };
     let services = Services::start(
         identity,
         access,

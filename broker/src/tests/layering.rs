@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 const LAYERS: &[&str] = &[
     "lib",
     "broker",
-    "postgres secure_start services stores",
+    "join postgres secure_start services stores",
     "start_error",
     "identity store_kind",
     "gateway http",

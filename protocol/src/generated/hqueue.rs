@@ -1791,6 +1791,147 @@ impl Default for TRegistered {
 }
 
 //
+// TPrepared
+//
+
+/// What a consumer that registers itself in ZooKeeper writes to its nodes.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TPrepared {
+  /// Empty: all.
+  pub topics: Option<Vec<Vec<u8>>>,
+  /// Empty: all.
+  pub partitions: Option<Vec<i16>>,
+  /// As in TRegistered.
+  pub queue_i_d: Option<String>,
+  pub warnings: Option<Vec<String>>,
+}
+
+impl TPrepared {
+  pub fn new<F1, F2, F3, F4>(topics: F1, partitions: F2, queue_i_d: F3, warnings: F4) -> TPrepared where F1: Into<Option<Vec<Vec<u8>>>>, F2: Into<Option<Vec<i16>>>, F3: Into<Option<String>>, F4: Into<Option<Vec<String>>> {
+    TPrepared {
+      topics: topics.into(),
+      partitions: partitions.into(),
+      queue_i_d: queue_i_d.into(),
+      warnings: warnings.into(),
+    }
+  }
+}
+
+impl TSerializable for TPrepared {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TPrepared> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Vec<Vec<u8>>> = Some(Vec::new());
+    let mut f_2: Option<Vec<i16>> = Some(Vec::new());
+    let mut f_3: Option<String> = Some("".to_owned());
+    let mut f_4: Option<Vec<String>> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_13 = i_prot.read_bytes()?;
+            val.push(list_elem_13);
+          }
+          i_prot.read_list_end()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_14 = i_prot.read_i16()?;
+            val.push(list_elem_14);
+          }
+          i_prot.read_list_end()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_string()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_15 = i_prot.read_string()?;
+            val.push(list_elem_15);
+          }
+          i_prot.read_list_end()?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TPrepared {
+      topics: f_1,
+      partitions: f_2,
+      queue_i_d: f_3,
+      warnings: f_4,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TPrepared");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.topics {
+      o_prot.write_field_begin(&TFieldIdentifier::new("topics", TType::List, 1))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_bytes(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.partitions {
+      o_prot.write_field_begin(&TFieldIdentifier::new("partitions", TType::List, 2))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::I16, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_i16(*e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.queue_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("queueID", TType::String, 3))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.warnings {
+      o_prot.write_field_begin(&TFieldIdentifier::new("warnings", TType::List, 4))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TPrepared {
+  fn default() -> Self {
+    TPrepared{
+      topics: Some(Vec::new()),
+      partitions: Some(Vec::new()),
+      queue_i_d: Some("".to_owned()),
+      warnings: Some(Vec::new()),
+    }
+  }
+}
+
+//
 // TIdentity
 //
 
@@ -1945,8 +2086,8 @@ impl TSerializable for TAttached {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_13 = i_prot.read_string()?;
-            val.push(list_elem_13);
+            let list_elem_16 = i_prot.read_string()?;
+            val.push(list_elem_16);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -1963,8 +2104,8 @@ impl TSerializable for TAttached {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_14 = i_prot.read_string()?;
-            val.push(list_elem_14);
+            let list_elem_17 = i_prot.read_string()?;
+            val.push(list_elem_17);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -2121,8 +2262,8 @@ impl TSerializable for TPush {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_15 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_15);
+            let list_elem_18 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_18);
           }
           i_prot.read_list_end()?;
           f_6 = Some(val);
@@ -2359,8 +2500,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPush> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_16 = TPush::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_16);
+            let list_elem_19 = TPush::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_19);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -2369,8 +2510,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i64> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_17 = i_prot.read_i64()?;
-            val.push(list_elem_17);
+            let list_elem_20 = i_prot.read_i64()?;
+            val.push(list_elem_20);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -2379,8 +2520,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_18 = i_prot.read_string()?;
-            val.push(list_elem_18);
+            let list_elem_21 = i_prot.read_string()?;
+            val.push(list_elem_21);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -2504,8 +2645,8 @@ impl TSerializable for TConsumerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPushResult> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_19 = TPushResult::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_19);
+            let list_elem_22 = TPushResult::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_22);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -2630,8 +2771,8 @@ impl TSerializable for TFetch {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_20 = i_prot.read_bytes()?;
-            val.push(list_elem_20);
+            let list_elem_23 = i_prot.read_bytes()?;
+            val.push(list_elem_23);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -2757,8 +2898,8 @@ impl TSerializable for TFetched {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_21 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_21);
+            let list_elem_24 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_24);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -2992,9 +3133,9 @@ impl TSerializable for TQueueSpec {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_22 = i_prot.read_string()?;
-            let map_val_23 = i_prot.read_string()?;
-            val.insert(map_key_22, map_val_23);
+            let map_key_25 = i_prot.read_string()?;
+            let map_val_26 = i_prot.read_string()?;
+            val.insert(map_key_25, map_val_26);
           }
           i_prot.read_map_end()?;
           f_4 = Some(val);
@@ -3200,9 +3341,9 @@ impl TSerializable for TQueueDescription {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_24 = i_prot.read_string()?;
-            let map_val_25 = i_prot.read_string()?;
-            val.insert(map_key_24, map_val_25);
+            let map_key_27 = i_prot.read_string()?;
+            let map_val_28 = i_prot.read_string()?;
+            val.insert(map_key_27, map_val_28);
           }
           i_prot.read_map_end()?;
           f_5 = Some(val);
@@ -3215,8 +3356,8 @@ impl TSerializable for TQueueDescription {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_26 = i_prot.read_string()?;
-            val.push(list_elem_26);
+            let list_elem_29 = i_prot.read_string()?;
+            val.push(list_elem_29);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -3237,9 +3378,9 @@ impl TSerializable for TQueueDescription {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_27 = i_prot.read_string()?;
-            let map_val_28 = i_prot.read_string()?;
-            val.insert(map_key_27, map_val_28);
+            let map_key_30 = i_prot.read_string()?;
+            let map_val_31 = i_prot.read_string()?;
+            val.insert(map_key_30, map_val_31);
           }
           i_prot.read_map_end()?;
           f_11 = Some(val);
@@ -3435,8 +3576,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_29 = i_prot.read_string()?;
-            val.push(list_elem_29);
+            let list_elem_32 = i_prot.read_string()?;
+            val.push(list_elem_32);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -3445,8 +3586,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_30 = i_prot.read_bytes()?;
-            val.push(list_elem_30);
+            let list_elem_33 = i_prot.read_bytes()?;
+            val.push(list_elem_33);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -3455,8 +3596,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_31 = i_prot.read_i16()?;
-            val.push(list_elem_31);
+            let list_elem_34 = i_prot.read_i16()?;
+            val.push(list_elem_34);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -3469,9 +3610,9 @@ impl TSerializable for TSubscriberSpec {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_32 = i_prot.read_string()?;
-            let map_val_33 = i_prot.read_string()?;
-            val.insert(map_key_32, map_val_33);
+            let map_key_35 = i_prot.read_string()?;
+            let map_val_36 = i_prot.read_string()?;
+            val.insert(map_key_35, map_val_36);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
@@ -3480,8 +3621,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_34 = i_prot.read_string()?;
-            val.push(list_elem_34);
+            let list_elem_37 = i_prot.read_string()?;
+            val.push(list_elem_37);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -4044,8 +4185,8 @@ impl TSerializable for TMessageStanding {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCallDetails> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_35 = TCallDetails::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_35);
+            let list_elem_38 = TCallDetails::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_38);
           }
           i_prot.read_list_end()?;
           f_13 = Some(val);
@@ -4251,8 +4392,8 @@ impl TSerializable for TExplanation {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageStanding> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_36 = TMessageStanding::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_36);
+            let list_elem_39 = TMessageStanding::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_39);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -4531,8 +4672,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_37 = i_prot.read_string()?;
-            val.push(list_elem_37);
+            let list_elem_40 = i_prot.read_string()?;
+            val.push(list_elem_40);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -4541,8 +4682,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_38 = i_prot.read_bytes()?;
-            val.push(list_elem_38);
+            let list_elem_41 = i_prot.read_bytes()?;
+            val.push(list_elem_41);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -4595,8 +4736,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCheckpoint> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_39 = TCheckpoint::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_39);
+            let list_elem_42 = TCheckpoint::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_42);
           }
           i_prot.read_list_end()?;
           f_16 = Some(val);
@@ -4605,8 +4746,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_40 = i_prot.read_string()?;
-            val.push(list_elem_40);
+            let list_elem_43 = i_prot.read_string()?;
+            val.push(list_elem_43);
           }
           i_prot.read_list_end()?;
           f_17 = Some(val);
@@ -4615,8 +4756,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_41 = i_prot.read_bytes()?;
-            val.push(list_elem_41);
+            let list_elem_44 = i_prot.read_bytes()?;
+            val.push(list_elem_44);
           }
           i_prot.read_list_end()?;
           f_18 = Some(val);
@@ -4629,9 +4770,9 @@ impl TSerializable for TSubscriptionStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_42 = i_prot.read_string()?;
-            let map_val_43 = i_prot.read_string()?;
-            val.insert(map_key_42, map_val_43);
+            let map_key_45 = i_prot.read_string()?;
+            let map_val_46 = i_prot.read_string()?;
+            val.insert(map_key_45, map_val_46);
           }
           i_prot.read_map_end()?;
           f_20 = Some(val);
@@ -4644,8 +4785,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_44 = i_prot.read_string()?;
-            val.push(list_elem_44);
+            let list_elem_47 = i_prot.read_string()?;
+            val.push(list_elem_47);
           }
           i_prot.read_list_end()?;
           f_22 = Some(val);
@@ -5092,8 +5233,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPartitionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_45 = TPartitionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_45);
+            let list_elem_48 = TPartitionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_48);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -5102,8 +5243,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_46 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_46);
+            let list_elem_49 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_49);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -5112,8 +5253,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_47 = i_prot.read_string()?;
-            val.push(list_elem_47);
+            let list_elem_50 = i_prot.read_string()?;
+            val.push(list_elem_50);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -5130,9 +5271,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_48 = i_prot.read_string()?;
-            let map_val_49 = i_prot.read_i64()?;
-            val.insert(map_key_48, map_val_49);
+            let map_key_51 = i_prot.read_string()?;
+            let map_val_52 = i_prot.read_i64()?;
+            val.insert(map_key_51, map_val_52);
           }
           i_prot.read_map_end()?;
           f_8 = Some(val);
@@ -5141,9 +5282,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_50 = i_prot.read_string()?;
-            let map_val_51 = i_prot.read_i64()?;
-            val.insert(map_key_50, map_val_51);
+            let map_key_53 = i_prot.read_string()?;
+            let map_val_54 = i_prot.read_i64()?;
+            val.insert(map_key_53, map_val_54);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -5508,8 +5649,8 @@ impl TSerializable for TQueueSummary {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_52 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_52);
+            let list_elem_55 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_55);
           }
           i_prot.read_list_end()?;
           f_8 = Some(val);
@@ -5518,9 +5659,9 @@ impl TSerializable for TQueueSummary {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_53 = i_prot.read_string()?;
-            let map_val_54 = i_prot.read_i64()?;
-            val.insert(map_key_53, map_val_54);
+            let map_key_56 = i_prot.read_string()?;
+            let map_val_57 = i_prot.read_i64()?;
+            val.insert(map_key_56, map_val_57);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -5688,8 +5829,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBrokerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_55 = TBrokerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_55);
+            let list_elem_58 = TBrokerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_58);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -5698,8 +5839,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueSummary> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_56 = TQueueSummary::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_56);
+            let list_elem_59 = TQueueSummary::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_59);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -5712,8 +5853,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_57 = i_prot.read_string()?;
-            val.push(list_elem_57);
+            let list_elem_60 = i_prot.read_string()?;
+            val.push(list_elem_60);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -5824,8 +5965,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_58 = i_prot.read_i16()?;
-            val.push(list_elem_58);
+            let list_elem_61 = i_prot.read_i16()?;
+            val.push(list_elem_61);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -6054,8 +6195,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_59 = i_prot.read_string()?;
-            val.push(list_elem_59);
+            let list_elem_62 = i_prot.read_string()?;
+            val.push(list_elem_62);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -6064,8 +6205,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_60 = i_prot.read_bytes()?;
-            val.push(list_elem_60);
+            let list_elem_63 = i_prot.read_bytes()?;
+            val.push(list_elem_63);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -6074,9 +6215,9 @@ impl TSerializable for TSubscriberChanges {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_61 = i_prot.read_string()?;
-            let map_val_62 = i_prot.read_string()?;
-            val.insert(map_key_61, map_val_62);
+            let map_key_64 = i_prot.read_string()?;
+            let map_val_65 = i_prot.read_string()?;
+            val.insert(map_key_64, map_val_65);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -6085,8 +6226,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_63 = i_prot.read_string()?;
-            val.push(list_elem_63);
+            let list_elem_66 = i_prot.read_string()?;
+            val.push(list_elem_66);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -6553,8 +6694,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_64 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_64);
+            let list_elem_67 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_67);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -6950,6 +7091,8 @@ pub trait THQueueServiceSyncClient {
   /// Identifies the cluster, and answers at once. Call it first on every connection to an address that a broker named, and compare the
   /// result with that of a configured broker. The queue's name may be empty, and the queue need not exist.
   fn identify(&mut self, queue_name: Text) -> thrift::Result<TIdentity>;
+  /// Creates or changes the subscriber as `subscribe` does, but registers no endpoint. For consumers that write their own znodes.
+  fn prepare_subscriber(&mut self, queue_name: Text, registration: TRegistration) -> thrift::Result<TPrepared>;
 }
 
 pub trait THQueueServiceSyncClientMarker {}
@@ -7678,6 +7821,33 @@ impl <C: TThriftClient + THQueueServiceSyncClientMarker> THQueueServiceSyncClien
       result.ok_or()
     }
   }
+  fn prepare_subscriber(&mut self, queue_name: Text, registration: TRegistration) -> thrift::Result<TPrepared> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("prepareSubscriber", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueServicePrepareSubscriberArgs { queue_name, registration };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("prepareSubscriber", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueServicePrepareSubscriberResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
 }
 
 //
@@ -7747,6 +7917,8 @@ pub trait HQueueServiceSyncHandler {
   /// Identifies the cluster, and answers at once. Call it first on every connection to an address that a broker named, and compare the
   /// result with that of a configured broker. The queue's name may be empty, and the queue need not exist.
   fn handle_identify(&self, queue_name: Text) -> thrift::Result<TIdentity>;
+  /// Creates or changes the subscriber as `subscribe` does, but registers no endpoint. For consumers that write their own znodes.
+  fn handle_prepare_subscriber(&self, queue_name: Text, registration: TRegistration) -> thrift::Result<TPrepared>;
 }
 
 pub struct HQueueServiceSyncProcessor<H: HQueueServiceSyncHandler> {
@@ -7836,6 +8008,9 @@ impl <H: HQueueServiceSyncHandler> HQueueServiceSyncProcessor<H> {
   }
   fn process_identify(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueServiceProcessFunctions::process_identify(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_prepare_subscriber(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueServiceProcessFunctions::process_prepare_subscriber(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
 }
 
@@ -9402,6 +9577,66 @@ impl THQueueServiceProcessFunctions {
       },
     }
   }
+  pub fn process_prepare_subscriber<H: HQueueServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueServicePrepareSubscriberArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_prepare_subscriber(args.queue_name, args.registration) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("prepareSubscriber", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueServicePrepareSubscriberResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueServicePrepareSubscriberResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("prepareSubscriber", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("prepareSubscriber", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("prepareSubscriber", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("prepareSubscriber", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
 }
 
 impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> {
@@ -9485,6 +9720,9 @@ impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> 
       },
       "identify" => {
         self.process_identify(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "prepareSubscriber" => {
+        self.process_prepare_subscriber(message_ident.sequence_number, i_prot, o_prot)
       },
       method => {
         Err(
@@ -9882,8 +10120,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_65 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_65);
+            let list_elem_68 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_68);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -10183,8 +10421,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_66 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_66);
+            let list_elem_69 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_69);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -10446,8 +10684,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_67 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_67);
+            let list_elem_70 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_70);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -10641,8 +10879,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_68 = i_prot.read_bytes()?;
-            val.push(list_elem_68);
+            let list_elem_71 = i_prot.read_bytes()?;
+            val.push(list_elem_71);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -10779,8 +11017,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_69 = i_prot.read_bytes()?;
-            val.push(list_elem_69);
+            let list_elem_72 = i_prot.read_bytes()?;
+            val.push(list_elem_72);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -10861,8 +11099,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_70 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_70);
+            let list_elem_73 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_73);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -12211,8 +12449,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_71 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_71);
+            let list_elem_74 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_74);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -12577,8 +12815,8 @@ impl HQueueServicePublishManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_72 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_72);
+            let list_elem_75 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_75);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -12660,8 +12898,8 @@ impl HQueueServicePublishManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_73 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_73);
+            let list_elem_76 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_76);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -12968,6 +13206,145 @@ impl HQueueServiceIdentifyResult {
   #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceIdentifyResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServicePrepareSubscriberArgs
+//
+
+struct HQueueServicePrepareSubscriberArgs {
+  queue_name: Text,
+  registration: TRegistration,
+}
+
+impl HQueueServicePrepareSubscriberArgs {
+  #[inline]
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePrepareSubscriberArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<TRegistration> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = TRegistration::read_from_in_protocol(i_prot)?;
+          f_2 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueServicePrepareSubscriberArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueServicePrepareSubscriberArgs.registration", &f_2)?;
+    let ret = HQueueServicePrepareSubscriberArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      registration: f_2.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  #[inline]
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("prepareSubscriber_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("registration", TType::Struct, 2))?;
+    self.registration.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueServicePrepareSubscriberResult
+//
+
+struct HQueueServicePrepareSubscriberResult {
+  result_value: Option<TPrepared>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueServicePrepareSubscriberResult {
+  #[inline]
+  fn ok_or(self) -> thrift::Result<TPrepared> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueServicePrepareSubscriber"
+          )
+        )
+      )
+    }
+  }
+  #[inline]
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePrepareSubscriberResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TPrepared> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TPrepared::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueServicePrepareSubscriberResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  #[inline]
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueServicePrepareSubscriberResult");
     o_prot.write_struct_begin(&struct_ident)?;
     if let Some(ref fld_var) = self.result_value {
       o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
@@ -15961,8 +16338,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_74 = i_prot.read_string()?;
-            val.push(list_elem_74);
+            let list_elem_77 = i_prot.read_string()?;
+            val.push(list_elem_77);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -16087,8 +16464,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_75 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_75);
+            let list_elem_78 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_78);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -16961,9 +17338,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_76 = i_prot.read_string()?;
-            let map_val_77 = i_prot.read_string()?;
-            val.insert(map_key_76, map_val_77);
+            let map_key_79 = i_prot.read_string()?;
+            let map_val_80 = i_prot.read_string()?;
+            val.insert(map_key_79, map_val_80);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -17344,8 +17721,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_78 = i_prot.read_i16()?;
-            val.push(list_elem_78);
+            let list_elem_81 = i_prot.read_i16()?;
+            val.push(list_elem_81);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -17488,8 +17865,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_79 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_79);
+            let list_elem_82 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_82);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -17648,8 +18025,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_80 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_80);
+            let list_elem_83 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_83);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -18025,8 +18402,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_81 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_81);
+            let list_elem_84 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_84);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -18770,8 +19147,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_82 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_82);
+            let list_elem_85 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_85);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -18930,8 +19307,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_83 = i_prot.read_string()?;
-            val.push(list_elem_83);
+            let list_elem_86 = i_prot.read_string()?;
+            val.push(list_elem_86);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -19147,8 +19524,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_84 = i_prot.read_i16()?;
-            val.push(list_elem_84);
+            let list_elem_87 = i_prot.read_i16()?;
+            val.push(list_elem_87);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -19314,8 +19691,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_85 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_85);
+            let list_elem_88 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_88);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -19655,8 +20032,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_86 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_86);
+            let list_elem_89 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_89);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -19743,8 +20120,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_87 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_87);
+            let list_elem_90 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_90);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20415,8 +20792,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_88 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_88);
+            let list_elem_91 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_91);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -20658,8 +21035,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_89 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_89);
+            let list_elem_92 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_92);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20746,8 +21123,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_90 = i_prot.read_i16()?;
-            val.push(list_elem_90);
+            let list_elem_93 = i_prot.read_i16()?;
+            val.push(list_elem_93);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -20839,8 +21216,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_91 = i_prot.read_i16()?;
-            val.push(list_elem_91);
+            let list_elem_94 = i_prot.read_i16()?;
+            val.push(list_elem_94);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);

@@ -95,6 +95,7 @@ methods! {
     PublishMany = "publishMany" PublishManyArgs(1: queue_name: Text, 2: requests: Vec<TPublishRequest>) -> Vec<TPublishOutcome>;
     Attach = "attach" AttachArgs(1: queue_name: Text, 2: registration: TRegistration, 3: consumer_id: String) -> TAttached;
     Identify = "identify" IdentifyArgs(1: queue_name: Text) -> TIdentity;
+    PrepareSubscriber = "prepareSubscriber" PrepareSubscriberArgs(1: queue_name: Text, 2: registration: TRegistration) -> TPrepared;
 }
 
 // HQueueAdminService

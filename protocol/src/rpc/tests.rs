@@ -68,6 +68,7 @@ samples! {
     Vec<TPublishRequest> = vec![TPublishRequest::sample()];
     Vec<TPublishOutcome> = vec![TPublishOutcome::new(TPublishResult::sample(), HQueueError::sample(), 3)];
     TAttached = TAttached::new("a:1".to_owned(), Vec::sample(), 1000, "id".to_owned(), None, 4);
+    TPrepared = TPrepared::new(texts(), vec![1], "id".to_owned(), None);
     TIdentity = TIdentity::new("cluster".to_owned(), "broker".to_owned(), 7);
 }
 
@@ -176,6 +177,8 @@ same_bytes! {
         PublishManyArgs(queue_name: Text, requests: Vec<TPublishRequest>) -> Vec<TPublishOutcome>;
     Attach attach handle_attach AttachArgs(queue_name: Text, registration: TRegistration, consumer_id: String) -> TAttached;
     Identify identify handle_identify IdentifyArgs(queue_name: Text) -> TIdentity;
+    PrepareSubscriber prepare_subscriber handle_prepare_subscriber
+        PrepareSubscriberArgs(queue_name: Text, registration: TRegistration) -> TPrepared;
 }
 
 same_bytes! {

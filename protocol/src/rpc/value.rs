@@ -179,6 +179,7 @@ structs!(
     TPublishOutcome,
     TAttached,
     TIdentity,
+    TPrepared,
     TPublishResult,
     TDelayedPut,
     TQueueChanges,

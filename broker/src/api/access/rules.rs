@@ -105,6 +105,7 @@ macro_rules! rules {
 // Puts and `publish` are not decoded into argument structs, and go through `Caller::authorize_put`.
 rules! {
     Ping(_: PingArgs) => Authenticated;
+    Identify(a: IdentifyArgs) => if a.queue_name.is_empty() { Authenticated } else { AnyGrant(&a.queue_name) };
     ListQueues(_: ListQueuesArgs) filtered => Authenticated;
     ClusterStatus(_: ClusterStatusArgs) filtered => Authenticated;
     // The id is checked against its `Holder`.
@@ -138,6 +139,7 @@ rules! {
     SeekSubscriber(a: SeekSubscriberArgs) => Subscriber(Consume, &a.queue_name, &a.subscriber), audit shown(&a.position);
     Subscribe(a: SubscribeArgs) => Subscriber(Consume, &a.queue_name, name(&a.registration.subscriber)),
         audit hosts(&a.registration.address);
+    PrepareSubscriber(a: PrepareSubscriberArgs) => Subscriber(Consume, &a.queue_name, name(&a.registration.subscriber)), audit "";
     Attach(a: AttachArgs) => Subscriber(Consume, &a.queue_name, name(&a.registration.subscriber)), audit shown(&a.consumer_id);
     // A fixed endpoint keeps receiving after its creator is revoked, so a consumer cannot add one.
     AddSubscriber(a: AddSubscriberArgs) => {

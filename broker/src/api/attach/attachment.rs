@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_metadata::{MetadataError, RegistrationWriter};
+use hqueue_metadata::{Connections, EndpointRecord, MetadataError, RegistrationWriter, SubscriptionConfig};
 use hqueue_protocol::client::FrameStream;
 use tokio::sync::oneshot;
 use tokio::time::sleep;
@@ -29,12 +29,23 @@ pub(super) struct Attachment {
     pub(super) id: i64,
     pub(super) name: ConsumerName,
     pub(super) queue: Arc<Queue>,
+    pub(super) endpoint: EndpointRecord,
+    /// The [`concurrency`] in the reply to `attach`.
+    pub(super) connections: Option<i32>,
     pub(super) link: Arc<Link>,
     pub(super) writer: RegistrationWriter,
     pub(super) authorize: Box<dyn Fn() -> Result<(), Refusal> + Send + Sync>,
     pub(super) lease: Lease,
     pub(super) metadata_session: i64,
     pub(super) _memory: Grant,
+}
+
+/// How many pushes a consumer should run at a time, unless its application has chosen that.
+pub(super) fn concurrency(endpoint: &EndpointRecord, options: &SubscriptionConfig) -> Option<i32> {
+    match endpoint.connections(options) {
+        Some(Connections::Fixed(count)) if endpoint.connections_is_default => Some(count.into()),
+        _ => None,
+    }
 }
 
 /// Where the connection is to be sent, once the registration is written.
@@ -79,7 +90,7 @@ impl Attachment {
 
     /// Keeps the znodes and the consumer's list of owners up to date, until the consumer may no longer receive.
     async fn follow(&self, mut share: Share, mut owners: Vec<String>) -> Refusal {
-        let (mut is_stale, mut checks) = (false, 0);
+        let (mut is_stale, mut checks, mut connections) = (false, 0, self.connections);
         loop {
             sleep(CHECK_INTERVAL).await;
             if let Err(refusal) = (self.authorize)() {
@@ -92,6 +103,12 @@ impl Attachment {
             if current != owners {
                 owners.clone_from(&current);
                 self.link.announce_owners(current);
+            }
+            if let Ok(subscription) = self.queue.subscription(&self.name.subscriber)
+                && let Some(current) = concurrency(&self.endpoint, subscription.options())
+                && connections.replace(current) != Some(current)
+            {
+                self.link.announce_connections(current);
             }
             checks = (checks + 1) % REPAIR_EVERY;
             is_stale |= checks == 0 && !self.writer.missing().is_empty();

@@ -12,7 +12,7 @@ use hqueue_protocol::rpc;
 use hqueue_protocol::server::Session;
 use tokio::sync::oneshot;
 
-use self::attachment::Attachment;
+use self::attachment::{Attachment, concurrency};
 use self::share::Share;
 use super::access::Caller;
 use super::enrollment::{Enrollment, Wanted};
@@ -63,16 +63,18 @@ impl Attachments {
             ..args.registration.clone()
         };
         let address = AddressRecord::from_registration(&request, id).map_err(Refusal::invalid)?;
-        let endpoint = EndpointRecord::attached(address, &args.consumer_id).map_err(Refusal::invalid)?;
-        let wanted = Wanted::parse(&queue, request)?;
+        let mut endpoint = EndpointRecord::attached(address, &args.consumer_id).map_err(Refusal::invalid)?;
+        endpoint.connections_is_default = request.connections_is_default == Some(true);
+        let mut wanted = Wanted::parse(&queue, request)?;
         placement.require(&[Feature::ATTACH]).await?;
+        let locked = self.enrollment.lock(&queue, &mut wanted).await?;
         let mut share = Share::new(Arc::clone(&queue), wanted.record.partitions.clone());
         share.refresh(&self.context);
         metadata.check_registration_fits(queue.name.as_str(), &wanted.name, share.partitions())?;
         let tenant = caller.tenant(&args.queue_name);
         let memory = self.enrollment.retained.registration(tenant, share.partitions().len(), &wanted.record.topics)?;
-        let _lock = self.enrollment.records.lock(&queue, &wanted.name).await?;
-        self.enrollment.create_or_extend(&queue, &wanted).await?;
+        let enrolled = self.enrollment.enroll(&queue, &locked, &wanted).await?;
+        let connections = concurrency(&endpoint, &enrolled.options);
 
         let owners = share.owners(&self.context);
         let name = ConsumerName { queue: queue.name.to_string(), subscriber: wanted.name, consumer: args.consumer_id.clone() };
@@ -81,6 +83,8 @@ impl Attachments {
             writer: metadata.endpoint_registration(&name.queue, &name.subscriber, &endpoint, &TopicsRecord(wanted.record.topics)),
             link: Arc::default(),
             authorize: Box::new(move || caller.check(&args)),
+            endpoint,
+            connections,
             id,
             name,
             queue: Arc::clone(&queue),
@@ -93,6 +97,7 @@ impl Attachments {
         scope.spawn(attachment.run(share, owners.clone(), ready));
         let stream = registered.await.map_err(|_| Refusal::busy("the broker is stopping"))??;
         session.upgrade(stream);
-        Ok(TAttached::new(self.context.address.clone(), owners, to_i32(HEARTBEAT.as_millis()), None, None, None))
+        let (address, heartbeat_ms) = (self.context.address.clone(), to_i32(HEARTBEAT.as_millis()));
+        Ok(TAttached::new(address, owners, heartbeat_ms, queue.uid.to_string(), enrolled.warnings, connections))
     }
 }

@@ -49,6 +49,10 @@ impl Share {
     pub(super) fn owners(&self, context: &AttachContext) -> Vec<String> {
         let Some(cluster) = context.placement.cluster() else { return vec![context.address.clone()] };
         let live = cluster.members.brokers();
-        self.brokers.iter().filter_map(|name| Some(live.get(&**name)?.address.clone())).collect()
+        self.brokers
+            .iter()
+            .filter_map(|name| Some(live.get(&**name)?.address.clone()))
+            .filter(|address| cluster.peers.trust.may_name(address))
+            .collect()
     }
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::stream::{self, StreamExt};
 use hqueue_coordination::{Coordinator, Node, Watched};
-use hqueue_metadata::{EndpointRecord, Record, TopicsRecord, paths};
+use hqueue_metadata::{EndpointRecord, Record, SubscriptionConfig, TopicsRecord, paths};
 
 pub(super) use self::topics::TopicSelector;
 use self::topics::{Requests, union};
@@ -27,6 +27,7 @@ impl Members {
         coordinator: &dyn Coordinator,
         watched: &mut Watched,
         checkpoints: &[(i16, String)],
+        options: &SubscriptionConfig,
         faults: &mut BTreeMap<String, String>,
     ) -> Result<Self, Refusal> {
         // All requests of one level are sent before the first reply is awaited.
@@ -47,7 +48,7 @@ impl Members {
         while let Some((partition, nodes, [topics_path, address_path])) = reads.next().await {
             let [topics, Some(address)] = nodes? else { continue };
             let topics = topics.map(|node| node.payload).unwrap_or_default();
-            match (endpoint(&address), TopicsRecord::from_payload(&topics)) {
+            match (endpoint(&address, options), TopicsRecord::from_payload(&topics)) {
                 (Err(fault), _) => drop(faults.insert(address_path, fault)),
                 (_, Err(fault)) => drop(faults.insert(topics_path, fault)),
                 (Ok(spec), Ok(TopicsRecord(topics))) => {
@@ -87,8 +88,10 @@ async fn confirm(
     })
 }
 
-fn endpoint(node: &Node) -> Result<EndpointSpec, String> {
-    let EndpointRecord { address: record, stream, attached, .. } = EndpointRecord::from_payload(&node.payload)?;
+fn endpoint(node: &Node, options: &SubscriptionConfig) -> Result<EndpointSpec, String> {
+    let endpoint = EndpointRecord::from_payload(&node.payload)?;
+    let connections = endpoint.connections(options);
+    let EndpointRecord { address: record, stream, attached, .. } = endpoint;
     let mut spec = EndpointSpec::fixed(record.address.clone());
     match attached {
         Some(consumer) => (spec.address, spec.reach) = (format!("attached://{consumer}"), Reach::Attached),
@@ -97,6 +100,6 @@ fn endpoint(node: &Node) -> Result<EndpointSpec, String> {
     }
     spec.registration = record.registration.or(node.owner_session).unwrap_or_default();
     (spec.transport, spec.protocol) = record.dialect()?;
-    spec.connections = record.connections;
+    spec.connections = connections;
     Ok(spec)
 }

@@ -28,6 +28,7 @@ pub struct Reporter {
     pub counters: Counters,
     pub calls: Calls,
     last_error: Mutex<Option<LastError>>,
+    notice: Mutex<Option<(String, Moment)>>,
     error_lines: LogGate,
 }
 
@@ -39,6 +40,7 @@ impl Reporter {
             counters: Counters::default(),
             calls,
             last_error: Mutex::default(),
+            notice: Mutex::default(),
             error_lines: LogGate::new(LOG_INTERVAL),
         }
     }
@@ -51,6 +53,15 @@ impl Reporter {
         if damaged > 0 {
             tracing::error!(queue, subscriber, partition, "{damaged} messages are damaged and are not delivered");
         }
+    }
+
+    /// Sets a warning about something that has happened, and until when `status` shows it.
+    pub fn set_notice(&self, notice: Option<(String, Moment)>) {
+        *self.notice.lock() = notice;
+    }
+
+    pub fn notice(&self) -> Option<String> {
+        self.notice.lock().as_ref().filter(|(_, until)| Moment::now() < *until).map(|(text, _)| text.clone())
     }
 
     pub fn last_error(&self) -> Option<LastError> {

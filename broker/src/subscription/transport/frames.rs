@@ -46,6 +46,7 @@ pub struct BrokerFrame {
     pub cancelled: Vec<i64>,
     pub owners: Option<Vec<String>>,
     pub error: Option<Refusal>,
+    pub connections: Option<i32>,
 }
 
 impl BrokerFrame {
@@ -90,6 +91,9 @@ impl BrokerFrame {
             string(out, 2, &message.unwrap_or_default());
             reason.inspect(|reason| number(out, 3, Kind::I32, (*reason).into()));
             Binary::write_end(out);
+        }
+        if let Some(connections) = self.connections {
+            number(out, 5, Kind::I32, connections.into());
         }
     }
 }

@@ -52,6 +52,7 @@ struct State {
     waiting: HashMap<i64, oneshot::Sender<PushResult>>,
     cancelled: Vec<i64>,
     owners: Option<Vec<String>>,
+    connections: Option<i32>,
     /// What the last frame says, if the broker ends the stream.
     farewell: Option<Option<Refusal>>,
     /// Why the stream has ended.
@@ -78,6 +79,11 @@ impl Link {
             let state = self.state.lock();
             Lost { reason: state.end.clone().unwrap_or_default(), was_sent: pending.id <= state.last_sent }
         })
+    }
+
+    pub fn announce_connections(&self, connections: i32) {
+        self.state.lock().connections = Some(connections);
+        self.has_output.notify_one();
     }
 
     pub fn announce_owners(&self, owners: Vec<String>) {
@@ -163,7 +169,8 @@ impl Link {
             // One commit wakes many partitions. Letting their senders run first puts them into one frame.
             tokio::task::yield_now().await;
             let (frame, is_last) = self.next_frame();
-            let is_empty = frame.pushes.is_empty() && frame.cancelled.is_empty() && frame.owners.is_none();
+            let is_empty =
+                frame.pushes.is_empty() && frame.cancelled.is_empty() && frame.owners.is_none() && frame.connections.is_none();
             if is_due || is_last || !is_empty {
                 writer.write(frame.encode(), |stalled| self.should_give_up(&frame, stalled)).await?;
                 frame.pushes.last().inspect(|(id, _)| self.state.lock().last_sent = *id);
@@ -199,6 +206,7 @@ impl Link {
             self.has_output.notify_one();
         }
         (frame.cancelled, frame.owners) = (std::mem::take(&mut state.cancelled), state.owners.take());
+        frame.connections = state.connections.take();
         frame.error = state.farewell.clone().flatten();
         (frame, state.farewell.is_some())
     }

@@ -1,0 +1,116 @@
+//! Who chose a subscriber's topics and partitions: the operator, or a process that registered.
+
+use std::ops::{Deref, DerefMut, Not};
+
+use serde::{Deserialize, Serialize};
+
+use crate::record::{Record, from_json};
+use crate::subscription::SubscriptionRecord;
+use crate::topics::TopicsRecord;
+
+/// The whole payload of a subscriber's node, including the fields that [`SubscriptionRecord`] predates.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct SubscriberRecord {
+    #[serde(flatten)]
+    pub subscription: SubscriptionRecord,
+    #[serde(skip_serializing_if = "Not::not")]
+    operator_topics: bool,
+    #[serde(skip_serializing_if = "Not::not")]
+    operator_partitions: bool,
+    /// The operator's topics, while `topics` holds those of a process.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    overridden_topics: Option<TopicsRecord>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<Warning>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Warning {
+    text: String,
+    until: i64,
+}
+
+impl SubscriberRecord {
+    /// A record whose topics and partitions the next registration replaces.
+    pub fn from_consumer(subscription: SubscriptionRecord) -> Self {
+        Self { subscription, ..Self::default() }
+    }
+
+    /// A record whose topics and partitions apply to every process that names none.
+    pub fn from_operator(subscription: SubscriptionRecord) -> Self {
+        let (operator_topics, operator_partitions) = (!subscription.topics.is_empty(), !subscription.partitions.is_empty());
+        Self { subscription, operator_topics, operator_partitions, ..Self::default() }
+    }
+
+    /// Replaces the operator's topics, and forgets what processes have asked for.
+    pub fn set_operator_topics(&mut self, topics: Vec<Vec<u8>>) {
+        (self.operator_topics, self.overridden_topics, self.warning) = (!topics.is_empty(), None, None);
+        (self.topics, self.retained_topics) = (topics, None);
+    }
+
+    /// Makes `topics` what a process receives that has named these. If it has named none, it gets the operator's.
+    pub fn set_consumer_topics(&mut self, named: &[Vec<u8>]) {
+        let current = std::mem::take(&mut self.topics);
+        let of_operator = self.overridden_topics.take().map(|topics| topics.0).or(self.operator_topics.then_some(current));
+        self.topics = if named.is_empty() { of_operator.clone().unwrap_or_default() } else { named.to_vec() };
+        self.overridden_topics = of_operator.filter(|topics| *topics != self.topics).map(TopicsRecord);
+    }
+
+    /// The partitions of a process that has named these. An empty list means all.
+    pub fn consumer_partitions(&self, named: &[i16]) -> Vec<i16> {
+        if named.is_empty() && self.operator_partitions { self.partitions.clone() } else { named.to_vec() }
+    }
+
+    /// A sentence for `status`, and until when to show it, in milliseconds since the Unix epoch.
+    pub fn warning(&self) -> Option<(&str, i64)> {
+        self.warning.as_ref().map(|warning| (warning.text.as_str(), warning.until))
+    }
+
+    pub fn set_warning(&mut self, text: String, until: i64) {
+        self.warning = Some(Warning { text, until });
+    }
+}
+
+impl Deref for SubscriberRecord {
+    type Target = SubscriptionRecord;
+
+    fn deref(&self) -> &SubscriptionRecord {
+        &self.subscription
+    }
+}
+
+impl DerefMut for SubscriberRecord {
+    fn deref_mut(&mut self) -> &mut SubscriptionRecord {
+        &mut self.subscription
+    }
+}
+
+impl Record for SubscriberRecord {
+    fn from_payload(payload: &[u8]) -> Result<Self, String> {
+        Ok(Self { subscription: SubscriptionRecord::from_payload(payload)?, ..from_json(payload)? })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each letter is a topic. Returns what each process receives in turn.
+    fn received(stored: &str, processes: [&str; 4]) -> [String; 4] {
+        let mut payload = stored.as_bytes().to_vec();
+        processes.map(|named| {
+            let mut record = SubscriberRecord::from_payload(&payload).unwrap();
+            record.set_consumer_topics(&named.bytes().map(|topic| vec![topic]).collect::<Vec<_>>());
+            payload = record.to_payload();
+            String::from_utf8(SubscriptionRecord::from_payload(&payload).unwrap().topics.concat()).unwrap()
+        })
+    }
+
+    #[test]
+    fn only_the_topics_of_the_operator_outlast_a_registration() {
+        assert_eq!(received(r#"{"topics": ["a"], "operator_topics": true}"#, ["", "b", "c", ""]), ["a", "b", "c", "a"]);
+        assert_eq!(received(r#"{"topics": ["a"]}"#, ["", "b", "c", ""]), ["", "b", "c", ""]);
+    }
+}
