@@ -112,3 +112,16 @@ def test_a_producer_without_keys_recovers_when_its_queue_has_fewer_partitions(br
     broker.create_queue("q")
     wait("ten stored messages in a row", last_ten_are_stored)
     assert ["old", *broker.values()] == producer.values("ok")
+
+
+def test_a_batch_above_the_size_limit_of_its_queue_is_split(broker: Broker, start: Start) -> None:
+    broker.run("create", "q", "--partitions", "1", "--max-bytes", "100KB", "--when-full", "drop_oldest")
+    producer = start(broker.url, "produce", "q")
+    producer.send(["t - first"])
+    producer.wait_for("ok", "first")
+    values = [f"{n:x<1000}" for n in range(300)]
+    with frozen(broker):
+        producer.send(f"t - {value}" for value in values)
+    assert len(producer.finish().said("ok")) == 1 + len(values)
+    stored = broker.values()
+    assert stored == ["first", *values][-len(stored) :]

@@ -5,7 +5,7 @@ import os
 import ssl
 import subprocess
 import threading
-from datetime import datetime, timedelta, timezone
+from datetime import datetime, timedelta
 from pathlib import Path
 
 import hqueue_sdk as sdk
@@ -48,7 +48,7 @@ def test_producing_and_reading(hqueue_broker: Broker) -> None:
     assert queue.name == "q"
     first, again = (queue.put(topic="t", value="a", headers={"h": b"v"}, partition=0, idempotency_key="i") for _ in range(2))
     assert (again.partition, again.id, again.duplicate) == (0, first.id, True)
-    tomorrow = datetime.now(timezone.utc) + timedelta(days=1)
+    tomorrow = datetime.now().astimezone() + timedelta(days=1)
     assert queue.put("t", "later", key="k", delay=timedelta(hours=1)).handle
     assert queue.put("t", "later", deliver_at=tomorrow).id is None
     with pytest.raises(sdk.BrokerError) as refused:
