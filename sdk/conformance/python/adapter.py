@@ -2,25 +2,11 @@
 
 import functools
 import sys
-import threading
-import time
-from collections import Counter
 
+import calls
 import hqueue_sdk
-from hqueue_sdk import Message, Queue
-
-lock = threading.Lock()
-handled: Counter[str] = Counter()
-
-
-def say(*words: object) -> None:
-    with lock:
-        print(*("-" if word is None else word for word in words), flush=True)
-
-
-def code(error: Exception) -> str:
-    print(error, file=sys.stderr)
-    return error.code.name if isinstance(error, hqueue_sdk.BrokerError) else "CLIENT"
+from events import code, handle, handle_batch, report, say
+from hqueue_sdk import Queue
 
 
 def put(queue: Queue) -> None:
@@ -38,15 +24,8 @@ def put(queue: Queue) -> None:
             )
             say("duplicate" if receipt.duplicate else "ok", value, receipt.partition, receipt.id)
         except (hqueue_sdk.Error, ValueError) as error:
+            print(error, file=sys.stderr)
             say("error", value, code(error))
-
-
-def report(value: str, delivery: hqueue_sdk.Delivery) -> None:
-    try:
-        receipt = delivery.result()
-        say("ok", value, receipt.partition, receipt.id)
-    except hqueue_sdk.Error as error:
-        say("error", value, code(error))
 
 
 def produce(queue: Queue) -> None:
@@ -57,32 +36,6 @@ def produce(queue: Queue) -> None:
         producer.close()
     except hqueue_sdk.Error as error:
         print(error, file=sys.stderr)
-
-
-def handle(message: Message) -> None:
-    value = message.text()
-    say("begin", value, message.partition, message.id, message.key, message.attempt)
-    name, *steps = value.split("/")
-    with lock:
-        step = steps[handled[value]] if handled[value] < len(steps) else ""
-        handled[value] += 1
-    if step == "fail":
-        raise RuntimeError(f"failed {name}")
-    if step == "busy":
-        raise hqueue_sdk.Busy
-    if step == "reject":
-        raise hqueue_sdk.Reject(f"rejected {name}")
-    if step.startswith("sleep"):
-        time.sleep(int(step.removeprefix("sleep")) / 1000)
-    say("done", value)
-
-
-def handle_batch(messages: list[Message]) -> None:
-    for index, message in enumerate(messages):
-        try:
-            handle(message)
-        except Exception as error:
-            raise hqueue_sdk.FailedAt(index, error) from error
 
 
 def listen(queue: Queue, is_batch: bool, name: str, concurrency: str) -> None:
@@ -112,7 +65,11 @@ def main(command: str, name: str, *arguments: str) -> None:
 
 if __name__ == "__main__":
     try:
-        main(*sys.argv[1:])
+        if sys.argv[1] == "calls":
+            calls.main(*sys.argv[2:])
+        else:
+            main(*sys.argv[1:])
     except (hqueue_sdk.Error, ValueError) as failure:
+        print(failure, file=sys.stderr)
         say("fatal", code(failure))
         sys.exit(1)

@@ -115,15 +115,14 @@ def test_an_idempotent_put_outlasts_a_restart(broker, queue):
         (b"HTTP/1.1 400 Bad Request\r\n", NetworkError, "not from an HQueue broker"),
         (b"\0\0\0\x0f\x80\x01\0\x02" + bytes(8) + b"\x0c\0\0", NetworkError, "invalid frame"),
         # Thrift's UNKNOWN_METHOD.
-        (b"\0\0\0\x14\x80\x01\0\x03" + bytes(8) + b"\x08\0\x02\0\0\0\x01\0", hqueue_sdk.UnsupportedError, "too old.*attach"),
+        (b"\0\0\0\x14\x80\x01\0\x03" + bytes(8) + b"\x08\0\x02\0\0\0\x01\0", hqueue_sdk.UnsupportedError, "too old"),
     ],
 )
 def test_a_server_that_is_not_a_current_broker(reply, error, text):
     def serve():
         with server.accept()[0], server.accept()[0] as stream:
-            stream.recv(4096)
-            stream.sendall(reply)
-            stream.recv(1)
+            while stream.recv(4096):
+                stream.sendall(reply)
 
     with socket.create_server(("127.0.0.1", 0)) as server:
         threading.Thread(target=serve, daemon=True).start()

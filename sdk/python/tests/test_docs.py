@@ -16,7 +16,9 @@ ROOT = Path(__file__).resolve().parents[3]
 
 
 def examples(page):
-    return [code for code in re.findall(r"```py(?:thon)?\n(.*?)```", (ROOT / page).read_text(), re.DOTALL) if "hqueue_sdk" in code]
+    """Leaves out the applications for web servers, which test_servers.py runs."""
+    blocks = re.findall(r"```py(?:thon)?\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)
+    return [code for code in blocks if "hqueue_sdk" in code and "def application" not in code]
 
 
 def run(code, broker, queue, tmp_path):
@@ -29,7 +31,7 @@ def run(code, broker, queue, tmp_path):
         try:
             if ".run()" in code:
                 wait(lambda: catches_sigterm(process))
-                wait(lambda: [each["lag_messages"] for each in rows(broker, "status", queue)[0]["subscriptions"]] == [0])
+                wait(lambda: {each["lag_messages"] for each in rows(broker, "status", queue)[0]["subscriptions"]} == {0})
                 process.terminate()
             output, errors = process.communicate(timeout=TIMEOUT)
         finally:
@@ -52,7 +54,16 @@ def test_the_readme(hqueue_broker, tmp_path):
 
 
 MANUAL = examples("docs/python.md")
-PRINTS = [r"2 \d+:\d+ False", r"\d+:\d+", "paid k b'17' 1", "^17$", r"(?s)\d+:\d+ b'17'.*^b'17'", "(?s)Receipt.*b'order 18'", "1 passed"]
+PRINTS = [
+    r"2 \d+:\d+ False",
+    r"\d+:\d+",
+    "paid k b'17' 1",
+    "^17$",
+    r"ACTIVE \d",
+    r"(?s)\d+:\d+ b'17'.*^b'17'",
+    "(?s)Receipt.*b'order 18'",
+    "1 passed",
+]
 
 
 @pytest.mark.parametrize(("code", "prints"), list(zip(MANUAL, PRINTS, strict=True)), ids=range(len(MANUAL)))

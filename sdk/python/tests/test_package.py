@@ -6,6 +6,7 @@ from pathlib import Path
 PACKAGE = Path(__file__).resolve().parent.parent
 
 USER = """
+# pyright: strict, reportUnnecessaryTypeIgnoreComment=true
 import hqueue_sdk, hqueue_sdk.aio
 
 def listener(message: hqueue_sdk.Message) -> None: ...
@@ -14,7 +15,11 @@ async def unused(queue: hqueue_sdk.aio.Queue, blocking: hqueue_sdk.Queue) -> hqu
     blocking.subscribe("s", listener, concurrency=1).close()
     blocking.subscribe_batch("s", listener)  # type: ignore[arg-type]
     blocking.put("t", 17)  # type: ignore[arg-type]
+    blocking.subscribe_batch(name="s", listener=lambda messages: messages[0].text(), start="earliest").close(timeout=1)
+    blocking.pull("s", idle="1")  # type: ignore[call-arg]
+    print((await queue.subscribe(name="s", listener=listener)).state is hqueue_sdk.State.ACTIVE, (await queue.lag("s")).messages)
     async with queue.producer(retry_for=1) as producer:
+        await producer.flush(timeout="1")  # type: ignore[arg-type]
         return await (await producer.send("t", b""))
 
 with hqueue_sdk.connect("URL") as client:
@@ -38,3 +43,4 @@ def test_a_wheel_built_from_a_git_url_works_and_is_typed(broker, tmp_path):
     (tmp_path / "user.py").write_text(USER.replace("URL", broker.url))
     assert run(python, "user.py").startswith(f"0 {tmp_path}/venv/")
     assert run(sys.executable, "-m", "mypy", "--strict", "--python-executable", python, "user.py").startswith("Success")
+    assert run(Path(sys.prefix, "node_modules/.bin/pyright"), "--pythonpath", python, "user.py").startswith("0 errors")

@@ -4,7 +4,7 @@ import time
 from concurrent import futures
 
 import pytest
-from helpers import TIMEOUT, fill, freeze, run_python, values, wait
+from helpers import TIMEOUT, fill, freeze, run_python, values
 
 import hqueue_sdk
 from hqueue_sdk import ErrorCode
@@ -39,7 +39,7 @@ def test_keys_follow_added_partitions(broker, queue):
 
 
 def test_keys_follow_partitions_added_while_idle(broker, queue, monkeypatch):
-    monkeypatch.setattr("hqueue_sdk._producer._RECOUNT_TIMEOUT_SECONDS", TIMEOUT)
+    monkeypatch.setattr("hqueue_sdk._routes._RECOUNT_TIMEOUT_SECONDS", TIMEOUT)
     with queue.producer() as producer:
         broker.run("alter", "q", "--partitions", "32", "--yes")
         time.sleep(1.1)
@@ -47,7 +47,7 @@ def test_keys_follow_partitions_added_while_idle(broker, queue, monkeypatch):
 
 
 def test_an_idle_producer_accepts_keys_while_the_broker_is_frozen(broker, queue, monkeypatch):
-    monkeypatch.setattr("hqueue_sdk._producer._RECOUNT_TIMEOUT_SECONDS", 0.1)
+    monkeypatch.setattr("hqueue_sdk._routes._RECOUNT_TIMEOUT_SECONDS", 0.1)
     with queue.producer() as producer:
         freeze(broker)
         time.sleep(1.1)
@@ -113,13 +113,20 @@ def test_a_producer_gives_up_in_time_and_recovers(broker, client, queue):
         assert values(other.queue("q").scan()) == ["stored"]
 
 
-def test_a_callback_that_waits_for_the_sdk_fails_instead_of_hanging(broker, queue, caplog):
-    with queue.producer() as producer:
+def test_a_callback_can_send_and_flush_while_the_buffer_is_full(broker, queue):
+    with queue.producer(buffer_bytes=1) as producer:
         freeze(broker)
-        producer.send("t", "v", partition=1).add_done_callback(lambda _: producer.flush())
+        flushed = futures.Future()
+        first = producer.send("t", "first", partition=1)
+        first.add_done_callback(lambda _: (producer.send("t", "second", partition=1), flushed.set_result(producer.flush())))
         broker.process.send_signal(signal.SIGCONT)
-    wait(lambda: "must not wait" in caplog.text)
-    assert fill(queue, 3) == values(queue.scan(partitions=[0]))
+        flushed.result(TIMEOUT)
+        assert values(queue.scan()) == ["first", "second"]
+
+
+def test_a_batch_is_split_to_fit_the_size_limit_of_its_queue(broker, client):
+    broker.run("create", "small", "--partitions", "1", "--ttl", "1d", "--max-bytes", "100KB", "--when-full", "drop_oldest")
+    assert fill(client.queue("small"), 900, padding="x" * 1000)[-1] == values(client.queue("small").scan())[-1]
 
 
 def test_a_callback_that_exits_does_not_end_the_io_thread(broker, queue, caplog):
@@ -135,6 +142,7 @@ def test_a_callback_that_exits_does_not_end_the_io_thread(broker, queue, caplog)
 def test_exiting_with_unsent_messages_is_logged(broker, how):
     code = f"""
 import multiprocessing, os, pathlib, signal, time, hqueue_sdk
+hqueue_sdk._exit._FLUSH_SECONDS = 0.2
 producer = hqueue_sdk.connect("{broker.url}").queue("q").producer()
 os.kill({broker.process.pid}, signal.SIGSTOP)
 while "stopped" not in pathlib.Path("/proc/{broker.process.pid}/status").read_text():

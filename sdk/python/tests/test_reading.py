@@ -119,11 +119,12 @@ def test_a_pull_looks_for_added_partitions_before_it_ends(broker, queue, monkeyp
         assert values(messages) == ["added"]
 
 
-def test_the_topics_of_a_pull_replace_those_of_its_subscriber(queue):
+def test_the_topics_of_a_pull_replace_those_of_its_subscriber(queue, caplog):
     for topic in "ab":
         queue.put(topic, topic)
     for topics, expected in [("a", "a"), ("b", "b"), ((), "a")]:
         assert values(queue.pull("s", topics=topics, start="earliest", idle_timeout=0)) == [expected]
+    wait(lambda: caplog.text.count("commits skip") == 1)
 
 
 def test_a_pull_leaves_a_frozen_broker(broker, queue):
@@ -149,3 +150,31 @@ def test_a_commit_does_not_undo_a_seek(broker, queue):
         broker.run("seek", "q", "s", "earliest")
         assert not messages.commit()
         assert values(messages) == expected
+
+
+def recreate(broker: Broker) -> None:
+    broker.run("disable", "q")
+    broker.run("drop", "q", "--yes")
+    broker.create_queue("q", 1)
+
+
+def test_a_pull_reads_a_recreated_queue_from_its_first_message(broker: Broker, queue: hqueue_sdk.Queue) -> None:
+    with queue.pull("s", idle_timeout=60) as messages:
+        queue.put("t", "old", partition=1)
+        assert next(messages).text() == "old"
+        recreate(broker)
+        queue.put("t", "new")
+        assert next(messages).text() == "new"
+        assert messages.commit()
+    assert queue.lag("s").messages == 0
+
+
+def test_replies_beyond_the_budget_of_a_pull_are_fetched_again(queue: hqueue_sdk.Queue, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("hqueue_sdk._puller._BUDGET_BYTES", 4 << 20)
+    with queue.pull("s", idle_timeout=0) as messages:
+        assert values(messages) == []
+        for partition in range(2):
+            queue.put("t", bytes(3 << 20), partition=partition)
+        found: list[int] = []
+        wait(lambda: found.extend(message.partition for message in messages) or len(found) >= 2)
+        assert sorted(found) == [0, 1]

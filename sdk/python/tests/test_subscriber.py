@@ -94,7 +94,7 @@ def test_concurrency_is_a_limit(queue):
     wait(lambda: not thread.is_alive())
 
 
-def test_the_io_thread_starts_only_the_first_worker(broker, client, monkeypatch):
+def test_the_io_thread_starts_no_worker(broker, client, monkeypatch):
     broker.create_queue("wide", 8)
     queue, starts, start = client.queue("wide"), [], threading.Thread.start
     for partition in range(8):
@@ -104,7 +104,8 @@ def test_the_io_thread_starts_only_the_first_worker(broker, client, monkeypatch)
     with queue.subscribe_batch(name="s", listener=lambda _: together.wait(), start="earliest", concurrency=8):
         together.wait()
     workers = [(starter, thread) for starter, thread in starts if thread.name.startswith("hqueue-s-")]
-    assert (len(workers), [starter for starter, _ in workers].count("hqueue-io")) == (8, 1)
+    assert len(workers) == 8
+    assert all(starter.startswith("hqueue-s-") for starter, _ in workers[1:]) and workers[0][0] == threading.current_thread().name
     wait(lambda: not any(thread.is_alive() for _, thread in workers))
 
 

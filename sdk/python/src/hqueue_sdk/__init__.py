@@ -2,8 +2,21 @@
 
 from ._blocking import Client, Producer, Puller, Queue, Scanner, Subscriber, connect
 from ._delivery import Delivery
-from ._errors import BrokerError, Busy, ClosedError, DamagedError, Error, ErrorCode, FailedAt, NetworkError, Reject, UnsupportedError
-from ._message import Message, MessageId, Position, Receipt
+from ._errors import (
+    BrokerError,
+    Busy,
+    ClosedError,
+    DamagedError,
+    Error,
+    ErrorCode,
+    FailedAt,
+    NetworkError,
+    Reject,
+    TimedOutError,
+    UnsupportedError,
+)
+from ._health import State
+from ._message import Lag, Message, MessageId, Position, Receipt
 
 __all__ = [
     "BrokerError",
@@ -15,6 +28,7 @@ __all__ = [
     "Error",
     "ErrorCode",
     "FailedAt",
+    "Lag",
     "Message",
     "MessageId",
     "NetworkError",
@@ -25,7 +39,9 @@ __all__ = [
     "Receipt",
     "Reject",
     "Scanner",
+    "State",
     "Subscriber",
+    "TimedOutError",
     "UnsupportedError",
     "connect",
 ]

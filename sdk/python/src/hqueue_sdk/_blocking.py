@@ -1,30 +1,44 @@
-"""The blocking API."""
+"""The blocking API. The signatures are written out here and in `aio`, so that tools can read them, and a test keeps the two equal."""
 
 import inspect
-import queue
-import threading
-from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING
+import ssl
+import sys
+from collections.abc import Callable, Iterable, Mapping
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, TypeVar
 
-from ._client import BaseClient, BaseQueue, P, R, Resource, creates, opened
+from ._client import BaseClient, BaseQueue, Resource
 from ._delivery import Delivery
-from ._message import Data, Message
-from ._producer import BaseProducer
+from ._errors import Error
+from ._failures import current_sender
+from ._message import Data, Lag, Message, Position, Receipt
+from ._producer import BaseProducer, deadline_after
 from ._puller import BasePuller
 from ._push import Push
-from ._runtime import block_on, blocking, documented, log
+from ._runtime import block_on
 from ._scanner import BaseScanner, Reader
+from ._settings import File, check_timeout
 from ._signals import stopping
-from ._subscriber import BaseSubscriber, batched, listening
+from ._subscriber import BaseSubscriber, listening
+from ._threads import Action, Workers
 
 if TYPE_CHECKING:
     from typing_extensions import Self
 
+R = TypeVar("R", bound=Resource)
+
 
 class _Closing(Resource):
-    def close(self) -> None:
-        """Also called at the end of a `with` block. Closing twice does no harm."""
-        block_on(self._close())
+    def close(self, timeout: float | None = None) -> None:
+        """Drains subscribers and flushes producers. It is also called at the end of a `with` block, and closing twice does no harm.
+
+        After `timeout` seconds, unsent messages fail with `TimedOutError`, and unfinished listeners are no longer waited for.
+        """
+        check_timeout(timeout)
+        # A finalizer may call this after the SDK's exit hook has done the work and Python has stopped the I/O thread.
+        if not sys.is_finalizing():
+            block_on(self._close(timeout))
+            self._raise_failure(current_sender())
 
     def __enter__(self) -> "Self":
         return self
@@ -50,97 +64,188 @@ class Scanner(BaseScanner, _Iterating):
 class Puller(BasePuller, _Iterating):
     """An iterator over a subscriber's messages, from `Queue.pull`."""
 
-    commit = blocking(BasePuller._commit)
+    def commit(self) -> bool:
+        """Durably marks every message returned so far as consumed.
+
+        Returns False if a seek has moved the subscriber back. The iteration then continues from there.
+        """
+        return block_on(self._commit())
 
 
 class Producer(BaseProducer, _Closing):
     """A batching producer, from `Queue.producer`. Closing it flushes."""
 
     def send(
-        self, topic: Data, value: Data, *, key: Data | None = None, headers: Mapping[str, Data] | None = None, partition: int | None = None
+        self,
+        topic: Data,
+        value: Data,
+        *,
+        key: Data | None = None,
+        headers: Mapping[str, Data] | None = None,
+        partition: int | None = None,
+        timeout: float | None = None,
     ) -> Delivery:
-        """Adds a message to a batch. Waits while the buffer is full, and after a pause for the partition count."""
-        while (delivery := self._offer(topic, value, key, headers, partition)) is None:
-            block_on(self._room())
+        """Adds a message to a batch. The delivery, or a later `flush`, tells whether it was stored.
+
+        It waits while the buffer is full. After `timeout` seconds it raises `TimedOutError`, and the message is not sent.
+        """
+        deadline = None if timeout is None else deadline_after(timeout)
+        while (delivery := self._offer(topic, value, key, headers, partition, current_sender())) is None:
+            block_on(self._room(deadline))
         return delivery
 
-    flush = blocking(BaseProducer._flush)
+    def flush(self, timeout: float | None = None) -> None:
+        """Waits for every message sent so far. After `timeout` seconds it raises `TimedOutError`, and the producer keeps trying.
+
+        It raises if a message failed that this thread has sent since its last flush, and for any failure that no flush has reported.
+        """
+        block_on(self._flush(timeout))
+        self._raise_failure(current_sender())
 
 
 class Subscriber(BaseSubscriber, _Closing):
     """Calls a listener on its own threads, from `Queue.subscribe`. Closing it drains."""
 
     def run(self) -> None:
-        """Waits for SIGINT, SIGTERM or `stop`, and then until the subscriber has drained. Only the main thread gets signals."""
+        """Waits for `stop`, or on the main thread for SIGINT or SIGTERM, and then for the drain. Raises if the subscriber has died."""
         with stopping(self.stop):
-            block_on(self._drained())
-
-    def _reset(self) -> None:
-        super()._reset()
-        self._jobs: queue.SimpleQueue[tuple[Push, Callable[[], object]] | None] = queue.SimpleQueue()
-        self._counting = threading.Lock()
-        self._threads = self._busy = 0
+            block_on(self._run())
 
     def _prepare(self) -> None:
         if inspect.iscoroutinefunction(self._listener):
             raise TypeError("an async listener needs hqueue_sdk.aio")
+        shared = self._client._scheduler.shared_workers()
+        self._workers, self._owns_workers = shared or Workers(self.name), shared is None
+        if self._owns_workers:
+            self._workers.start()
 
-    def _start(self, push: Push, on_finished: Callable[[], object]) -> None:
-        self._jobs.put((push, on_finished))
-        if self._threads == 0:
-            self._threads = 1
-            self._start_worker(1)
+    def _start(self, push: Push, on_finished: Action) -> None:
+        def work() -> None:
+            listening.set(self)
+            try:
+                push.run(self._listener)
+            finally:
+                on_finished()
 
-    def _start_worker(self, number: int) -> None:
-        # Daemon threads, unlike those of an executor, let the process exit when a listener hangs.
-        threading.Thread(target=self._work, name=f"hqueue-{self.name}-{number}", daemon=True).start()
-
-    def _keep_a_spare_worker(self) -> None:
-        """Workers start each other. Starting a thread waits behind CPU-bound listeners, which would delay the I/O thread's heartbeats."""
-        with self._counting:
-            self._busy += 1
-            if self._busy < self._threads or self._threads == self._concurrency:
-                return
-            number = self._threads = self._threads + 1
-        try:
-            self._start_worker(number)
-        except RuntimeError as error:
-            log.warning("subscriber %r runs with fewer threads: %s", self.name, error)
-
-    def _work(self) -> None:
-        listening.set(self)
-        for push, on_finished in iter(self._jobs.get, None):
-            self._keep_a_spare_worker()
-            push.run(self._listener)
-            with self._counting:
-                self._busy -= 1
-            on_finished()
-            del push, on_finished
-        self._release()
+        if self._owns_workers:
+            self._workers.limit = self._member.concurrency
+        self._workers.post(work)
 
     def _release(self) -> None:
-        """Ends one worker, which ends the next."""
-        self._jobs.put(None)
+        if self._owns_workers:
+            self._workers.post(None)
 
 
-def _opens(kind: Callable[P, R]) -> Callable[P, R]:
-    def call(*args: P.args, **kwargs: P.kwargs) -> R:
-        resource = kind(*args, **kwargs)
-        resource._prepare()
-        return block_on(opened(resource))
-
-    return documented(call, kind)
+def _open(resource: R) -> R:
+    resource._prepare()
+    block_on(resource._open())
+    return resource
 
 
 class Queue(BaseQueue):
     """A queue, from `Client.queue`."""
 
-    put = blocking(BaseQueue._put)
-    producer = _opens(Producer)
-    subscribe = _opens(Subscriber)
-    subscribe_batch = _opens(batched(Subscriber))
-    scan = creates(Scanner)
-    pull = _opens(Puller)
+    def put(
+        self,
+        topic: Data,
+        value: Data,
+        *,
+        key: Data | None = None,
+        headers: Mapping[str, Data] | None = None,
+        partition: int | None = None,
+        idempotency_key: Data | None = None,
+        delay: float | timedelta | None = None,
+        deliver_at: datetime | None = None,
+    ) -> Receipt:
+        """Stores one message durably. Messages with the same `key` go to the same partition.
+
+        A repeat with the same `idempotency_key` stores nothing, so only such a put is retried. `delay` is in seconds.
+        """
+        return block_on(self._put(topic, value, key, headers, partition, idempotency_key, delay, deliver_at))
+
+    def producer(self, *, retry_for: float = 60.0, buffer_bytes: int = 32 << 20) -> Producer:
+        """Opens a producer that batches messages, and retries them without duplicates and in order.
+
+        A message fails if it is not stored within `retry_for` seconds, at most 300. `send` waits while `buffer_bytes` are unacknowledged.
+        """
+        return _open(Producer(self, retry_for=retry_for, buffer_bytes=buffer_bytes))
+
+    def subscribe(
+        self,
+        name: str,
+        listener: Callable[[Message], object],
+        *,
+        topics: Data | Iterable[Data] = (),
+        partitions: Iterable[int] = (),
+        start: Position = "latest",
+        concurrency: int | None = None,
+        drain_timeout: float = 30.0,
+        options: Mapping[str, str] | None = None,
+    ) -> Subscriber:
+        """Starts calling `listener` with each message. If the subscriber `name` is new, it is created at `start` with `options`.
+
+        Returning consumes the message. Raising retries it, except for `Busy` and `Reject`. Up to `concurrency` calls, at most 256, run at a
+        time, for messages that need no order among them. Closing waits up to `drain_timeout` seconds for the calls in flight.
+
+        Without `topics`, `partitions` or `concurrency`, the operator's settings apply, or else all topics, all partitions and 16.
+        """
+        return _open(Subscriber(self, name, listener, topics, partitions, start, concurrency, drain_timeout, options))
+
+    def subscribe_batch(
+        self,
+        name: str,
+        listener: Callable[[list[Message]], object],
+        *,
+        topics: Data | Iterable[Data] = (),
+        partitions: Iterable[int] = (),
+        start: Position = "latest",
+        concurrency: int | None = None,
+        drain_timeout: float = 30.0,
+        options: Mapping[str, str] | None = None,
+    ) -> Subscriber:
+        """Like `subscribe`, but `listener` gets a list of messages of one partition.
+
+        Returning consumes them all. Raising `FailedAt` consumes those before its index, and any other exception consumes none.
+        """
+        subscriber = Subscriber(self, name, listener, topics, partitions, start, concurrency, drain_timeout, options)
+        subscriber._is_batch = True
+        return _open(subscriber)
+
+    def scan(
+        self,
+        *,
+        start: Position = "earliest",
+        stop: Position | None = None,
+        topics: Data | Iterable[Data] = (),
+        partitions: Iterable[int] | Mapping[int, Position] | None = None,
+        skip_damaged: bool = False,
+    ) -> Scanner:
+        """Iterates over the stored messages from `start` to just before `stop`, partition by partition.
+
+        `partitions` selects some, and as a mapping gives each its own start. If messages were damaged on the broker's disk, the iteration
+        ends with a `DamagedError`, unless `skip_damaged` is set.
+        """
+        return Scanner(self, start=start, stop=stop, topics=topics, partitions=partitions, skip_damaged=skip_damaged)
+
+    def pull(
+        self,
+        name: str,
+        *,
+        topics: Data | Iterable[Data] = (),
+        partitions: Iterable[int] = (),
+        start: Position = "latest",
+        idle_timeout: float | None = None,
+    ) -> Puller:
+        """Iterates over the messages after the checkpoints of the subscriber `name`, which is created at `start` if it is new.
+
+        Only `commit` moves the checkpoints. With `idle_timeout`, the iteration ends once no message has come for that many seconds.
+        Without `partitions`, it also reads those that are added to the queue later.
+        """
+        return _open(Puller(self, name, topics=topics, partitions=partitions, start=start, idle_timeout=idle_timeout))
+
+    def lag(self, subscriber: str) -> Lag:
+        """Asks how far a subscriber is behind. An unknown name raises a `BrokerError` with the code `NOT_FOUND`."""
+        return block_on(self._lag(subscriber))
 
 
 class Client(BaseClient, _Closing):
@@ -150,5 +255,53 @@ class Client(BaseClient, _Closing):
         """Makes no call, so a missing queue is reported by its first use."""
         return Queue(self, name)
 
+    def ensure_queue(self, name: str, *, partitions: int, ttl: float | timedelta) -> Queue:
+        """Creates the queue if it is missing, to keep messages for `ttl` seconds. An existing queue is left as it is."""
+        block_on(self._ensure_queue(name, partitions, ttl))
+        return Queue(self, name)
 
-connect = _opens(Client)
+    def run(self) -> None:
+        """Waits until all subscribers have stopped. `stop` drains them together, and so do SIGINT and SIGTERM on the main thread.
+
+        If a subscriber dies, this drains the others and raises its `Error`.
+        """
+        with stopping(self.stop):
+            block_on(self._run())
+
+
+def connect(
+    url: str | None = None,
+    *,
+    tls: bool | ssl.SSLContext | None = None,
+    tls_ca: File | None = None,
+    tls_cert: File | None = None,
+    tls_key: File | None = None,
+    token: str | None = None,
+    token_file: File | None = None,
+    timeout: float = 30.0,
+    connect_timeout: float = 5.0,
+    max_concurrency: int | None = None,
+    on_error: Callable[[Error], object] | None = None,
+) -> Client:
+    """Connects to the first broker of `url`, `[hqueue://]HOST:PORT[,HOST:PORT]`, that answers.
+
+    Omitted arguments come from HQUEUE_CONNECT, HQUEUE_TLS, HQUEUE_TLS_CA, HQUEUE_TLS_CERT, HQUEUE_TLS_KEY, and HQUEUE_TOKEN_FILE or
+    HQUEUE_TOKEN. `timeout` limits the seconds that a call waits for its reply, and for which it is retried if that is safe.
+
+    `max_concurrency` limits the listener threads of all subscribers together. `on_error` is called on a thread of the SDK with the
+    connection failures and refusals of subscribers, and with the errors of dropped messages.
+    """
+    client = Client(
+        url,
+        tls=tls,
+        tls_ca=tls_ca,
+        tls_cert=tls_cert,
+        tls_key=tls_key,
+        token=token,
+        token_file=token_file,
+        timeout=timeout,
+        connect_timeout=connect_timeout,
+        max_concurrency=max_concurrency,
+        on_error=on_error,
+    )
+    return _open(client)

@@ -1,17 +1,30 @@
 """What the blocking and the asyncio clients and queues share."""
 
 import asyncio
+import inspect
+import math
 import ssl
+import time
 import weakref
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from datetime import datetime, timedelta
-from typing import ParamSpec, TypeVar
+from typing import TYPE_CHECKING
 
 from . import _decode, _encode, _runtime, _settings
-from ._connection import Brokers
-from ._encode import I16, I64, STRUCT
-from ._errors import ClosedError
-from ._message import Data, Receipt, epoch_ms
+from ._brokers import Brokers
+from ._credentials import Credentials
+from ._encode import I16, I32, I64, STRUCT
+from ._errors import ClosedError, Error, ErrorCode, has_code
+from ._message import Data, Lag, Receipt, epoch_ms
+from ._scheduler import Scheduler
+from ._waiting import Changes
+
+if TYPE_CHECKING:
+    from ._producer import BaseProducer
+    from ._subscriber import BaseSubscriber
+
+_DRAIN_SHARE = 0.8
+"""The part of a close's timeout that subscribers may use, so that a listener that hangs leaves time for the producers."""
 
 
 class Resource:
@@ -23,29 +36,19 @@ class Resource:
     async def _open(self) -> None:
         raise NotImplementedError
 
-    async def _close(self) -> None:
+    async def _close(self, timeout: float | None = None) -> None:
         raise NotImplementedError
 
+    def _take_failure(self, sender: object) -> Error | None:
+        """Returns what a flush or close has to raise. It runs on the caller's thread, so that a cancelled wait takes nothing."""
+        return None
 
-P = ParamSpec("P")
-R = TypeVar("R", bound=Resource)
-
-
-def creates(kind: Callable[P, R]) -> Callable[P, R]:
-    """Makes a method of a class whose constructor takes a queue."""
-
-    def call(*args: P.args, **kwargs: P.kwargs) -> R:
-        return kind(*args, **kwargs)
-
-    return _runtime.documented(call, kind)
+    def _raise_failure(self, sender: object) -> None:
+        if (failure := self._take_failure(sender)) is not None:
+            raise failure
 
 
-async def opened(resource: R) -> R:
-    await resource._open()
-    return resource
-
-
-class BaseClient(Resource):
+class BaseClient(Resource, _runtime.ForkAware):
     def __init__(
         self,
         url: str | None = None,
@@ -57,68 +60,127 @@ class BaseClient(Resource):
         token: str | None = None,
         timeout: float = 30.0,
         connect_timeout: float = 5.0,
+        token_file: _settings.File | None = None,
+        max_concurrency: int | None = None,
+        on_error: _runtime.OnError | None = None,
     ) -> None:
-        """Connects to the first broker of `url`, `[hqueue://]HOST:PORT[,HOST:PORT]`, that answers.
-
-        Omitted arguments come from HQUEUE_CONNECT, HQUEUE_TLS, HQUEUE_TLS_CA, HQUEUE_TLS_CERT, HQUEUE_TLS_KEY, and HQUEUE_TOKEN_FILE or
-        HQUEUE_TOKEN. `timeout` limits the seconds that a call waits for its reply, and for which it is retried if that is safe.
-        """
-        context, token = _settings.tls_context(tls, tls_ca, tls_cert, tls_key), _settings.token(token)
-        if token is not None and context is None:
-            raise ValueError("a token is never sent in plaintext: set tls_ca or tls, or unset HQUEUE_TOKEN")
+        credentials = Credentials(tls, tls_ca, tls_cert, tls_key, token, token_file)
         if not (timeout > 0 and connect_timeout > 0):
             raise ValueError("a timeout must be positive")
-        self._brokers = Brokers(_settings.addresses(url), context, token, timeout, connect_timeout)
-        # Closed in this order, since a listener that is draining may still be producing.
-        self._consumers: weakref.WeakSet[Resource] = weakref.WeakSet()
-        self._producers: weakref.WeakSet[Resource] = weakref.WeakSet()
+        if max_concurrency is not None and not (isinstance(max_concurrency, int) and max_concurrency > 0):
+            raise ValueError("max_concurrency must be a positive integer")
+        if on_error is not None and (not callable(on_error) or inspect.iscoroutinefunction(on_error)):
+            raise TypeError("on_error must be a function that is not async")
+        self._brokers = Brokers(_settings.addresses(url), credentials, timeout, connect_timeout)
+        self._max_concurrency = max_concurrency
+        self._on_error = on_error
+        self._pullers: weakref.WeakSet[Resource] = weakref.WeakSet()
+        self._producers: weakref.WeakSet[BaseProducer] = weakref.WeakSet()
+        super().__init__()
+
+    def _reset(self) -> None:
+        self._scheduler = Scheduler(self._max_concurrency)
+        self._subscribers: set[BaseSubscriber] = set()
+        self._closed_producers: list[BaseProducer] = []
+        self._fatal: Error | None = None
+        """Why a subscriber has died."""
+        self._changes = Changes()
 
     def __del__(self) -> None:
-        if hasattr(self, "_brokers") and any(self._brokers._idle.values()):
-            _runtime.loop().call_soon_threadsafe(self._brokers.close)
+        if hasattr(self, "_scheduler"):
+            _runtime.call_soon(self._brokers.close)
+            _runtime.call_soon(self._scheduler.close)
+
+    def stop(self) -> None:
+        """Starts draining all subscribers, which ends `run`, and returns at once. Any thread, listener or signal handler can call it."""
+        _runtime.call_soon(self._begin_drain)
+
+    def _begin_drain(self) -> None:
+        for subscriber in self._subscribers:
+            subscriber._begin_drain()
+
+    def _on_stopped(self, subscriber: "BaseSubscriber", fatal: Error | None) -> None:
+        self._subscribers.discard(subscriber)
+        self._fatal = self._fatal or fatal
+        self._changes.notify()
 
     async def _open(self) -> None:
         self._brokers.release(await self._brokers.acquire())
 
-    async def _close(self) -> None:
-        """Drains the client's subscribers, flushes its producers and closes its connections."""
-        results = []
+    async def _run(self) -> None:
+        await self._changes.until(lambda: self._fatal or not self._subscribers)
+        if (fatal := self._fatal) is not None:
+            await asyncio.gather(*(each._close() for each in self._subscribers))
+            self._fatal = None
+            raise fatal
+
+    async def _close(self, timeout: float | None = None) -> None:
+        """Closes the producers last, since a listener that is draining may still send."""
+        started = time.monotonic()
         try:
-            for resources in (self._consumers, self._producers):
-                results += await asyncio.gather(*(each._close() for each in list(resources)), return_exceptions=True)
+            consumers = (*self._subscribers, *self._pullers)
+            await asyncio.gather(*(each._close(timeout and _DRAIN_SHARE * timeout) for each in consumers))
+            left = timeout and max(0, started + timeout - time.monotonic())
+            self._closed_producers = list(self._producers)
+            await asyncio.gather(*(each._close(left) for each in self._closed_producers))
         finally:
             self._brokers.close()
-        for result in results:
-            if result is not None:
-                raise result
+            self._scheduler.close()
+
+    def _take_failure(self, sender: object) -> Error | None:
+        failures = [each._take_failure(sender) for each in self._closed_producers]
+        return next(filter(None, failures), None)
 
     def _check_open(self) -> None:
         if self._brokers.is_closed:
             raise ClosedError("the client is closed")
 
+    async def _ensure_queue(self, name: str, partitions: int, ttl: float | timedelta) -> None:
+        seconds = ttl.total_seconds() if isinstance(ttl, timedelta) else ttl
+        if not (isinstance(seconds, int | float) and 1 <= seconds < math.inf):
+            raise ValueError(f"invalid ttl {ttl!r}: expected seconds or a timedelta, at least 1 s")
+        if not (isinstance(partitions, int) and 1 <= partitions <= 32767):
+            raise ValueError("partitions must be 1 to 32767")
+        call, named = self._brokers.call_with_retries, _encode.string(1, name)
+        spec = _encode.nested(1, named, _encode.number(2, I32, partitions), _encode.number(3, I64, round(seconds)), _encode.options(4, {}))
+        try:
+            # Unlike creating a queue, this needs no admin grant.
+            await call("describeQueue", _decode.struct(_decode.Described), named)
+            return
+        except Error as error:
+            if not has_code(error, ErrorCode.NOT_FOUND):
+                raise
+        try:
+            await call("createQueue", _decode.list_of(_decode.TEXT), spec)
+        except Error as error:
+            if not has_code(error, ErrorCode.EXISTS):
+                raise
+
 
 class BaseQueue:
+    name: str = ""
+
     def __init__(self, client: BaseClient, name: str) -> None:
         self.name = name
         self._client = client
         self._brokers = client._brokers
 
-    async def _put(
+    async def _lag(self, subscriber: str) -> Lag:
+        status = await self._brokers.subscription(self.name, subscriber)
+        return Lag(status.lag_messages, status.lag_seconds, status.lag_exact)
+
+    def _put(
         self,
         topic: Data,
         value: Data,
-        *,
-        key: Data | None = None,
-        headers: Mapping[str, Data] | None = None,
-        partition: int | None = None,
-        idempotency_key: Data | None = None,
-        delay: float | timedelta | None = None,
-        deliver_at: datetime | None = None,
-    ) -> Receipt:
-        """Stores one message durably. Messages with the same `key` go to the same partition.
-
-        A repeat with the same `idempotency_key` stores nothing, so only such a put is retried. `delay` is in seconds.
-        """
+        key: Data | None,
+        headers: Mapping[str, Data] | None,
+        partition: int | None,
+        idempotency_key: Data | None,
+        delay: float | timedelta | None,
+        deliver_at: datetime | None,
+    ) -> _runtime.Job[Receipt]:
+        """Encodes the message on the caller's thread, because reading a mapping or a time zone may run application code."""
         seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
         if not isinstance(seconds, int | float | None) or not isinstance(deliver_at, datetime | None):
             raise TypeError("delay must be seconds or a timedelta, and deliver_at a datetime")
@@ -135,10 +197,9 @@ class BaseQueue:
             _encode.number(5, I64, None if deliver_at is None else epoch_ms(deliver_at)),
             _encode.number(6, I64, None if seconds is None else round(seconds * 1000)),
         )
-        arguments = ("publish", _decode.struct(_decode.Published), _encode.string(1, self.name), request)
-        result: _decode.Published
-        if idempotency_key:
-            result = await self._brokers.call_with_retries(*arguments)
-        else:
-            result = await self._brokers.call(*arguments)
+        return self._publish(request, bool(idempotency_key))
+
+    async def _publish(self, request: bytes, is_idempotent: bool) -> Receipt:
+        call = self._brokers.call_with_retries if is_idempotent else self._brokers.call
+        result: _decode.Published = await call("publish", _decode.struct(_decode.Published), _encode.string(1, self.name), request)
         return Receipt(result.partition, result.ids[0].public() if result.ids else None, result.duplicate, result.handle)

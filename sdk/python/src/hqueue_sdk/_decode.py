@@ -1,9 +1,9 @@
 """The replies and frames of idl/hqueue.thrift that the SDK reads, described for Thrift's accelerated decoder."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, ClassVar, TypeVar
 
-from thrift.protocol.TBinaryProtocol import TBinaryProtocolAccelerated
+from thrift.protocol.TBinaryProtocol import TBinaryProtocol, TBinaryProtocolAccelerated
 from thrift.transport.TTransport import TMemoryBuffer
 
 from . import _encode
@@ -15,6 +15,7 @@ Kind = tuple[int, Any]
 
 VOID: Kind = (1, None)
 BOOL: Kind = (_encode.BOOL, None)
+DOUBLE: Kind = (4, None)
 I16: Kind = (_encode.I16, None)
 I32: Kind = (_encode.I32, None)
 I64: Kind = (_encode.I64, None)
@@ -22,6 +23,8 @@ TEXT: Kind = (_encode.STRING, "UTF8")
 BINARY: Kind = (_encode.STRING, "BINARY")
 _EXCEPTION = 3
 _UNKNOWN_METHOD = 1
+# This constructor imports the C extension, which the I/O thread must not do: the application may hold the import lock.
+_fast_decode = TBinaryProtocolAccelerated(TMemoryBuffer())._fast_decode
 
 
 class Struct:
@@ -103,7 +106,45 @@ class Attached(Struct):
     address = ""
     owners: Sequence[str] = ()
     heartbeat_ms = 1000
-    thrift_spec = _spec(address=(1, TEXT), owners=(2, list_of(TEXT)), heartbeat_ms=(3, I32))
+    queue_id: str | None = None
+    warnings: Sequence[str] = ()
+    connections: int | None = None
+    thrift_spec = _spec(
+        address=(1, TEXT),
+        owners=(2, list_of(TEXT)),
+        heartbeat_ms=(3, I32),
+        queue_id=(4, TEXT),
+        warnings=(5, list_of(TEXT)),
+        connections=(6, I32),
+    )
+
+
+class Identified(Struct):
+    cluster: str | None = None
+    created_ms: int | None = None
+    thrift_spec = _spec(cluster=(1, TEXT), created_ms=(3, I64))
+
+
+class Described(Struct):
+    created_ms: int | None = None
+    thrift_spec = _spec(created_ms=(6, I64))
+
+
+class Subscription(Struct):
+    name = ""
+    topics: Sequence[bytes] = ()
+    lag_messages = 0
+    lag_exact = False
+    lag_seconds = 0.0
+    options: Mapping[str, str] | None = None
+    thrift_spec = _spec(
+        name=(1, TEXT),
+        topics=(4, list_of(BINARY)),
+        lag_messages=(5, I64),
+        lag_exact=(6, BOOL),
+        lag_seconds=(7, DOUBLE),
+        options=(20, (_encode.MAP, (*TEXT, *TEXT, False))),
+    )
 
 
 class Pushed(Struct):
@@ -120,8 +161,13 @@ class BrokerFrame(Struct):
     cancelled: Sequence[int] = ()
     owners: Sequence[str] | None = None
     error: Refusal | None = None
+    connections: int | None = None
     thrift_spec = _spec(
-        pushes=(1, list_of(struct(Pushed))), cancelled=(2, list_of(I64)), owners=(3, list_of(TEXT)), error=(4, struct(Refusal))
+        pushes=(1, list_of(struct(Pushed))),
+        cancelled=(2, list_of(I64)),
+        owners=(3, list_of(TEXT)),
+        error=(4, struct(Refusal)),
+        connections=(5, I32),
     )
 
 
@@ -155,12 +201,12 @@ S = TypeVar("S", bound=Struct)
 
 def _read(data: bytes, offset: int, target: S, spec: tuple[Any, ...]) -> S:
     transport = TMemoryBuffer(data, offset)
-    protocol = TBinaryProtocolAccelerated(transport)
+    protocol = TBinaryProtocol(transport)
     try:
-        if protocol._fast_decode is None:
+        if _fast_decode is None:
             protocol.readStruct(target, spec)
         else:
-            protocol._fast_decode(target, protocol, [type(target), spec])
+            _fast_decode(target, protocol, [type(target), spec])
     except Exception as error:
         raise NetworkError(f"the broker sent an invalid frame: {error!r}", maybe_stored=True) from error
     return target
@@ -183,4 +229,6 @@ def reply(data: bytes, method: str, returns: Kind) -> Any:
     answer = _read(data, header, _Reply(), _spec(result=(0, returns), error=(1, struct(Refusal))))
     if answer.error is not None:
         raise answer.error.public()
+    if answer.result is None and returns is not VOID:
+        raise NetworkError(f"the reply to {method} has no result", maybe_stored=True)
     return answer.result

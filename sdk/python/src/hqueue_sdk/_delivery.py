@@ -2,14 +2,22 @@
 
 import asyncio
 import concurrent.futures
+import copy
+import functools
 import sys
 import time
-from collections.abc import Callable, Generator, Sequence
-from typing import Any
+from collections.abc import Callable, Generator
+from typing import TYPE_CHECKING, Any
 
 from . import _decode, _runtime
 from ._errors import Error
 from ._message import Receipt
+from ._threads import Action, Waiter, logger
+
+if TYPE_CHECKING:
+    from ._pipeline import Pipeline
+
+_BATCH_BYTES = 1 << 20
 
 
 class Batch:
@@ -18,17 +26,21 @@ class Batch:
     def __init__(self, partition: int) -> None:
         self.partition = partition
         self.messages: list[bytes] = []
+        self.senders: list[object] = []
+        """The thread or task that sent each message."""
         self.results: list[_decode.Id | Error] = []
         """Of the messages before the current part."""
         self.part_limit = sys.maxsize
         self.size = 0
+        self.capacity = _BATCH_BYTES
+        """Becomes 0 when the batch takes no further messages."""
         self.created = time.monotonic()
         self.number = 0
         """The sequence number of the current part, which never changes once it has one."""
         self.maybe_stored = False
-        self.outcome: concurrent.futures.Future[Sequence[_decode.Id | Error]] = concurrent.futures.Future()
-        # A running future cannot be cancelled, so a caller that gives up on one message does not affect the others.
-        self.outcome.set_running_or_notify_cancel()
+        self.is_done = False
+        self.wakers: list[Action] = []
+        self.callbacks: list[Action] = []
 
     def part(self) -> list[bytes]:
         return self.messages[len(self.results) : len(self.results) + self.part_limit]
@@ -37,43 +49,54 @@ class Batch:
         self.part_limit, self.number, self.maybe_stored = limit, 0, False
 
 
+UNASSIGNED = Batch(-1)
+"""The batch of a message that the I/O thread has not collected yet."""
+
+
 class Delivery:
     """The future result of a producer's `send`. Call `result`, or await it."""
 
-    # A whole future per message would cost more than everything else in `send`.
-    __slots__ = ("_batch", "_index")
-
-    def __init__(self, batch: Batch, index: int) -> None:
-        self._batch = batch
-        self._index = index
+    # A whole future per message would cost more than everything else in `send`, and even a constructor is measurable.
+    __slots__ = ("_batch", "_index", "_pipeline")
+    _batch: Batch
+    _index: int
+    _pipeline: "Pipeline"
 
     def done(self) -> bool:
-        return self._batch.outcome.done()
+        """Returns whether the message is stored or has failed."""
+        return self._batch.is_done
 
     def result(self, timeout: float | None = None) -> Receipt:
         """Waits until the message is stored, or raises its `Error`. After `timeout` seconds it raises `concurrent.futures.TimeoutError`."""
         if not self.done():
-            _runtime.forbid_io_thread()
-        outcome = self._batch.outcome.result(timeout)[self._index]
+            _runtime.check_can_wait()
+            if timeout != 0:
+                waiter = Waiter()
+                self._pipeline.watch(self, waiter.wake, is_callback=False)
+                waiter.wait(timeout)
+            if not self.done():
+                raise concurrent.futures.TimeoutError
+        outcome = self._batch.results[self._index]
         if isinstance(outcome, Error):
-            raise outcome.with_traceback(None)
+            raise copy.copy(outcome)
         return Receipt(self._batch.partition, outcome.public())
 
     def add_done_callback(self, callback: Callable[["Delivery"], object]) -> None:
-        """The callback runs on the SDK's I/O thread, or at once if the result is known. It must not block. What it raises is logged."""
+        """Calls `callback` on the SDK's callback thread, or at once if the result is known. What it raises is logged.
 
-        def call(_: object) -> None:
-            try:
-                callback(self)
-            except BaseException:
-                # SystemExit or KeyboardInterrupt would end the I/O thread.
-                if not _runtime.is_io_thread():
-                    raise
-                _runtime.log.exception("a delivery's callback failed")
-
-        self._batch.outcome.add_done_callback(call)
+        Callbacks run one at a time, and their messages count against the producer's buffer until they return.
+        """
+        if not self.done():
+            self._pipeline.watch(self, functools.partial(callback, self), is_callback=True)
+            return
+        try:
+            callback(self)
+        except Exception:  # noqa: BLE001 - it is logged, as on the callback thread
+            logger.exception("a callback failed")
 
     def __await__(self) -> Generator[Any, None, Receipt]:
         if not self.done():
-            yield from asyncio.wrap_future(self._batch.outcome).__await__()
+            done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+            self._pipeline.watch(self, _runtime.waker(done), is_callback=False)
+            yield from done.__await__()
         return self.result()

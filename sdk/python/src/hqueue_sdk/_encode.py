@@ -43,9 +43,13 @@ def nested(field: int, *fields: bytes) -> bytes:
     return b"".join((_field(STRUCT, field), *fields, STOP))
 
 
-def sequence(field: int, kind: int, items: Sequence[bytes], then: bytes = b"") -> bytes:
-    """A list of encoded items, in which each struct ends with its own STOP. Appending `then` here saves a copy."""
-    return b"".join((_field(LIST, field), bytes([kind]), length(len(items)), *items, then))
+def sequence_head(field: int, kind: int, count: int) -> bytes:
+    return _field(LIST, field) + bytes([kind]) + length(count)
+
+
+def sequence(field: int, kind: int, items: Sequence[bytes]) -> bytes:
+    """A list of encoded items, in which each struct ends with its own STOP."""
+    return b"".join((sequence_head(field, kind, len(items)), *items))
 
 
 def topics(field: int, names: Data | Iterable[Data]) -> bytes:
@@ -54,6 +58,11 @@ def topics(field: int, names: Data | Iterable[Data]) -> bytes:
 
 def partitions(field: int, numbers: Iterable[int]) -> bytes:
     return sequence(field, I16, [_number(I16, each) for each in numbers])
+
+
+def options(field: int, values: Mapping[str, str]) -> bytes:
+    entries = (_sized(name) + _sized(value) for name, value in values.items())
+    return b"".join((_field(MAP, field), bytes([STRING, STRING]), length(len(values)), *entries))
 
 
 def message_id(field: int, value: MessageId | None) -> bytes:

@@ -1,10 +1,24 @@
 """The errors that the SDK raises, and the outcomes that a listener raises."""
 
 import enum
+import ssl
 
 _NOT_OWNER = 1
 _NO_SESSION = 2
 _EARLIER_FAILED = 3
+_CERTIFICATE_REASONS = {
+    "CERTIFICATE_VERIFY_FAILED",
+    "SSLV3_ALERT_BAD_CERTIFICATE",
+    "SSLV3_ALERT_CERTIFICATE_EXPIRED",
+    "SSLV3_ALERT_CERTIFICATE_REVOKED",
+    "SSLV3_ALERT_CERTIFICATE_UNKNOWN",
+    "SSLV3_ALERT_UNSUPPORTED_CERTIFICATE",
+    "TLSV13_ALERT_CERTIFICATE_REQUIRED",
+    "TLSV1_ALERT_ACCESS_DENIED",
+    "TLSV1_ALERT_DECRYPT_ERROR",
+    "TLSV1_ALERT_UNKNOWN_CA",
+}
+"""OpenSSL's codes for a certificate that either side does not accept."""
 
 
 class ErrorCode(enum.IntEnum):
@@ -51,6 +65,8 @@ class BrokerError(Error):
 class NetworkError(Error):
     """No broker could be reached or verified, or the connection was lost or timed out."""
 
+    _is_about_certificate = False
+
     def __init__(self, message: str, *, retryable: bool = True, maybe_stored: bool = False) -> None:
         super().__init__(message)
         self.retryable = retryable
@@ -69,6 +85,12 @@ class ClosedError(Error):
     """The client or producer was closed."""
 
 
+class TimedOutError(Error, TimeoutError):
+    """A producer's `send`, `flush` or `close` did not finish within its timeout."""
+
+    retryable = True
+
+
 class Busy(Exception):
     """Raised by a listener: deliver the message again later, without counting an attempt."""
 
@@ -84,6 +106,29 @@ class FailedAt(Exception):
         super().__init__(index, error)
         self.index = index
         self.error = error
+
+
+def network_error(message: str, cause: Exception | None, *, maybe_stored: bool = False) -> NetworkError:
+    error = NetworkError(message, retryable=not isinstance(cause, ssl.SSLCertVerificationError), maybe_stored=maybe_stored)
+    error._is_about_certificate = isinstance(cause, ssl.SSLError) and getattr(cause, "reason", None) in _CERTIFICATE_REASONS
+    return error
+
+
+def internal_error(cause: BaseException) -> Error:
+    error = Error(f"a background task of the SDK failed: {cause!r}")
+    error.maybe_stored, error.__cause__ = True, cause
+    return error
+
+
+def has_code(error: Error, *codes: ErrorCode) -> bool:
+    return isinstance(error, BrokerError) and error.code in codes
+
+
+def is_refusal(error: Error) -> bool:
+    """Whether a consumer cannot work until its credentials or settings change. A missing or disabled queue is waited out instead."""
+    if isinstance(error, NetworkError):
+        return error._is_about_certificate
+    return not error.retryable and not has_code(error, ErrorCode.NOT_FOUND, ErrorCode.WRONG_STATE)
 
 
 def is_transient(error: Error) -> bool:

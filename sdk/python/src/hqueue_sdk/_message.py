@@ -50,6 +50,17 @@ class Receipt(NamedTuple):
     """Identifies a delayed message in `hqueue delayed`."""
 
 
+class Lag(NamedTuple):
+    """How far a subscriber is behind."""
+
+    messages: int
+    """The matching messages that are not consumed yet."""
+    seconds: float
+    """The age of the oldest of them."""
+    exact: bool
+    """False if `messages` is an upper bound, or leaves out partitions that are offline."""
+
+
 class _HasId(Protocol):
     @property
     def timestamp(self) -> int: ...
@@ -129,6 +140,11 @@ def epoch_ms(moment: datetime) -> int:
     return round(moment.timestamp() * 1000)
 
 
+def duration_ms(text: str) -> float:
+    """Parses a duration such as `1m30s`."""
+    return sum(float(number) * _UNITS_MS[unit] for number, unit in re.findall(_DURATION, text))
+
+
 def position_text(position: Position) -> str:
     """A position for the broker to resolve."""
     return str(MessageId(epoch_ms(position)) if isinstance(position, datetime) else position)
@@ -142,8 +158,7 @@ def position_id(position: Position) -> MessageId:
     if text in ("latest", "now"):
         return MessageId(now + 1)
     if re.fullmatch(f"-(?:{_DURATION})+", text):
-        ago = sum(float(number) * _UNITS_MS[unit] for number, unit in re.findall(_DURATION, text))
-        return MessageId(max(0, now - round(ago)))
+        return MessageId(max(0, now - round(duration_ms(text))))
     # A shorter number is more likely to be seconds or a date than a time in 1970.
     if re.fullmatch(r"\d{1,18}:\d{1,5}|\d{13}", text):
         return MessageId(*map(int, text.split(":")))

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import logging
 import time
 from collections import deque
 from collections.abc import Iterable
@@ -9,19 +10,26 @@ from dataclasses import dataclass
 
 from . import _decode, _encode, _runtime
 from ._client import BaseQueue
-from ._encode import I16, I32, I64, MAP, STRING
-from ._errors import BrokerError, ClosedError, Error, ErrorCode
-from ._message import Data, Message, MessageId, Position, position_text
+from ._connection import Connection
+from ._encode import I16, I32, I64
+from ._errors import ClosedError, Error, NetworkError, is_transient
+from ._message import Data, Message, MessageId, Position, to_bytes
+from ._registration import Registration
 from ._scanner import Reader
 
 _MAX_FETCHES = 32
+_MAX_RETRIES = 4
+"""Fetches in flight for partitions that are failing, which must leave room for the others."""
 _FETCH_MESSAGES = 1000
 _LONG_POLL_SECONDS = 5.0
 _SHARED_POLL_SECONDS = 0.1
 """With more partitions than fetches, they take turns."""
 _RECOUNT_SECONDS = 1.0
 _RECOUNT_TIMEOUT_SECONDS = 5.0
-_NO_OPTIONS = bytes([MAP, 0, 6, STRING, STRING, 0, 0, 0, 0])
+_BUDGET_BYTES = 32 << 20
+"""Limits the replies that are arriving or wait for the application. Small ones are not counted."""
+_SMALL_REPLY_BYTES = 64 << 10
+_FIRST_REPLY_BYTES = 4 << 20
 
 
 @dataclass
@@ -35,9 +43,17 @@ class _Cursor:
     is_caught_up: bool = False
     asked_at: float = 0.0
     """When the latest fetch was started."""
+    reply_bytes: int = _FIRST_REPLY_BYTES
+    """The share of the budget that a fetch takes. Until its reply begins, this is the size of the previous one."""
+    failing_since: float | None = None
+    retry_at: float = 0.0
 
 
 class BasePuller(Reader, _runtime.ForkAware):
+    name: str = ""
+    damaged: int = 0
+    """How many messages were skipped because they are damaged on the broker's disk. Each case is also logged."""
+
     def __init__(
         self,
         queue: BaseQueue,
@@ -48,20 +64,13 @@ class BasePuller(Reader, _runtime.ForkAware):
         start: Position = "latest",
         idle_timeout: float | None = None,
     ) -> None:
-        """Iterates over the messages after the checkpoints of the subscriber `name`, which is created at `start` if it is new.
-
-        Only `commit` moves the checkpoints. With `idle_timeout`, the iteration ends once no message has come for that many seconds.
-        Without `partitions`, it also reads those that are added to the queue later.
-        """
         self.name = name
-        self.damaged = 0
-        """How many messages were skipped because they are damaged on the broker's disk. Each case is also logged."""
         self._queue = queue
         self._brokers = queue._brokers
         self._partitions = list(partitions)
         self._reads_all = not self._partitions
-        self._topics = [topics] if isinstance(topics, str | bytes) else list(topics)
-        self._start = position_text(start)
+        self._registration = Registration(queue.name, name, topics, self._partitions, start, {})
+        self._created_ms: int | None = None
         self._idle_timeout = idle_timeout
         self._is_closed = False
         super().__init__()
@@ -69,31 +78,43 @@ class BasePuller(Reader, _runtime.ForkAware):
     def _reset(self) -> None:
         self._lock = asyncio.Lock()
         self._buffer = deque()
+        self._start_at_checkpoints()
+
+    def _start_at_checkpoints(self) -> None:
         self._current: _Cursor | None = None
         """The partition of the buffer."""
         self._cursors = [_Cursor(partition) for partition in self._partitions]
         self._due = deque(self._cursors)
-        self._fetches: dict[asyncio.Task[_decode.Fetched], tuple[_Cursor, MessageId | None]] = {}
+        self._failing: deque[_Cursor] = deque()
+        self._fetches: dict[asyncio.Task[_decode.Fetched | None], tuple[_Cursor, MessageId | None]] = {}
         self._recount: asyncio.Task[None] | None = None
 
     async def _open(self) -> None:
-        spec = _encode.nested(
-            2,
-            _encode.string(1, self.name),
-            _encode.sequence(2, STRING, []),
-            _encode.topics(3, self._topics),
-            _encode.partitions(4, self._partitions),
-            _encode.string(5, self._start),
-            _NO_OPTIONS,
-        )
-        try:
-            await self._brokers.call_with_retries("addSubscriber", _decode.VOID, _encode.string(1, self._queue.name), spec)
-        except BrokerError as error:
-            if error.code is not ErrorCode.EXISTS:
-                raise
-        self._partitions = self._partitions or list(range(len(await self._brokers.locations(self._queue.name))))
-        self._reset()
-        self._queue._client._consumers.add(self)
+        await self._join_queue()
+        self._queue._client._pullers.add(self)
+        if named := set(map(to_bytes, self._registration.topics)):
+            with contextlib.suppress(Error):
+                stored = (await self._brokers.subscription(self._queue.name, self.name)).topics
+                if not stored or not named.issuperset(stored):
+                    text = "the pull names fewer topics than subscriber %r of queue %r has, so its commits skip the other messages"
+                    _runtime.log(logging.WARNING, text, self.name, self._queue.name)
+
+    async def _join_queue(self) -> bool:
+        """Starts reading the queue that has the name now. Returns False if that is the one that is being read."""
+        identity, owners = await self._brokers.locate(self._queue.name)
+        is_first = self._created_ms is None
+        if not is_first and identity.created_ms in (None, self._created_ms):
+            return False
+        brokers, registration = self._brokers, self._registration
+        await brokers.retrying(lambda: brokers.use(lambda each: registration.add_subscriber(each, not is_first, brokers.timeout)))
+        if not is_first:
+            _runtime.log(logging.WARNING, "queue %r was created again, and %r continues in the new one", self._queue.name, self.name)
+        self._created_ms = identity.created_ms
+        if self._reads_all:
+            self._partitions = list(range(len(owners)))
+        self._cancel_all()
+        self._start_at_checkpoints()
+        return True
 
     def _take(self) -> Message:
         message, cursor = self._buffer.popleft(), self._current
@@ -106,14 +127,7 @@ class BasePuller(Reader, _runtime.ForkAware):
             started = time.monotonic()
             deadline = None if self._idle_timeout is None else started + self._idle_timeout
             while not self._buffer and not self._is_closed:
-                while self._due and len(self._fetches) < _MAX_FETCHES:
-                    cursor = self._due.popleft()
-                    cursor.is_caught_up = cursor.is_caught_up and self._is_watched(cursor, started)
-                    cursor.asked_at = time.monotonic()
-                    fetch = _runtime.spawn(self._fetch(cursor))
-                    # The application may stop at the first error, and asyncio would log the others as never retrieved.
-                    fetch.add_done_callback(lambda task: task.cancelled() or task.exception())
-                    self._fetches[fetch] = (cursor, cursor.committed)
+                self._start_fetches(started)
                 if self._reads_all and (self._recount is None or self._recount.done()):
                     self._recount = _runtime.spawn(self._recount_later())
                 # The timeout cannot end the iteration while a partition may have a backlog.
@@ -125,8 +139,43 @@ class BasePuller(Reader, _runtime.ForkAware):
                 if not done and not (self._reads_all and await self._add_new_partitions()):
                     break
                 if oldest := next((task for task in self._fetches if task in done), None):
-                    self._accept(oldest)
+                    cursor, committed_before = self._fetches.pop(oldest)
+                    try:
+                        self._accept(cursor, committed_before, oldest.result())
+                    except Exception as error:  # noqa: BLE001 - the partition is queued again before the error is raised
+                        await self._recover(cursor, error, started)
             return bool(self._buffer)
+
+    def _start_fetches(self, since: float) -> None:
+        retries = sum(cursor.failing_since is not None for cursor, _ in self._fetches.values())
+        while len(self._fetches) < _MAX_FETCHES:
+            if self._failing and retries < _MAX_RETRIES:
+                cursor = self._failing.popleft()
+                retries += 1
+            elif self._due and self._due[0].reply_bytes <= max(0, self._spare_bytes()):
+                cursor = self._due.popleft()
+            else:
+                return
+            cursor.is_caught_up = cursor.is_caught_up and self._is_watched(cursor, since)
+            cursor.asked_at = time.monotonic()
+            self._fetches[_runtime.spawn(self._fetch(cursor))] = (cursor, cursor.committed)
+
+    async def _recover(self, cursor: _Cursor, error: Exception, waiting_since: float) -> None:
+        """Schedules another fetch. A transient error is raised only after no partition has had a message for the client's timeout."""
+        now = time.monotonic()
+        cursor.failing_since = cursor.failing_since or now
+        cursor.retry_at, cursor.reply_bytes = now + min(0.1 + now - cursor.failing_since, 1), 0
+        self._failing.append(cursor)
+        if not isinstance(error, Error):
+            raise error
+        if is_transient(error):
+            if now >= max(cursor.failing_since, waiting_since) + self._brokers.timeout:
+                raise error
+        elif not await self._join_queue():
+            raise error
+
+    def _spare_bytes(self) -> int:
+        return _BUDGET_BYTES - sum(cursor.reply_bytes for cursor, _ in self._fetches.values())
 
     def _is_watched(self, cursor: _Cursor, since: float) -> bool:
         """A partition that takes turns may have got messages while it waited for its turn."""
@@ -141,17 +190,19 @@ class BasePuller(Reader, _runtime.ForkAware):
         known = len(self._partitions)
         # A lasting error also fails the fetches, which report it.
         with contextlib.suppress(Error, asyncio.TimeoutError):
-            call = self._brokers.call("getQueueLocations", _decode.list_of(_decode.TEXT), _encode.string(1, self._queue.name))
-            owners = await asyncio.wait_for(call, _RECOUNT_TIMEOUT_SECONDS)
+            owners = await asyncio.wait_for(self._brokers.owners(self._queue.name), _RECOUNT_TIMEOUT_SECONDS)
             for partition in range(len(self._partitions), len(owners)):
                 self._partitions.append(partition)
                 self._cursors.append(_Cursor(partition))
                 self._due.append(self._cursors[-1])
         return len(self._partitions) > known
 
-    async def _fetch(self, cursor: _Cursor) -> _decode.Fetched:
+    async def _fetch(self, cursor: _Cursor) -> _decode.Fetched | None:
+        """Returns None if the reply exceeded the budget. A request cannot limit its bytes, so it is repeated when there is room."""
         wait = 0.0
-        if cursor.is_caught_up:
+        if cursor.failing_since is not None:
+            await asyncio.sleep(cursor.retry_at - time.monotonic())
+        elif cursor.is_caught_up:
             wait = _LONG_POLL_SECONDS if len(self._cursors) <= _MAX_FETCHES else _SHARED_POLL_SECONDS
         what = _encode.nested(
             3,
@@ -159,17 +210,37 @@ class BasePuller(Reader, _runtime.ForkAware):
             _encode.string(2, self.name),
             _encode.number(3, I32, _FETCH_MESSAGES),
             _encode.number(4, I64, round(wait * 1000)),
-            _encode.topics(5, self._topics),
+            _encode.topics(5, self._registration.topics),
             _encode.message_id(6, cursor.committed),
         )
         arguments = (_encode.string(1, self._queue.name), _encode.number(2, I16, cursor.partition), what)
-        fetched: _decode.Fetched = await self._brokers.call_with_retries("fetch", _decode.struct(_decode.Fetched), *arguments, wait=wait)
-        return fetched
+        fits = True
 
-    def _accept(self, task: asyncio.Task[_decode.Fetched]) -> None:
-        cursor, committed_before = self._fetches.pop(task)
+        def admit(size: int) -> bool:
+            nonlocal fits
+            size = 0 if size <= _SMALL_REPLY_BYTES else min(size, _BUDGET_BYTES)
+            fits = size <= cursor.reply_bytes or size - cursor.reply_bytes <= self._spare_bytes()
+            cursor.reply_bytes = size
+            return fits
+
+        async def call(connection: Connection) -> _decode.Fetched | None:
+            connection.admit, timeout = admit, self._brokers.timeout + wait
+            try:
+                fetched: _decode.Fetched = await connection.call("fetch", _decode.struct(_decode.Fetched), arguments, timeout)
+            except NetworkError:
+                if fits:
+                    raise
+                return None
+            return fetched
+
+        return await self._brokers.use(call)
+
+    def _accept(self, cursor: _Cursor, committed_before: MessageId | None, fetched: _decode.Fetched | None) -> None:
+        cursor.failing_since = None
         self._due.append(cursor)
-        fetched = task.result()
+        if fetched is None:
+            cursor.is_caught_up = False
+            return
         committed = fetched.committed.public()
         if committed_before is None or committed < committed_before:
             # The first fetch, or the first after a seek back.
@@ -177,7 +248,8 @@ class BasePuller(Reader, _runtime.ForkAware):
         cursor.next, cursor.is_caught_up = fetched.next.public(), not fetched.messages
         if fetched.damaged:
             self.damaged += fetched.damaged
-            _runtime.log.error("skipped %d damaged messages in partition %d of %r", fetched.damaged, cursor.partition, self._queue.name)
+            text = "skipped %d damaged messages in partition %d of %r"
+            _runtime.log(logging.ERROR, text, fetched.damaged, cursor.partition, self._queue.name)
         if fetched.messages:
             self._current = cursor
             self._buffer.extend(fetched.messages)
@@ -185,10 +257,6 @@ class BasePuller(Reader, _runtime.ForkAware):
             cursor.uncommitted = cursor.next
 
     async def _commit(self) -> bool:
-        """Durably marks every message returned so far as consumed.
-
-        Returns False if a seek has moved the subscriber back. The iteration then continues from there.
-        """
         if self._is_closed:
             raise ClosedError("the pull iterator is closed")
         return all(await asyncio.gather(*(self._commit_one(cursor) for cursor in self._cursors if cursor.uncommitted)))
@@ -216,14 +284,17 @@ class BasePuller(Reader, _runtime.ForkAware):
             self._due.append(cursor)
         return False
 
-    def _cancel(self, task: asyncio.Task[_decode.Fetched]) -> None:
+    def _cancel(self, task: asyncio.Task[_decode.Fetched | None]) -> None:
         del self._fetches[task]
         task.cancel()
 
-    async def _close(self) -> None:
+    async def _close(self, timeout: float | None = None) -> None:
         """Ends the iteration, without committing."""
         self._is_closed = True
         self._buffer.clear()
+        self._cancel_all()
+
+    def _cancel_all(self) -> None:
         if self._recount is not None:
             self._recount.cancel()
         for task in list(self._fetches):

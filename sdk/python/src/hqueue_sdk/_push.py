@@ -1,21 +1,23 @@
 """Runs a listener over one push, and keeps the order when pushes are abandoned. docs/protocol.md has the rules."""
 
 import contextlib
-import functools
 import inspect
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from . import _decode, _encode, _runtime
+from . import _decode, _encode
 from ._encode import I32, I64, STOP
 from ._errors import Busy, FailedAt, Reject
 from ._message import KEY_HEADER, Message, MessageId
+from ._threads import logger
 
 _FAILED, _BUSY, _REJECTED = 1, 2, 3
 _MAX_REASON_BYTES = 1024
 _REMEMBER_SECONDS = 600
+_MAX_REMEMBERED = 100_000
+"""Per partition. A message that is not remembered is merely repeated."""
 
 Listener = Callable[[Any], object]
 
@@ -30,6 +32,7 @@ class Push:
         self.must_stop = False
         """Set from the I/O thread: start no further message."""
         self._ordering = pushed.ordering
+        self._keys: set[bytes | MessageId] = set()
         self._is_batch = is_batch
         self._failure = _BUSY
         self._reason = "the consumer is stopping"
@@ -91,7 +94,7 @@ class Push:
             self._failure, self._reason = _REJECTED, text
         else:
             self._failure, self._reason = _FAILED, f"{type(error).__name__}: {text}".removesuffix(": ")
-            _runtime.log.warning("the listener failed on %r", self.messages[self.consumed], exc_info=error)
+            logger.warning("the listener failed on %r", self.messages[self.consumed], exc_info=error)
 
     def result(self) -> bytes:
         """The encoded TPushResult."""
@@ -102,19 +105,15 @@ class Push:
         return fields + STOP
 
     def conflicts_with(self, other: "Push") -> bool:
-        if self._ordering == "key":
-            return not self._keys.isdisjoint(other._keys)
-        if self._ordering == "none":
-            return not self._ids.isdisjoint(other._ids)
-        return True
+        if self._ordering not in ("key", "none") or self._ordering != other._ordering:
+            return True
+        return not self._ordered_by().isdisjoint(other._ordered_by())
 
-    @functools.cached_property
-    def _keys(self) -> set[bytes]:
-        return {message.headers.get(KEY_HEADER, b"") for message in self.messages}
-
-    @functools.cached_property
-    def _ids(self) -> set[MessageId]:
-        return {message.id for message in self.messages}
+    def _ordered_by(self) -> set[bytes | MessageId]:
+        # Before Python 3.12, `functools.cached_property` takes a lock that a forked child could inherit while it is held.
+        if not self._keys:
+            self._keys = {each.headers.get(KEY_HEADER, b"") if self._ordering == "key" else each.id for each in self.messages}
+        return self._keys
 
 
 class Ledger:
@@ -151,6 +150,8 @@ class Ledger:
         self.unfinished[push.partition].remove(push)
         if not self.unfinished[push.partition]:
             del self.unfinished[push.partition]
-        if push.is_abandoned:
-            until = time.monotonic() + _REMEMBER_SECONDS
-            self._consumed[push.partition].update((message.id, until) for message in push.messages[: push.consumed])
+        if push.is_abandoned and push.consumed:
+            now = time.monotonic()
+            kept = {each: until for each, until in self._consumed[push.partition].items() if until > now}
+            count = min(push.consumed, _MAX_REMEMBERED - len(kept))
+            self._consumed[push.partition] = kept | {message.id: now + _REMEMBER_SECONDS for message in push.messages[:count]}

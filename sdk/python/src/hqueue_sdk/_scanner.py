@@ -6,11 +6,14 @@ from collections import deque
 from collections.abc import Iterable, Mapping
 
 from . import _decode, _encode, _runtime
+from ._brokers import Retries
 from ._client import BaseQueue, Resource
-from ._connection import Connection, Retries
+from ._connection import Connection
 from ._encode import I16, I32
-from ._errors import BrokerError, DamagedError, Error, ErrorCode
+from ._errors import BrokerError, DamagedError, Error, ErrorCode, has_code
+from ._identity import identify
 from ._message import Data, Message, MessageId, Position, position_id
+from ._waiting import within
 
 _PAGE_MESSAGES = 1000
 
@@ -29,6 +32,11 @@ class Reader(Resource):
 
 
 class BaseScanner(Reader, _runtime.ForkAware):
+    damaged: int = 0
+    """How many messages were skipped so far because they are damaged."""
+    expired: int = 0
+    """How many messages expired before the scan reached them."""
+
     def __init__(
         self,
         queue: BaseQueue,
@@ -39,21 +47,13 @@ class BaseScanner(Reader, _runtime.ForkAware):
         partitions: Iterable[int] | Mapping[int, Position] | None = None,
         skip_damaged: bool = False,
     ) -> None:
-        """Iterates over the stored messages from `start` to just before `stop`, partition by partition.
-
-        `partitions` selects some, and as a mapping gives each its own start. If messages were damaged on the broker's disk, the iteration
-        ends with a `DamagedError`, unless `skip_damaged` is set.
-        """
-        self.damaged = 0
-        """How many messages were skipped so far because they are damaged."""
-        self.expired = 0
-        """How many messages expired before the scan reached them."""
         self._queue = queue
         self._brokers = queue._brokers
         self._start = position_id(start)
         self._filter = _encode.message_id(2, None if stop is None else position_id(stop)) + _encode.topics(3, topics)
         self._skip_damaged = skip_damaged
         self._buffer = deque()
+        self._created_ms: int | None = None
         self._remaining: dict[int, MessageId] | None = None
         """Where to continue in each unfinished partition."""
         if isinstance(partitions, Mapping):
@@ -71,20 +71,22 @@ class BaseScanner(Reader, _runtime.ForkAware):
     def __del__(self) -> None:
         """A loop that ends early must not leave its scanner open on the broker."""
         if getattr(self, "_connection", None) is not None:
-            _runtime.loop().call_soon_threadsafe(lambda: _runtime.spawn(self._close()))
+            _runtime.call_soon(lambda: _runtime.spawn(self._close()))
 
     async def _fill(self) -> bool:
         async with self._lock:
             if self._remaining is None:
-                self._remaining = dict.fromkeys(range(len(await self._brokers.locations(self._queue.name))), self._start)
+                owners = await self._brokers.retrying(lambda: self._brokers.owners(self._queue.name))
+                self._remaining = dict.fromkeys(range(len(owners)), self._start)
             retries = Retries(self._brokers.timeout)
             while self._remaining and not self._buffer:
                 try:
                     await self._read_page(self._remaining)
                 except Error as error:
-                    has_expired = self._scanner_id is not None and isinstance(error, BrokerError) and error.code is ErrorCode.NOT_FOUND
+                    # An open scanner may outlive its lease, its queue, or the token of its connection.
+                    has_expired = self._scanner_id is not None and has_code(error, ErrorCode.NOT_FOUND, ErrorCode.UNAUTHENTICATED)
                     if self._connection is not None:
-                        self._brokers.note_failure(self._connection.address, error)
+                        self._brokers.note_failure(self._connection.target, error)
                     self._disconnect()
                     if not has_expired:
                         await retries.pause_or_raise(error)
@@ -96,11 +98,12 @@ class BaseScanner(Reader, _runtime.ForkAware):
 
     async def _read_page(self, remaining: dict[int, MessageId]) -> None:
         partition, timeout = next(iter(remaining)), self._brokers.timeout
-        if self._connection is None or not self._connection.is_open:
+        if self._connection is None or not await self._connection.is_alive():
             self._disconnect()
             self._connection = await self._brokers.acquire()
         call = self._connection.call
         if self._scanner_id is None:
+            await self._check_queue(self._connection)
             scan = _encode.nested(3, _encode.message_id(1, remaining[partition]), self._filter)
             arguments = [_encode.string(1, self._queue.name), _encode.number(2, I16, partition), scan]
             self._scanner_id = await call("messageScannerOpen", _decode.I32, arguments, timeout)
@@ -119,6 +122,13 @@ class BaseScanner(Reader, _runtime.ForkAware):
             del remaining[partition]
             await self._close_scanner()
 
+    async def _check_queue(self, connection: Connection) -> None:
+        """A scan that continued in another queue of the same name would seem complete."""
+        created_ms = (await identify(connection, self._queue.name, self._brokers.timeout)).created_ms
+        self._created_ms = self._created_ms or created_ms
+        if created_ms not in (None, self._created_ms):
+            raise BrokerError(f"queue {self._queue.name!r} was dropped and created again during the scan", ErrorCode.NOT_FOUND)
+
     async def _close_scanner(self) -> None:
         connection, scanner_id = self._connection, self._scanner_id
         self._connection = self._scanner_id = None
@@ -134,8 +144,11 @@ class BaseScanner(Reader, _runtime.ForkAware):
             self._connection.close()
         self._connection = self._scanner_id = None
 
-    async def _close(self) -> None:
+    async def _close(self, timeout: float | None = None) -> None:
         """Ends the scan early."""
+        await within(timeout, asyncio.shield(_runtime.spawn(self._end())))
+
+    async def _end(self) -> None:
         async with self._lock:
             self._remaining, self._skip_damaged = {}, True
             self._buffer.clear()

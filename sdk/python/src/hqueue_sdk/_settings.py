@@ -1,10 +1,8 @@
-"""Broker addresses and credentials, from arguments or from the environment variables of the command line."""
+"""Checks broker addresses and timeouts."""
 
-import codecs
+import ipaddress
 import os
 import re
-import ssl
-from pathlib import Path
 
 File = str | os.PathLike[str]
 
@@ -26,45 +24,15 @@ def addresses(url: str | None) -> list[str]:
     return found
 
 
-def tls_context(tls: bool | ssl.SSLContext | None, ca: File | None, cert: File | None, key: File | None) -> ssl.SSLContext | None:
-    if tls is False or isinstance(tls, ssl.SSLContext):
-        if ca or cert or key:
-            raise ValueError("tls_ca, tls_cert and tls_key cannot be combined with tls=False or an SSLContext")
-        return tls or None
-    ca = ca or os.environ.get("HQUEUE_TLS_CA")
-    if not (cert or key):
-        cert, key = os.environ.get("HQUEUE_TLS_CERT"), os.environ.get("HQUEUE_TLS_KEY")
-    if bool(cert) != bool(key):
-        raise ValueError("a client certificate and its key must be given together")
-    if not (tls or ca or cert or os.environ.get("HQUEUE_TLS", "").lower() not in ("", "0", "n", "no", "f", "false", "off")):
-        return None
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+def is_unspecified(address: str) -> bool:
+    """Returns whether the host is 0.0.0.0 or [::], which would lead to the client's own machine."""
     try:
-        if ca:
-            context.load_verify_locations(ca)
-        else:
-            context.load_default_certs()
-    except OSError as error:
-        raise ValueError(f"cannot read the CA file {ca}: {error}") from None
-    try:
-        if cert:
-            context.load_cert_chain(cert, key)
-    except OSError as error:
-        raise ValueError(f"cannot read the client certificate {cert} or its key: {error}") from None
-    return context
+        host = ipaddress.ip_address(split_address(address)[0])
+    except ValueError:
+        return False
+    return (getattr(host, "ipv4_mapped", None) or host).is_unspecified
 
 
-def token(given: str | None) -> str | None:
-    """Errors leave out the file's name, which may be the token itself by mistake."""
-    if given is None and (file := os.environ.get("HQUEUE_TOKEN_FILE")):
-        try:
-            data = Path(file).read_bytes()
-        except OSError as error:
-            raise ValueError(f"cannot read HQUEUE_TOKEN_FILE: {error.strerror}") from None
-        is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-        given = data.decode("utf-16" if is_utf16 else "utf-8-sig", errors="replace")
-    elif not (given := os.environ.get("HQUEUE_TOKEN") if given is None else given):
-        return None
-    if not re.fullmatch(r"[!-~]{1,4095}", given.strip()):
-        raise ValueError("invalid token: expected one token and nothing else")
-    return given.strip()
+def check_timeout(timeout: float | None) -> None:
+    if timeout is not None and not (isinstance(timeout, int | float) and timeout >= 0):
+        raise ValueError(f"invalid timeout {timeout!r}: expected a number of seconds, at least 0")

@@ -17,27 +17,31 @@ class Stream:
     def __init__(self, connection: Connection, attached: _decode.Attached) -> None:
         self.address = attached.address
         self.owners = attached.owners
+        self.connections = attached.connections
         self.connection = connection
         self.unanswered: dict[int, Push] = {}
-        self._interval = attached.heartbeat_ms / 1000
+        self._interval = max(1, attached.heartbeat_ms) / 1000
         self._results: list[bytes] = []
 
-    async def read(self, on_push: Callable[["Stream", _decode.Pushed], None], on_owners: Callable[[], None]) -> None:
-        """Runs until the stream ends, and raises the reason."""
+    async def read(self, on_push: Callable[["Stream", _decode.Pushed], None], on_change: Callable[["Stream"], None]) -> None:
+        """Runs until the stream ends, and raises the reason. `on_change` follows cancellations, and new owners or connections."""
         self._beat()
         try:
             while True:
                 frame = _decode.broker_frame(await self.connection.receive())
+                if frame.owners is not None:
+                    self.owners = frame.owners
+                if frame.error is not None:
+                    raise frame.error.public()
+                self.connections = frame.connections or self.connections
                 for push_id in frame.cancelled:
                     if push_id in self.unanswered:
                         self.unanswered[push_id].abandon()
+                if frame.cancelled or frame.connections or frame.owners is not None:
+                    on_change(self)
                 for pushed in frame.pushes:
-                    on_push(self, pushed)
-                if frame.owners is not None:
-                    self.owners = frame.owners
-                    on_owners()
-                if frame.error is not None:
-                    raise frame.error.public()
+                    if pushed.id not in frame.cancelled:
+                        on_push(self, pushed)
         finally:
             self.connection.close()
             for push in self.unanswered.values():

@@ -1,82 +1,95 @@
-"""An attached consumer: it keeps a stream to every owner of its partitions, and hands the pushes to a listener."""
+"""An attached consumer: it hands the pushes of its streams to a listener, and drains when it stops."""
 
 import asyncio
+import contextlib
 import contextvars
-import os
-import re
-import socket
-from collections.abc import Callable, Iterable, Sequence
-from typing import Concatenate, TypeVar, cast
+import functools
+import math
+import time
+from collections.abc import Iterable, Mapping
 
-from . import _decode, _encode, _runtime
-from ._client import BaseQueue, P, Resource
-from ._errors import Error, is_transient
-from ._message import Data, Message, Position, position_text
+from . import _decode, _exit, _runtime
+from ._client import BaseQueue, Resource
+from ._errors import Error
+from ._health import Health, State
+from ._message import Data, Position, duration_ms
 from ._push import Ledger, Listener, Push
-from ._runtime import log
+from ._registration import Registration
+from ._scheduler import Member
+from ._settings import check_timeout
 from ._stream import Stream
+from ._streams import Streams
+from ._threads import Action
+from ._waiting import Changes
 
-_ATTACH_SECONDS = 5
+_DEFAULT_CONCURRENCY = 16
+_MAX_CONCURRENCY = 256
+_LAST_RESULTS_SECONDS = 0.5
+_CALL_TIMEOUT_SECONDS = 10
+"""How long the subscription's call timeout is used before it is read again."""
 
 listening: contextvars.ContextVar["BaseSubscriber | None"] = contextvars.ContextVar("listening", default=None)
 """The subscriber whose listener is running in this thread or task."""
 
 
 class BaseSubscriber(Resource, _runtime.ForkAware):
+    name: str = ""
     _is_batch = False
 
     def __init__(
         self,
         queue: BaseQueue,
         name: str,
-        listener: Callable[[Message], object],
-        *,
+        listener: Listener,
         topics: Data | Iterable[Data] = (),
         partitions: Iterable[int] = (),
         start: Position = "latest",
-        concurrency: int = 16,
+        concurrency: int | None = None,
         drain_timeout: float = 30.0,
+        options: Mapping[str, str] | None = None,
     ) -> None:
-        """Starts calling `listener` with each message, and creates the subscriber `name` at `start` if it is new.
-
-        Returning consumes the message. Raising retries it, except for `Busy` and `Reject`. Up to `concurrency` calls, at most 256, run at a
-        time, for messages that need no order among them. Closing waits up to `drain_timeout` seconds for the calls in flight.
-        """
         if not callable(listener):
             raise TypeError("the listener must be callable")
-        if not 1 <= concurrency <= 256:
+        if concurrency is not None and not 1 <= concurrency <= _MAX_CONCURRENCY:
             raise ValueError("concurrency must be 1 to 256")
+        check_timeout(drain_timeout)
         self.name = name
-        self._queue = queue
-        self._brokers = queue._brokers
-        self._listener: Listener = listener
-        self._concurrency = concurrency
+        self._client = queue._client
+        self._listener = listener
         self._drain_timeout = drain_timeout
-        registration = _encode.nested(
-            2,
-            _encode.string(1, name),
-            _encode.string(2, ""),
-            _encode.topics(3, topics),
-            _encode.partitions(4, partitions),
-            _encode.string(5, position_text(start)),
-            _encode.string(9, str(concurrency)),
-        )
-        consumer_id = f"{re.sub(r'[^A-Za-z0-9_.-]', '_', socket.gethostname())[:100]}-{os.urandom(6).hex()}"
-        self._attach_arguments = (_encode.string(1, queue.name), registration, _encode.string(3, consumer_id))
+        self._registration = Registration(queue.name, name, topics, partitions, start, options or {})
+        self._registration.connections = min(concurrency or _DEFAULT_CONCURRENCY, self._client._max_concurrency or _MAX_CONCURRENCY)
+        self._registration.connections_is_default = concurrency is None
         super().__init__()
 
     def _reset(self) -> None:
         """In a forked child this leaves a stopped subscriber: the streams stay with the parent."""
-        self._streams: set[Stream] = set()
+        self._health = Health(self._registration.queue, self.name, self._client._on_error)
+        self._streams = Streams(self._client._brokers, self._registration, self._health, self)
+        self._member = Member(self._registration.connections, self._run_push, self._answer)
         self._ledger = Ledger()
-        self._last_owners: Sequence[str] = ()
-        self._last_failed = ""
-        self._joining: dict[str, asyncio.Task[None]] = {}
-        self._supervisor: asyncio.Task[None] | None = None
-        self._draining: asyncio.Task[None] | None = None
-        self._changed = asyncio.Event()
+        self._origins: dict[Push, Stream] = {}
+        self._changes = Changes()
+        self._fatal: Error | None = None
+        self._is_out_of_time = False
+        self._call_timeout_expires = 0.0
 
-    def _start(self, push: Push, on_finished: Callable[[], object]) -> None:
+    @property
+    def state(self) -> State:
+        """The current state, for health checks. Reading it makes no call."""
+        _runtime.notice_fork()
+        return self._health.state
+
+    @property
+    def last_error(self) -> Error | None:
+        """The most recent connection failure or refusal, even if the subscriber has recovered since."""
+        return self._health.last_error
+
+    def stop(self) -> None:
+        """Starts draining, which ends `run`, and returns at once. It can be called from any thread, a listener or a signal handler."""
+        _runtime.call_soon(self._begin_drain)
+
+    def _start(self, push: Push, on_finished: Action) -> None:
         """Has the listener run the push, away from the I/O thread."""
         raise NotImplementedError
 
@@ -84,159 +97,113 @@ class BaseSubscriber(Resource, _runtime.ForkAware):
         """Called after the last push."""
 
     async def _open(self) -> None:
-        self._queue._client._check_open()
-        *others, last = self._brokers.in_order()
-        for address in others:
-            try:
-                await self._attach(address)
-                break
-            except Error as error:
-                if not is_transient(error):
-                    raise
-        else:
-            await self._attach(last)
-        self._supervisor = _runtime.spawn(self._supervise())
-        self._queue._client._consumers.add(self)
-
-    async def _attach(self, address: str) -> None:
-        connection = await self._brokers.dial(address)
+        self._health.state = State.CONNECTING
         try:
-            attached = await connection.call("attach", _decode.struct(_decode.Attached), self._attach_arguments, _ATTACH_SECONDS)
-        except Error:
-            connection.close()
+            self._client._check_open()
+            self._client._subscribers.add(self)
+            _exit.work.subscribers.add(self._close)
+            await self._streams.start()
+        except BaseException:
+            self._begin_drain()
             raise
-        stream = Stream(connection, attached)
-        self._streams.add(stream)
-        self._changed.set()
-        _runtime.spawn(self._read(stream))
-        if self._draining is not None:
-            stream.detach()
 
-    async def _try_attach(self, address: str, failures: set[str]) -> None:
-        """Logs each of `failures` once."""
-        try:
-            await self._attach(address)
-        except Error as error:
-            self._last_failed = address
-            if str(error) not in failures:
-                failures.add(str(error))
-                log.warning("subscriber %r cannot attach, and keeps trying: %s", self.name, error)
-
-    async def _read(self, stream: Stream) -> None:
-        try:
-            await stream.read(self._on_push, self._changed.set)
-        except Error as error:
-            if self._draining is None:
-                log.warning("subscriber %r lost a stream: %s", self.name, error)
-        finally:
-            self._streams.remove(stream)
-            self._last_owners, self._last_failed = stream.owners, stream.connection.address
-            self._changed.set()
-
-    def _missing_owners(self) -> set[str]:
-        return {owner for stream in self._streams for owner in stream.owners if owner} - {stream.address for stream in self._streams}
-
-    async def _supervise(self) -> None:
-        while self._draining is None:
-            if not self._streams:
-                await self._reattach()
-            self._changed.clear()
-            for owner in self._missing_owners() - self._joining.keys():
-                self._joining[owner] = _runtime.spawn(self._join(owner))
-            if self._streams:
-                await self._changed.wait()
-
-    async def _reattach(self) -> None:
-        failures: set[str] = set()
-        for backoff in _runtime.backoffs():
-            await asyncio.sleep(backoff)
-            if self._streams or self._draining is not None:
-                return
-            candidates = list(dict.fromkeys([*self._brokers.addresses, *filter(None, self._last_owners)]))
-            after = candidates.index(self._last_failed) + 1 if self._last_failed in candidates else 0
-            await self._try_attach(candidates[after % len(candidates)], failures)
-            if self._streams:
-                return
-
-    async def _join(self, owner: str) -> None:
-        failures: set[str] = set()
-        backoffs = _runtime.backoffs()
-        while owner in self._missing_owners() and self._draining is None:
-            await self._try_attach(owner, failures)
-            await asyncio.sleep(next(backoffs))
-        del self._joining[owner]
+    def _on_stream_change(self, stream: Stream) -> None:
+        is_current = self._registration.connections_is_default and stream in self._streams.open
+        if is_current and stream.connections:
+            self._member.concurrency = max(1, min(stream.connections, _MAX_CONCURRENCY))
+        self._client._scheduler.review(self._member)
+        self._changes.notify()
 
     def _on_push(self, stream: Stream, pushed: _decode.Pushed) -> None:
         push = Push(pushed, self._is_batch)
-        if self._draining is not None or not self._ledger.admit(push):
+        if self._streams.is_detached or not self._ledger.admit(push):
             stream.answer(push)
             return
-        stream.unanswered[push.id] = push
-        loop = asyncio.get_running_loop()
-        self._start(push, lambda: loop.call_soon_threadsafe(self._on_finished, stream, push))
+        stream.unanswered[push.id], self._origins[push] = push, stream
+        self._client._scheduler.submit(self._member, push)
+        if self._client._max_concurrency and self._member.waiting and time.monotonic() >= self._call_timeout_expires:
+            self._call_timeout_expires = math.inf
+            _runtime.spawn(self._read_call_timeout(), self._die)
 
-    def _on_finished(self, stream: Stream, push: Push) -> None:
+    async def _read_call_timeout(self) -> None:
+        with contextlib.suppress(Error):
+            options = (await self._client._brokers.subscription(self._registration.queue, self.name)).options or {}
+            if seconds := duration_ms(options.get("call-timeout", "")) / 1000:
+                self._client._scheduler.set_call_timeout(self._member, seconds)
+        self._call_timeout_expires = time.monotonic() + _CALL_TIMEOUT_SECONDS
+
+    def _run_push(self, push: Push) -> None:
+        self._start(push, functools.partial(asyncio.get_running_loop().call_soon_threadsafe, self._on_finished, push))
+
+    def _on_finished(self, push: Push) -> None:
+        try:
+            self._client._scheduler.finish(self._member, push)
+            self._answer(push)
+        except Exception as error:  # noqa: BLE001 - `run` raises it
+            self._die(_runtime.died(error))
+
+    def _answer(self, push: Push) -> None:
         self._ledger.finish(push)
-        stream.answer(push)
-        if self._draining is not None:
-            self._changed.set()
+        self._origins.pop(push).answer(push)
+        if self._streams.is_detached:
+            self._changes.notify()
 
-    def stop(self) -> None:
-        """Starts draining, which ends `run`, and returns at once. It can be called from any thread, a listener or a signal handler."""
-        _runtime.loop().call_soon_threadsafe(self._begin_drain)
+    def _die(self, error: Error) -> None:
+        """Stops after a failure that retrying cannot repair, so that the subscriber does not look alive."""
+        if self._fatal is None:
+            self._fatal = error
+            self._health.note_fatal(error)
+        self._begin_drain()
 
     def _begin_drain(self) -> None:
-        if self._draining is None and self._supervisor is not None:
-            self._draining = _runtime.spawn(self._drain())
-            for task in (self._supervisor, *self._joining.values()):
-                task.cancel()
-            for pushes in self._ledger.unfinished.values():
-                for push in pushes:
-                    push.must_stop = True
-            for stream in self._streams:
-                stream.detach()
+        if self._health.state not in (State.STOPPING, State.STOPPED):
+            self._health.state = State.STOPPING
+            _runtime.spawn(self._drain(), self._die)
+            for push in self._origins:
+                push.must_stop = True
+            self._streams.detach()
 
     async def _drain(self) -> None:
-        async def drained() -> None:
-            while self._streams or self._ledger.unfinished:
-                self._changed.clear()
-                await self._changed.wait()
+        def is_drained() -> bool:
+            return not self._streams.open and not self._origins
 
         try:
-            await asyncio.wait_for(drained(), self._drain_timeout)
-        except asyncio.TimeoutError:
-            log.warning("subscriber %r did not drain in time: its unfinished messages will be delivered again", self.name)
-        for stream in self._streams:
-            stream.connection.close()
-        self._release()
+            self._client._scheduler.leave(self._member)
+            await self._changes.until(lambda: is_drained() or self._is_out_of_time, self._drain_timeout)
+            if not is_drained():
+                self._health.warn("it did not drain in time, so its unfinished messages will be delivered again")
+                await self._report_progress()
+        finally:
+            for stream in self._streams.open:
+                stream.connection.close()
+            self._health.state = State.STOPPED
+            _exit.work.subscribers.discard(self._close)
+            self._client._on_stopped(self, self._fatal)
+            self._changes.notify()
+            self._release()
 
-    async def _drained(self) -> None:
-        if self._supervisor is not None:
-            await asyncio.wait([self._supervisor])
-        if self._draining is not None:
-            await asyncio.wait([self._draining])
+    async def _report_progress(self) -> None:
+        """Acknowledges the messages that unfinished pushes have consumed so far."""
+        partial = {push: stream for push, stream in self._origins.items() if push.consumed and not push.is_abandoned}
+        for push, stream in partial.items():
+            stream.answer(push)
+        if partial:
+            await self._changes.until(lambda: not self._streams.open, _LAST_RESULTS_SECONDS)
 
-    async def _close(self) -> None:
-        """Finishes the listener's calls in flight, starts no others, and has the broker store the checkpoints."""
+    async def _stopped(self, timeout: float | None = None) -> bool:
+        return await self._changes.until(lambda: self._health.state is State.STOPPED, timeout)
+
+    async def _run(self) -> None:
+        await self._stopped()
+        if self._fatal is not None:
+            raise self._fatal
+
+    async def _close(self, timeout: float | None = None) -> None:
         self._begin_drain()
         # A listener that closes its own subscriber cannot wait for itself.
         if listening.get() is not self:
-            await self._drained()
-
-
-S = TypeVar("S", bound=BaseSubscriber)
-OnMessage = Callable[[Message], object]
-OnBatch = Callable[[list[Message]], object]
-
-
-def batched(kind: Callable[Concatenate[BaseQueue, str, OnMessage, P], S]) -> Callable[Concatenate[BaseQueue, str, OnBatch, P], S]:
-    def create(queue: BaseQueue, name: str, listener: OnBatch, *args: P.args, **kwargs: P.kwargs) -> S:
-        """Like `subscribe`, but `listener` gets a list of messages of one partition.
-
-        Returning consumes them all. Raising `FailedAt` consumes those before its index, and any other exception consumes none.
-        """
-        subscriber = kind(queue, name, cast(OnMessage, listener), *args, **kwargs)
-        subscriber._is_batch = True
-        return subscriber
-
-    return create  # type: ignore[return-value]  # Concatenate cannot name its arguments.
+            if not await self._stopped(timeout):
+                self._is_out_of_time = True
+                self._changes.notify()
+                await self._stopped()
+            await _runtime.logs_written()

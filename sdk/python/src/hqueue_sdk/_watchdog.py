@@ -10,6 +10,7 @@ from ._errors import Error
 
 if TYPE_CHECKING:
     from ._connection import Connection
+    from ._identity import Target
 
 CHECK_SECONDS = 0.5
 """How long a call waits before its broker is pinged, and the pause between pings."""
@@ -19,28 +20,28 @@ PATIENCE_SECONDS = 2.5
 class Watchdog:
     """Closes the connections with a late reply if their broker is silent. One task per broker runs while there are any."""
 
-    def __init__(self, ping: Callable[[str], Awaitable[None]]) -> None:
+    def __init__(self, ping: Callable[["Target"], Awaitable[None]]) -> None:
         self._ping = ping
-        self._late: dict[str, set[Connection]] = {}
+        self._late: dict[Target, set[Connection]] = {}
 
     def add(self, connection: "Connection") -> None:
-        if connection.address not in self._late:
-            self._late[connection.address] = set()
-            _runtime.spawn(self._watch(connection.address))
-        self._late[connection.address].add(connection)
+        if connection.target not in self._late:
+            self._late[connection.target] = set()
+            _runtime.spawn(self._watch(connection.target), lambda _: self._late.pop(connection.target))
+        self._late[connection.target].add(connection)
 
     def discard(self, connection: "Connection") -> None:
-        if late := self._late.get(connection.address):
+        if late := self._late.get(connection.target):
             late.discard(connection)
 
-    async def _watch(self, address: str) -> None:
-        while late := self._late[address]:
+    async def _watch(self, target: "Target") -> None:
+        while late := self._late[target]:
             try:
                 # A broker that refuses the ping or its connection is not frozen.
                 with contextlib.suppress(Error):
-                    await asyncio.wait_for(self._ping(address), PATIENCE_SECONDS)
+                    await asyncio.wait_for(self._ping(target), PATIENCE_SECONDS)
             except asyncio.TimeoutError:
                 for connection in late:
                     connection.close(f"no reply to ping within {PATIENCE_SECONDS:g} s")
             await asyncio.sleep(CHECK_SECONDS)
-        del self._late[address]
+        del self._late[target]

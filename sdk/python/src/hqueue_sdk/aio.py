@@ -4,19 +4,27 @@ What `connect`, `producer`, `subscribe`, `subscribe_batch` and `pull` return can
 """
 
 import asyncio
-from collections.abc import Callable, Generator, Mapping
-from typing import TYPE_CHECKING, Any, Generic
+import contextvars
+import ssl
+from collections.abc import Callable, Coroutine, Iterable, Mapping
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Any
 
-from ._client import BaseClient, BaseQueue, P, R, Resource, creates, opened
+from ._awaitables import Opening, coroutine_function, settle
+from ._client import BaseClient, BaseQueue, Resource
 from ._delivery import Delivery
-from ._message import Data, Message
-from ._producer import BaseProducer
+from ._errors import ClosedError, Error
+from ._failures import current_sender
+from ._message import Data, Lag, Message, Position, Receipt
+from ._producer import BaseProducer, deadline_after
 from ._puller import BasePuller
 from ._push import Push
-from ._runtime import awaitable, documented, wait_on
+from ._runtime import wait_on
 from ._scanner import BaseScanner, Reader
+from ._settings import File, check_timeout
 from ._signals import stopping
-from ._subscriber import BaseSubscriber, batched, listening
+from ._subscriber import BaseSubscriber, listening
+from ._threads import Action
 
 if TYPE_CHECKING:
     from typing_extensions import Self
@@ -25,9 +33,14 @@ __all__ = ["Client", "Producer", "Puller", "Queue", "Scanner", "Subscriber", "co
 
 
 class _Closing(Resource):
-    async def close(self) -> None:
-        """Also called at the end of an `async with` block. Closing twice does no harm."""
-        await wait_on(self._close())
+    @coroutine_function
+    def close(self, timeout: float | None = None) -> Coroutine[Any, Any, None]:
+        """Drains subscribers and flushes producers. It is also called at the end of an `async with` block, and closing twice does no harm.
+
+        After `timeout` seconds, unsent messages fail with `TimedOutError`, and unfinished listeners are no longer waited for.
+        """
+        check_timeout(timeout)
+        return settle(self, self._close, timeout, current_sender())
 
     async def __aenter__(self) -> "Self":
         return self
@@ -53,95 +66,190 @@ class Scanner(BaseScanner, _Iterating):
 class Puller(BasePuller, _Iterating):
     """An asynchronous iterator over a subscriber's messages, from `Queue.pull`."""
 
-    commit = awaitable(BasePuller._commit)
+    async def commit(self) -> bool:
+        """Durably marks every message returned so far as consumed.
+
+        Returns False if a seek has moved the subscriber back. The iteration then continues from there.
+        """
+        return await wait_on(self._commit())
 
 
 class Producer(BaseProducer, _Closing):
     """A batching producer, from `Queue.producer`. Closing it flushes."""
 
-    async def send(
-        self, topic: Data, value: Data, *, key: Data | None = None, headers: Mapping[str, Data] | None = None, partition: int | None = None
-    ) -> Delivery:
-        """Adds a message to a batch. Await the delivery to know that the message is stored.
+    @coroutine_function
+    def send(
+        self,
+        topic: Data,
+        value: Data,
+        *,
+        key: Data | None = None,
+        headers: Mapping[str, Data] | None = None,
+        partition: int | None = None,
+        timeout: float | None = None,
+    ) -> Coroutine[Any, Any, Delivery]:
+        """Adds a message to a batch. The delivery, or a later `flush`, tells whether it was stored.
 
-        Waits while the buffer is full, and after a pause for the partition count.
+        It waits while the buffer is full. After `timeout` seconds it raises `TimedOutError`, and the message is not sent.
         """
-        while (delivery := self._offer(topic, value, key, headers, partition)) is None:
-            await wait_on(self._room())
+        return self._send(topic, value, key, headers, partition, timeout, current_sender())
+
+    async def _send(
+        self,
+        topic: Data,
+        value: Data,
+        key: Data | None,
+        headers: Mapping[str, Data] | None,
+        partition: int | None,
+        timeout: float | None,
+        sender: object,
+    ) -> Delivery:
+        deadline = None if timeout is None else deadline_after(timeout)
+        while (delivery := self._offer(topic, value, key, headers, partition, sender)) is None:
+            await wait_on(self._room(deadline))
         return delivery
 
-    flush = awaitable(BaseProducer._flush)
+    @coroutine_function
+    def flush(self, timeout: float | None = None) -> Coroutine[Any, Any, None]:
+        """Waits for every message sent so far. After `timeout` seconds it raises `TimedOutError`, and the producer keeps trying.
+
+        It raises if a message failed that this task has sent since its last flush, and for any failure that no flush has reported.
+        """
+        return settle(self, self._flush, timeout, current_sender())
 
 
 class Subscriber(BaseSubscriber, _Closing):
     """Calls a listener on the event loop that subscribed, from `Queue.subscribe`. Closing it drains."""
 
     async def run(self) -> None:
-        """Waits for SIGINT, SIGTERM or `stop`, and then until the subscriber has drained. Only the main thread gets signals."""
+        """Waits for `stop`, or on the main thread for SIGINT or SIGTERM, and then for the drain. Raises if the subscriber has died."""
         with stopping(self.stop):
-            await wait_on(self._drained())
+            await wait_on(self._run())
 
     def _prepare(self) -> None:
         self._loop = asyncio.get_running_loop()
-        self._slots = asyncio.Semaphore(self._concurrency)
+        self._context = contextvars.copy_context()
+        self._context.run(listening.set, self)
         self._tasks: set[asyncio.Task[None]] = set()
 
-    def _start(self, push: Push, on_finished: Callable[[], object]) -> None:
-        async def work() -> None:
-            listening.set(self)
-            async with self._slots:
-                await push.run_async(self._listener)
-
+    def _start(self, push: Push, on_finished: Action) -> None:
         def create_task() -> None:
-            task = self._loop.create_task(work())
+            task = self._loop.create_task(push.run_async(self._listener))
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
             task.add_done_callback(lambda _: on_finished())
 
         try:
-            self._loop.call_soon_threadsafe(create_task)
+            self._loop.call_soon_threadsafe(create_task, context=self._context)
         except RuntimeError:
-            # The application has closed its event loop without closing the subscriber.
             on_finished()
-            self.stop()
-
-
-class _Opening(Generic[R]):
-    def __init__(self, resource: R) -> None:
-        self._resource = resource
-
-    def __await__(self) -> Generator[Any, None, R]:
-        return self.__aenter__().__await__()
-
-    async def __aenter__(self) -> R:
-        self._resource._prepare()
-        try:
-            return await wait_on(opened(self._resource))
-        except asyncio.CancelledError:
-            # The I/O thread may have finished opening it.
-            await wait_on(self._resource._close())
-            raise
-
-    async def __aexit__(self, *_: object) -> None:
-        await wait_on(self._resource._close())
-
-
-def _opens(kind: Callable[P, R]) -> Callable[P, _Opening[R]]:
-    def call(*args: P.args, **kwargs: P.kwargs) -> _Opening[R]:
-        return _Opening(kind(*args, **kwargs))
-
-    return documented(call, kind)
+            self._die(ClosedError("the event loop of the listener is closed"))
 
 
 class Queue(BaseQueue):
     """A queue, from `Client.queue`."""
 
-    put = awaitable(BaseQueue._put)
-    producer = _opens(Producer)
-    subscribe = _opens(Subscriber)
-    subscribe_batch = _opens(batched(Subscriber))
-    scan = creates(Scanner)
-    pull = _opens(Puller)
+    async def put(
+        self,
+        topic: Data,
+        value: Data,
+        *,
+        key: Data | None = None,
+        headers: Mapping[str, Data] | None = None,
+        partition: int | None = None,
+        idempotency_key: Data | None = None,
+        delay: float | timedelta | None = None,
+        deliver_at: datetime | None = None,
+    ) -> Receipt:
+        """Stores one message durably. Messages with the same `key` go to the same partition.
+
+        A repeat with the same `idempotency_key` stores nothing, so only such a put is retried. `delay` is in seconds.
+        """
+        return await wait_on(self._put(topic, value, key, headers, partition, idempotency_key, delay, deliver_at))
+
+    def producer(self, *, retry_for: float = 60.0, buffer_bytes: int = 32 << 20) -> Opening[Producer]:
+        """Opens a producer that batches messages, and retries them without duplicates and in order.
+
+        A message fails if it is not stored within `retry_for` seconds, at most 300. `send` waits while `buffer_bytes` are unacknowledged.
+        """
+        return Opening(Producer(self, retry_for=retry_for, buffer_bytes=buffer_bytes))
+
+    def subscribe(
+        self,
+        name: str,
+        listener: Callable[[Message], object],
+        *,
+        topics: Data | Iterable[Data] = (),
+        partitions: Iterable[int] = (),
+        start: Position = "latest",
+        concurrency: int | None = None,
+        drain_timeout: float = 30.0,
+        options: Mapping[str, str] | None = None,
+    ) -> Opening[Subscriber]:
+        """Starts calling `listener` with each message. If the subscriber `name` is new, it is created at `start` with `options`.
+
+        Returning consumes the message. Raising retries it, except for `Busy` and `Reject`. Up to `concurrency` calls, at most 256, run at a
+        time, for messages that need no order among them. Closing waits up to `drain_timeout` seconds for the calls in flight.
+
+        Without `topics`, `partitions` or `concurrency`, the operator's settings apply, or else all topics, all partitions and 16.
+        """
+        return Opening(Subscriber(self, name, listener, topics, partitions, start, concurrency, drain_timeout, options))
+
+    def subscribe_batch(
+        self,
+        name: str,
+        listener: Callable[[list[Message]], object],
+        *,
+        topics: Data | Iterable[Data] = (),
+        partitions: Iterable[int] = (),
+        start: Position = "latest",
+        concurrency: int | None = None,
+        drain_timeout: float = 30.0,
+        options: Mapping[str, str] | None = None,
+    ) -> Opening[Subscriber]:
+        """Like `subscribe`, but `listener` gets a list of messages of one partition.
+
+        Returning consumes them all. Raising `FailedAt` consumes those before its index, and any other exception consumes none.
+        """
+        subscriber = Subscriber(self, name, listener, topics, partitions, start, concurrency, drain_timeout, options)
+        subscriber._is_batch = True
+        return Opening(subscriber)
+
+    def scan(
+        self,
+        *,
+        start: Position = "earliest",
+        stop: Position | None = None,
+        topics: Data | Iterable[Data] = (),
+        partitions: Iterable[int] | Mapping[int, Position] | None = None,
+        skip_damaged: bool = False,
+    ) -> Scanner:
+        """Iterates over the stored messages from `start` to just before `stop`, partition by partition.
+
+        `partitions` selects some, and as a mapping gives each its own start. If messages were damaged on the broker's disk, the iteration
+        ends with a `DamagedError`, unless `skip_damaged` is set.
+        """
+        return Scanner(self, start=start, stop=stop, topics=topics, partitions=partitions, skip_damaged=skip_damaged)
+
+    def pull(
+        self,
+        name: str,
+        *,
+        topics: Data | Iterable[Data] = (),
+        partitions: Iterable[int] = (),
+        start: Position = "latest",
+        idle_timeout: float | None = None,
+    ) -> Opening[Puller]:
+        """Iterates over the messages after the checkpoints of the subscriber `name`, which is created at `start` if it is new.
+
+        Only `commit` moves the checkpoints. With `idle_timeout`, the iteration ends once no message has come for that many seconds.
+        Without `partitions`, it also reads those that are added to the queue later.
+        """
+        return Opening(Puller(self, name, topics=topics, partitions=partitions, start=start, idle_timeout=idle_timeout))
+
+    async def lag(self, subscriber: str) -> Lag:
+        """Asks how far a subscriber is behind. An unknown name raises a `BrokerError` with the code `NOT_FOUND`."""
+        return await wait_on(self._lag(subscriber))
 
 
 class Client(BaseClient, _Closing):
@@ -151,5 +259,53 @@ class Client(BaseClient, _Closing):
         """Makes no call, so a missing queue is reported by its first use."""
         return Queue(self, name)
 
+    async def ensure_queue(self, name: str, *, partitions: int, ttl: float | timedelta) -> Queue:
+        """Creates the queue if it is missing, to keep messages for `ttl` seconds. An existing queue is left as it is."""
+        await wait_on(self._ensure_queue(name, partitions, ttl))
+        return Queue(self, name)
 
-connect = _opens(Client)
+    async def run(self) -> None:
+        """Waits until all subscribers have stopped. `stop` drains them together, and so do SIGINT and SIGTERM on the main thread.
+
+        If a subscriber dies, this drains the others and raises its `Error`.
+        """
+        with stopping(self.stop):
+            await wait_on(self._run())
+
+
+def connect(
+    url: str | None = None,
+    *,
+    tls: bool | ssl.SSLContext | None = None,
+    tls_ca: File | None = None,
+    tls_cert: File | None = None,
+    tls_key: File | None = None,
+    token: str | None = None,
+    token_file: File | None = None,
+    timeout: float = 30.0,
+    connect_timeout: float = 5.0,
+    max_concurrency: int | None = None,
+    on_error: Callable[[Error], object] | None = None,
+) -> Opening[Client]:
+    """Connects to the first broker of `url`, `[hqueue://]HOST:PORT[,HOST:PORT]`, that answers.
+
+    Omitted arguments come from HQUEUE_CONNECT, HQUEUE_TLS, HQUEUE_TLS_CA, HQUEUE_TLS_CERT, HQUEUE_TLS_KEY, and HQUEUE_TOKEN_FILE or
+    HQUEUE_TOKEN. `timeout` limits the seconds that a call waits for its reply, and for which it is retried if that is safe.
+
+    `max_concurrency` limits the listener tasks of all subscribers together. `on_error` is called on a thread of the SDK with the
+    connection failures and refusals of subscribers, and with the errors of dropped messages.
+    """
+    client = Client(
+        url,
+        tls=tls,
+        tls_ca=tls_ca,
+        tls_cert=tls_cert,
+        tls_key=tls_key,
+        token=token,
+        token_file=token_file,
+        timeout=timeout,
+        connect_timeout=connect_timeout,
+        max_concurrency=max_concurrency,
+        on_error=on_error,
+    )
+    return Opening(client)

@@ -1,0 +1,58 @@
+"""What the adapter prints, and its scripted listeners."""
+
+import os
+import threading
+import time
+from collections import Counter
+
+import hqueue_sdk
+from hqueue_sdk import Message
+
+lock = threading.Lock()
+handled: Counter[str] = Counter()
+
+
+def say(*words: object) -> None:
+    """Bypasses `sys.stdout`, whose lock a daemon thread must not hold when the process exits."""
+    line = (" ".join("-" if word is None else str(word) for word in words) + "\n").encode()
+    with lock:
+        while line:
+            line = line[os.write(1, line) :]
+
+
+def code(error: Exception) -> str:
+    return error.code.name if isinstance(error, hqueue_sdk.BrokerError) else "CLIENT"
+
+
+def report(value: str, delivery: hqueue_sdk.Delivery) -> None:
+    try:
+        receipt = delivery.result()
+        say("ok", value, receipt.partition, receipt.id)
+    except hqueue_sdk.Error as error:
+        say("error", value, code(error))
+
+
+def handle(message: Message) -> None:
+    value = message.text()
+    say("begin", value, message.partition, message.id, message.key, message.attempt)
+    name, *steps = value.split("/")
+    with lock:
+        step = steps[handled[value]] if handled[value] < len(steps) else ""
+        handled[value] += 1
+    if step == "fail":
+        raise RuntimeError(f"failed {name}")
+    if step == "busy":
+        raise hqueue_sdk.Busy
+    if step == "reject":
+        raise hqueue_sdk.Reject(f"rejected {name}")
+    if step.startswith("sleep"):
+        time.sleep(int(step.removeprefix("sleep")) / 1000)
+    say("done", value)
+
+
+def handle_batch(messages: list[Message]) -> None:
+    for index, message in enumerate(messages):
+        try:
+            handle(message)
+        except Exception as error:
+            raise hqueue_sdk.FailedAt(index, error) from error

@@ -1,0 +1,232 @@
+"""Chooses a broker for each call, and pools the connections. Everything here runs on the I/O thread."""
+
+import asyncio
+import time
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Iterable
+from typing import Any, TypeVar
+
+from . import _decode, _dialer, _encode, _runtime
+from ._connection import Connection
+from ._credentials import Credentials
+from ._errors import BrokerError, ClosedError, Error, ErrorCode, NetworkError, has_code, is_transient, needs_another_broker
+from ._identity import Identity, Target, identify
+from ._watchdog import PATIENCE_SECONDS, Watchdog
+
+T = TypeVar("T")
+
+_MAX_CALLS = 64
+"""Calls in flight per broker and client, each on its own connection."""
+
+
+class Brokers(_runtime.ForkAware):
+    """The configured brokers, and a pool of connections to them and to the owners of partitions."""
+
+    def __init__(self, addresses: list[str], credentials: Credentials, timeout: float, connect_timeout: float) -> None:
+        self.addresses = addresses
+        self.timeout = timeout
+        self.connect_timeout = connect_timeout
+        self.is_closed = False
+        self._credentials = credentials
+        self._preferred = 0
+        super().__init__()
+
+    def _reset(self) -> None:
+        self._idle: dict[Target, list[Connection]] = {}
+        self._slots: defaultdict[str | None, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(_MAX_CALLS))
+        self._watchdog = Watchdog(self._ping)
+
+    def target(self, address: str, identity: Identity) -> Target:
+        """Returns how to reach an address that was named by a broker with this identity."""
+        return Target(address, None if address in self.addresses else identity)
+
+    async def dial(self, target: Target) -> Connection:
+        return await _dialer.dial(target, self._credentials, self.connect_timeout)
+
+    async def acquire(self, target: Target | None = None) -> Connection:
+        """Takes a connection to `target`, or else to the first configured broker that answers."""
+        if self.is_closed:
+            raise ClosedError("the client is closed")
+        connection = await self._choose() if target is None else await self._take_live(target) or await self.dial(target)
+        has_alternative = self.addresses != [connection.address]
+        connection.watchdog = self._watchdog if has_alternative else None
+        return connection
+
+    def _take_idle(self, target: Target) -> Connection | None:
+        while idle := self._idle.get(target):
+            if (connection := idle.pop()).is_open:
+                return connection
+        return None
+
+    async def _take_live(self, target: Target) -> Connection | None:
+        connection = self._take_idle(target)
+        if connection is None or await connection.is_alive():
+            return connection
+        # The others have been idle for even longer.
+        self._close_idle(target)
+        return None
+
+    def _close_idle(self, target: Target) -> None:
+        for connection in self._idle.pop(target, []):
+            connection.close()
+
+    async def _choose(self) -> Connection:
+        """Takes a broker without a ZooKeeper session only if no other answers."""
+        errors, fallback = [], None
+        for candidate in self.in_order():
+            try:
+                return await self._take_live(Target(candidate)) or await self._dial_and_ping(candidate)
+            except Error as error:
+                if not needs_another_broker(error):
+                    raise
+                self.note_failure(Target(candidate), error)
+                errors.append(error)
+                if isinstance(error, BrokerError):
+                    fallback = fallback or candidate
+        if fallback is not None:
+            self._preferred = self.addresses.index(fallback)
+            return await self.dial(Target(fallback))
+        raise NetworkError("; ".join(map(str, errors)), retryable=any(error.retryable for error in errors)) from errors[-1]
+
+    async def _dial_and_ping(self, address: str) -> Connection:
+        """The operating system accepts connections for a frozen broker too."""
+        connection = await self.dial(Target(address))
+        if len(self.addresses) > 1:
+            try:
+                await connection.call("ping", _decode.VOID, [], PATIENCE_SECONDS)
+            except Error as error:
+                if needs_another_broker(error):
+                    connection.close()
+                    raise
+        return connection
+
+    async def _ping(self, target: Target) -> None:
+        """Pings for the watchdog, whose own timeout ends first. Silence on a stale connection would say nothing about the broker."""
+        connection = self._take_idle(target)
+        if connection is not None and connection.is_stale:
+            connection.close()
+            connection = None
+        connection = connection or await _dialer.dial(target, self._credentials, 2 * PATIENCE_SECONDS)
+        try:
+            await connection.call("ping", _decode.VOID, [], 2 * PATIENCE_SECONDS)
+        finally:
+            self.release(connection)
+
+    def release(self, connection: Connection) -> None:
+        connection.watchdog = connection.admit = None
+        if self.is_closed or len(self._idle.get(connection.target, ())) >= _MAX_CALLS:
+            connection.close()
+        elif connection.is_open:
+            self._idle.setdefault(connection.target, []).append(connection)
+
+    def in_order(self) -> list[str]:
+        return self.addresses[self._preferred :] + self.addresses[: self._preferred]
+
+    def note_failure(self, target: Target, error: Error) -> None:
+        if needs_another_broker(error):
+            self._close_idle(target)
+            if target.address == self.addresses[self._preferred]:
+                self._preferred = (self._preferred + 1) % len(self.addresses)
+
+    async def use(self, calls: Callable[[Connection], Awaitable[T]], target: Target | None = None) -> T:
+        """Makes calls on one connection. Repeats them only if the broker did nothing, and another broker or new credentials may help."""
+        others, may_renew = len(self.addresses) - 1 if target is None else 0, True
+        while True:
+            connection = await self.acquire(target)
+            try:
+                return await calls(connection)
+            except Error as error:
+                self.note_failure(connection.target, error)
+                if has_code(error, ErrorCode.UNAUTHENTICATED, ErrorCode.FORBIDDEN):
+                    # A connection keeps the credentials with which it was opened.
+                    connection.close()
+                    self._close_idle(connection.target)
+                if may_renew and has_code(error, ErrorCode.UNAUTHENTICATED):
+                    may_renew = False
+                elif others > 0 and not error.maybe_stored and needs_another_broker(error):
+                    others -= 1
+                else:
+                    raise
+            finally:
+                self.release(connection)
+
+    async def call(
+        self,
+        method: str,
+        returns: _decode.Kind,
+        *arguments: bytes,
+        target: Target | None = None,
+        errors_in: Callable[[Any], Iterable[Error]] = lambda _: (),
+    ) -> Any:
+        """Makes one call. `errors_in` lists the errors inside its result."""
+
+        async def call(connection: Connection) -> Any:
+            result = await connection.call(method, returns, arguments, self.timeout)
+            for each in errors_in(result):
+                self.note_failure(connection.target, each)
+            return result
+
+        slots = self._slots[target.address if target else None]
+        try:
+            await (asyncio.wait_for(slots.acquire(), self.timeout) if slots.locked() else slots.acquire())
+        except asyncio.TimeoutError:
+            raise NetworkError(f"all {_MAX_CALLS} connections were in use for {self.timeout:g} s") from None
+        try:
+            return await self.use(call, target)
+        finally:
+            slots.release()
+
+    async def retrying(self, attempt: Callable[[], Awaitable[T]]) -> T:
+        """Retries something that is safe to repeat."""
+        retries = Retries(self.timeout)
+        while True:
+            try:
+                return await attempt()
+            except Error as error:
+                await retries.pause_or_raise(error)
+
+    async def call_with_retries(self, method: str, returns: _decode.Kind, *arguments: bytes) -> Any:
+        return await self.retrying(lambda: self.call(method, returns, *arguments))
+
+    async def owners(self, queue: str) -> list[str]:
+        """Returns the owner of each partition, or an empty string if it has none. Use `locate` for addresses to dial."""
+        return list(await self.call("getQueueLocations", _decode.list_of(_decode.TEXT), _encode.string(1, queue)))
+
+    async def locate(self, queue: str) -> tuple[Identity, list[str]]:
+        """Returns the identity of a configured broker, and the owner that it names for each partition."""
+
+        async def calls(connection: Connection) -> tuple[Identity, list[str]]:
+            owners = await connection.call("getQueueLocations", _decode.list_of(_decode.TEXT), [_encode.string(1, queue)], self.timeout)
+            return await identify(connection, queue, self.timeout), list(owners)
+
+        return await self.retrying(lambda: self.use(calls))
+
+    async def subscription(self, queue: str, name: str) -> _decode.Subscription:
+        returns = _decode.list_of(_decode.struct(_decode.Subscription))
+        listed: list[_decode.Subscription] = await self.call_with_retries("listSubscribers", returns, _encode.string(1, queue))
+        for each in listed:
+            if each.name == name:
+                return each
+        raise BrokerError(f"queue {queue!r} has no subscriber {name!r}", ErrorCode.NOT_FOUND)
+
+    def close(self) -> None:
+        self.is_closed = True
+        for target in list(self._idle):
+            self._close_idle(target)
+
+
+class Retries:
+    """Retries transient errors for a time after the first, so that a timeout still leaves time for another broker."""
+
+    def __init__(self, seconds: float) -> None:
+        self._seconds = seconds
+        self._deadline: float | None = None
+        self._backoffs = _runtime.backoffs()
+        self._maybe_stored = False
+
+    async def pause_or_raise(self, error: Error) -> None:
+        self._maybe_stored = error.maybe_stored = error.maybe_stored or self._maybe_stored
+        self._deadline = self._deadline or time.monotonic() + self._seconds
+        if not is_transient(error) or time.monotonic() >= self._deadline:
+            raise error
+        await asyncio.sleep(next(self._backoffs))

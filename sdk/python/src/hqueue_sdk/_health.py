@@ -1,0 +1,73 @@
+"""A subscriber's state, and the reports of its background errors."""
+
+import copy
+import enum
+import logging
+import time
+
+from . import _runtime
+from ._errors import Error, is_refusal
+
+_REPEAT_SECONDS = 30
+
+
+class State(enum.Enum):
+    """The state of a subscriber, for health checks."""
+
+    ACTIVE = "ACTIVE"
+    """It is attached to every broker that owns one of its partitions."""
+    CONNECTING = "CONNECTING"
+    """A broker is out of reach, or the queue is missing. The subscriber keeps trying."""
+    REFUSED = "REFUSED"
+    """A broker refuses its credentials or settings, or a certificate is not accepted. It keeps trying, and rereads its credential files."""
+    STOPPING = "STOPPING"
+    """It is finishing the calls in flight."""
+    STOPPED = "STOPPED"
+    """It will consume nothing more."""
+
+
+class Health:
+    """The I/O thread writes this, and any thread reads `state` and `last_error`."""
+
+    def __init__(self, queue: str, name: str, on_error: _runtime.OnError | None) -> None:
+        self.state = State.STOPPED
+        self.last_error: Error | None = None
+        self._label = f"subscriber {name!r} of queue {queue!r}"
+        self._on_error = on_error
+        self._refusing: set[str] = set()
+        self._quiet_until: dict[object, float] = {}
+
+    def update(self, is_attached_to_all: bool) -> None:
+        if is_attached_to_all:
+            self._refusing.clear()
+        if self.state not in (State.STOPPING, State.STOPPED):
+            self.state = State.ACTIVE if is_attached_to_all else State.REFUSED if self._refusing else State.CONNECTING
+
+    def note_attached(self) -> None:
+        self._refusing.clear()
+
+    def note_failure(self, address: str, what: str, error: Error) -> None:
+        """Each kind of failure at an address is logged at a limited rate."""
+        is_refused = is_refusal(error)
+        (self._refusing.add if is_refused else self._refusing.discard)(address)
+        # While the subscriber is refused, the last error says why.
+        if is_refused or not self._refusing:
+            self.last_error = copy.copy(error)
+        _runtime.report(self._on_error, error)
+        if self._is_due((address, what, type(error), getattr(error, "code", None), is_refused)):
+            _runtime.log(logging.ERROR if is_refused else logging.WARNING, "%s %s: %s", self._label, what, error)
+
+    def note_fatal(self, error: Error) -> None:
+        self.last_error = error
+        _runtime.report(self._on_error, error)
+
+    def warn(self, text: str) -> None:
+        if self._is_due(text):
+            _runtime.log(logging.WARNING, "%s: %s", self._label, text)
+
+    def _is_due(self, kind: object) -> bool:
+        now = time.monotonic()
+        if self._quiet_until.get(kind, now) > now:
+            return False
+        self._quiet_until = {each: until for each, until in self._quiet_until.items() if until > now} | {kind: now + _REPEAT_SECONDS}
+        return True

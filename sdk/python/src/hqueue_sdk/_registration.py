@@ -1,0 +1,65 @@
+"""What a consumer tells the brokers about its subscriber."""
+
+import os
+import re
+import socket
+from collections.abc import Iterable, Mapping
+
+from . import _decode, _encode
+from ._connection import Connection
+from ._encode import BOOL, STRING
+from ._errors import Error, ErrorCode, has_code
+from ._identity import Identity
+from ._message import Data, Position, position_text
+
+
+class Registration:
+    def __init__(
+        self, queue: str, name: str, topics: Data | Iterable[Data], partitions: Iterable[int], start: Position, options: Mapping[str, str]
+    ) -> None:
+        if not all(isinstance(text, str) for option in options.items() for text in option):
+            raise TypeError('the names and values of options must be str, as in {"max-attempts": "5"}')
+        self.queue = queue
+        self.name = name
+        self.topics = [topics] if isinstance(topics, str | bytes) else list(topics)
+        self.connections = 1
+        self.connections_is_default = True
+        # TRegistration and TSubscriberSpec have these fields in common.
+        self._common = _encode.string(1, name) + _encode.topics(3, self.topics) + _encode.partitions(4, partitions)
+        self._start = position_text(start)
+        self._options = dict(options)
+        self._consumer_id = f"{re.sub(r'[^A-Za-z0-9_.-]', '_', socket.gethostname())[:100]}-{os.urandom(6).hex()}"
+        self._queue_id: str | None = None
+        self._created_ms: int | None = None
+
+    def _fields(self, is_new_queue: bool) -> bytes:
+        return self._common + _encode.string(5, "earliest" if is_new_queue else self._start)
+
+    async def add_subscriber(self, connection: Connection, is_new_queue: bool, timeout: float) -> None:
+        """Creates the subscriber if it is missing. In a queue that has replaced the consumer's, it starts at the first message."""
+        no_addresses, from_consumer = _encode.sequence(2, STRING, []), _encode.number(8, BOOL, True)
+        spec = _encode.nested(2, self._fields(is_new_queue), no_addresses, _encode.options(6, self._options), from_consumer)
+        try:
+            await connection.call("addSubscriber", _decode.VOID, [_encode.string(1, self.queue), spec], timeout)
+        except Error as error:
+            if not has_code(error, ErrorCode.EXISTS):
+                raise
+
+    async def attach(self, connection: Connection, identity: Identity, timeout: float) -> _decode.Attached:
+        # A broker that is too old for `identify` also ignores the registration's queue id and options.
+        is_new_queue = self._created_ms is not None and identity.created_ms not in (None, self._created_ms)
+        if self._options and identity.cluster is None:
+            await self.add_subscriber(connection, is_new_queue, timeout)
+        registration = _encode.nested(
+            2,
+            self._fields(is_new_queue),
+            _encode.string(2, ""),
+            _encode.string(9, str(self.connections)),
+            _encode.number(11, BOOL, self.connections_is_default),
+            _encode.string(12, self._queue_id),
+            _encode.options(13, self._options),
+        )
+        arguments = (_encode.string(1, self.queue), registration, _encode.string(3, self._consumer_id))
+        attached: _decode.Attached = await connection.call("attach", _decode.struct(_decode.Attached), arguments, timeout)
+        self._queue_id, self._created_ms = attached.queue_id or self._queue_id, identity.created_ms
+        return attached

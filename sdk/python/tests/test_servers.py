@@ -1,0 +1,103 @@
+"""Runs the manual's applications in real web servers, with the manual's commands."""
+
+import contextlib
+import http.client
+import os
+import re
+import signal
+import socket
+import subprocess
+import sys
+import sysconfig
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from helpers import TIMEOUT, freeze, rows, values, wait
+
+import hqueue_sdk
+from hqueue_sdk.testing import Broker
+
+PACKAGE = Path(__file__).resolve().parent.parent
+
+
+@contextlib.contextmanager
+def serving(server: str, port: int, url: str, directory: Path) -> Iterator[subprocess.Popen[bytes]]:
+    manual = (PACKAGE / "../../docs/python.md").read_text()
+    [(command, code)] = re.findall(rf"Run `({server} [^`]*)`.*?```python\n(.*?)```", manual, re.DOTALL)
+    (directory / "shop.py").write_text(code)
+    environment = os.environ | {"HQUEUE_CONNECT": url, "HOME": str(directory)}
+    if server == "uwsgi":
+        # Debian's uWSGI loads the system's Python as a plugin.
+        environment |= {"UWSGI_PLUGINS": "python3", "PATH": "/usr/bin", "PYTHONPATH": f"{PACKAGE / 'src'}:{sysconfig.get_path('purelib')}"}
+    else:
+        environment["PATH"] = str(Path(sys.executable).parent)
+    with (directory / "log").open("ab") as log:
+        words = command.replace("8000", str(port)).split()
+        process = subprocess.Popen(
+            words, cwd=directory, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
+        )
+    try:
+        yield process
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
+        print((directory / "log").read_text())
+
+
+@pytest.fixture
+def port() -> Iterator[int]:
+    """The socket stays bound without listening, so that no other test is given its port."""
+    with socket.socket() as holder:
+        holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        holder.bind(("127.0.0.1", 0))
+        yield holder.getsockname()[1]
+
+
+@pytest.mark.parametrize(("server", "workers"), [("uwsgi", 2), ("gunicorn", 2), ("uvicorn", 1)])
+def test_a_server_survives_a_broker_restart_and_sigterm(
+    hqueue_broker: Broker, tmp_path: Path, port: int, server: str, workers: int
+) -> None:
+    broker, sent = hqueue_broker, []
+
+    def order() -> str | None:
+        """Sends a message through the server, and returns its subscriber's state."""
+        connection = http.client.HTTPConnection("127.0.0.1", port, timeout=TIMEOUT)
+        with contextlib.closing(connection), contextlib.suppress(ConnectionRefusedError):
+            connection.request("GET", f"/?order-{len(sent)}")
+            sent.append(f"order-{len(sent)}")
+            return connection.getresponse().read().decode()
+        return None
+
+    def consumed() -> list[str]:
+        return re.findall(r"b'(order-\d+)'", (tmp_path / "log").read_text())
+
+    def are_attached() -> bool:
+        return [len(each["endpoints"]) for each in rows(broker, "status", "orders")[0]["subscriptions"]] == [workers]
+
+    broker.create_queue("orders", 4)
+    with serving(server, port, broker.url.replace("127.0.0.1", "localhost"), tmp_path) as process:
+        wait(are_attached)
+        wait(lambda: order() == "ACTIVE")
+        wait(lambda: set(consumed()) == set(sent))
+        broker.kill()
+        wait(lambda: order() == "CONNECTING")
+        broker.start()
+        wait(are_attached)
+        wait(lambda: order() == "ACTIVE")
+        wait(lambda: set(consumed()) == set(sent))
+
+        freeze(broker)
+        for _ in range(10):
+            order()
+        process.terminate()
+        # The server begins to shut down while these messages are unsent.
+        time.sleep(1.5)
+        broker.process.send_signal(signal.SIGCONT)
+        assert process.wait(TIMEOUT) in (0, -signal.SIGTERM)
+    assert not re.search("Traceback|dropped|did not drain", (tmp_path / "log").read_text())
+    with hqueue_sdk.connect(broker.url) as client:
+        assert sorted(values(client.queue("orders").scan())) == sorted(sent)
+        wait(lambda: client.queue("orders").lag("billing").messages == len(sent) - len(set(consumed())))
