@@ -4,6 +4,8 @@ import static java.nio.charset.StandardCharsets.UTF_8;
 
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import java.time.Duration;
+import java.util.Collections;
+import java.util.List;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import org.apache.thrift.TException;
@@ -15,6 +17,8 @@ final class SubscriberStatus {
   Lag lag;
   /** 0 if the broker does not say. */
   long callTimeoutMs;
+  /** Empty if it reads all topics. */
+  List<byte[]> topics = Collections.emptyList();
   private String name;
 
   static SubscriberStatus fetch(HQueue queue, String subscriber) throws HQueueException {
@@ -31,6 +35,7 @@ final class SubscriberStatus {
     while (in.nextField()) {
       switch (in.field()) {
         case 1: status.name = in.string(); break;
+        case 4: status.topics = in.list(Decoder::binary); break;
         case 5: messages = in.i64(); break;
         case 6: exact = in.bool(); break;
         case 7: seconds = in.protocol().readDouble(); break;

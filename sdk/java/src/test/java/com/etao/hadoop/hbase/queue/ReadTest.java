@@ -1,5 +1,6 @@
 package com.etao.hadoop.hbase.queue;
 
+import static com.etao.hadoop.hbase.queue.Fixtures.await;
 import static com.etao.hadoop.hbase.queue.Fixtures.drain;
 import static com.etao.hadoop.hbase.queue.Fixtures.failure;
 import static com.etao.hadoop.hbase.queue.Fixtures.message;
@@ -12,6 +13,8 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import com.etao.hadoop.hbase.queue.testing.TestBroker;
+import java.io.ByteArrayOutputStream;
+import java.io.PrintStream;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -117,6 +120,23 @@ class ReadTest {
         assertEquals("a", consumer.next(Duration.ZERO).getText());
         assertEquals("a", values(drain(scanner)));
       }
+    }
+  }
+
+  @Test
+  void aPullOfFewerTopicsThanItsSubscriberHasIsLogged() throws Exception {
+    Queue queue = BROKER.createQueue("narrow", 1);
+    ByteArrayOutputStream log = new ByteArrayOutputStream();
+    PrintStream standard = System.err;
+    System.setErr(new PrintStream(log, true));
+    try {
+      queue.createPullConsumer(new Subscription("whole", Set.of("a"))).close();
+      queue.createPullConsumer(new Subscription("part", Set.of("a", "b"))).close();
+      queue.createPullConsumer(new Subscription("part", Set.of("a"))).close();
+      await(() -> log.toString().contains("subscriber part of narrow, so its commits skip"));
+      assertFalse(log.toString().contains("whole"));
+    } finally {
+      System.setErr(standard);
     }
   }
 
