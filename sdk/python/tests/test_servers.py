@@ -4,11 +4,13 @@ import contextlib
 import http.client
 import os
 import re
+import shlex
 import signal
 import socket
 import subprocess
 import sys
 import sysconfig
+import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -34,7 +36,7 @@ def serving(server: str, port: int, url: str, directory: Path) -> Iterator[subpr
     else:
         environment["PATH"] = str(Path(sys.executable).parent)
     with (directory / "log").open("ab") as log:
-        words = command.replace("8000", str(port)).split()
+        words = shlex.split(command.replace("8000", str(port)))
         process = subprocess.Popen(
             words, cwd=directory, env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
         )
@@ -88,14 +90,23 @@ def test_a_server_survives_a_broker_restart_and_sigterm(
         wait(are_attached)
         wait(lambda: order() == "ACTIVE")
         wait(lambda: set(consumed()) == set(sent))
+        wait(lambda: rows(broker, "status", "orders")[0]["subscriptions"][0]["lag_messages"] == 0)
 
         freeze(broker)
         for _ in range(10):
             order()
-        process.terminate()
-        # The server begins to shut down while these messages are unsent.
-        time.sleep(1.5)
-        broker.process.send_signal(signal.SIGCONT)
+        resume = threading.Timer(1.5, broker.process.send_signal, [signal.SIGCONT])
+        # The signal arrives during a request, and the workers begin to exit while these messages are unsent.
+        with socket.create_connection(("127.0.0.1", port), TIMEOUT) as unfinished, contextlib.suppress(ConnectionError):
+            unfinished.sendall(f"GET /?order-{len(sent)} HTTP/1.0\r\n".encode())
+            time.sleep(0.2)
+            process.terminate()
+            resume.start()
+            time.sleep(0.3)
+            unfinished.sendall(b"\r\n")
+            if unfinished.recv(4096):
+                sent.append(f"order-{len(sent)}")
+        resume.join()
         assert process.wait(TIMEOUT) in (0, -signal.SIGTERM)
     assert not re.search("Traceback|dropped|did not drain", (tmp_path / "log").read_text())
     with hqueue_sdk.connect(broker.url) as client:

@@ -17,6 +17,8 @@ from ._threads import Action, Waiter, logger
 if TYPE_CHECKING:
     from ._pipeline import Pipeline
 
+OVERHEAD_BYTES = 64
+"""Counted for each buffered message, so that tiny ones are bounded too."""
 _BATCH_BYTES = 1 << 20
 
 
@@ -57,10 +59,15 @@ class Delivery:
     """The future result of a producer's `send`. Call `result`, or await it."""
 
     # A whole future per message would cost more than everything else in `send`, and even a constructor is measurable.
-    __slots__ = ("_batch", "_index", "_pipeline")
+    __slots__ = ("_batch", "_hash", "_index", "_message", "_partition", "_pipeline", "_sender")
     _batch: Batch
     _index: int
     _pipeline: "Pipeline"
+    # These carry the message to the I/O thread. A second object for that would double the garbage collector's work.
+    _message: bytes
+    _partition: int | None
+    _hash: int | None
+    _sender: object
 
     def done(self) -> bool:
         """Returns whether the message is stored or has failed."""

@@ -11,7 +11,7 @@ from collections import deque
 
 from . import _exit, _runtime
 from ._client import BaseQueue
-from ._delivery import UNASSIGNED, Batch, Delivery
+from ._delivery import OVERHEAD_BYTES, UNASSIGNED, Batch, Delivery
 from ._errors import ClosedError, Error, TimedOutError
 from ._failures import Failures
 from ._publisher import Publisher
@@ -31,8 +31,7 @@ class Pipeline:
     def __init__(self, queue: BaseQueue, retry_for: float, partitions: int, producer: object) -> None:
         brokers = queue._brokers
         self.pid = os.getpid()
-        self.inbox: deque[tuple[Delivery, bytes, int, int | None, int | None, object]] = deque()
-        """For each message: its delivery, encoding, size, partition, key hash and sender."""
+        self.inbox: deque[Delivery] = deque()
         self.used_bytes = 0
         """All threads change this without a lock. An update may get lost, so the I/O thread corrects it whenever the inbox is empty."""
         self.is_awake = False
@@ -51,6 +50,7 @@ class Pipeline:
         self._callbacks_posted = self._callbacks_run = 0
 
     def wake(self) -> None:
+        _runtime.check_not_finalizing()
         try:
             self.is_awake = True
             # A new context keeps the sender's variables from living on in the producer's tasks.
@@ -110,7 +110,9 @@ class Pipeline:
         take, count, total = self.inbox.popleft, self.routes.partitions, 0
         filling: dict[int | None, Batch] = {}
         for _ in range(len(self.inbox)):
-            delivery, message, size, partition, hashed, sender = take()
+            delivery = take()
+            message, partition, hashed = delivery._message, delivery._partition, delivery._hash
+            size = len(message) + OVERHEAD_BYTES
             if partition is None and hashed is not None:
                 partition = hashed % count
             batch = filling.get(partition)
@@ -119,7 +121,8 @@ class Pipeline:
             delivery._index = len(batch.messages)
             delivery._batch = batch
             batch.messages.append(message)
-            batch.senders.append(sender)
+            batch.senders.append(delivery._sender)
+            delivery._message, delivery._sender = b"", None
             batch.size += size
             total += size
         self._collected_bytes += total
@@ -182,7 +185,7 @@ class Pipeline:
                 batches.pop()
             return not batches
 
-        last = self.inbox[-1][0] if self.inbox else None
+        last = self.inbox[-1] if self.inbox else None
         if not await self.wait_for(lambda: last is None or last._batch is not UNASSIGNED, timeout):
             return False
         batches = self._publisher.newest_batches()

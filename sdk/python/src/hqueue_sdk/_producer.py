@@ -5,7 +5,7 @@ from collections.abc import Mapping
 
 from . import _encode, _runtime
 from ._client import BaseQueue, Resource
-from ._delivery import UNASSIGNED, Delivery
+from ._delivery import OVERHEAD_BYTES, UNASSIGNED, Delivery
 from ._encode import key_tail, length, message_head, message_tail
 from ._errors import ClosedError, Error, TimedOutError
 from ._message import Data, to_bytes
@@ -15,8 +15,6 @@ from ._settings import check_timeout
 _MAX_MESSAGE_BYTES = _encode.MAX_REQUEST_BYTES - 1024
 _FORK_CHECK_SECONDS = 50e-6
 """Checking for a fork takes a system call. A burst of sends shares one for this long, which is far less than a fork takes."""
-_OVERHEAD_BYTES = 64
-"""Counted for each buffered message, so that tiny ones are bounded too."""
 
 
 def deadline_after(timeout: float) -> float:
@@ -53,7 +51,7 @@ class BaseProducer(Resource, _runtime.ForkAware):
             value = to_bytes(value)
         tail, hashed = message_tail(key, headers) if headers else key_tail(key)
         message = b"".join((message_head(topic), length(len(value)), value, tail))
-        size = len(message) + _OVERHEAD_BYTES
+        size = len(message) + OVERHEAD_BYTES
         if size > _MAX_MESSAGE_BYTES:
             raise ValueError(f"a message of {len(message)} bytes does not fit into a request")
         if partition is not None and not (isinstance(partition, int) and 0 <= partition < 32767):
@@ -68,9 +66,10 @@ class BaseProducer(Resource, _runtime.ForkAware):
         if pipeline.used_bytes >= self._buffer_bytes and not in_callback.get():
             return None
         delivery = Delivery()
-        delivery._batch, delivery._pipeline = UNASSIGNED, pipeline
+        delivery._batch, delivery._pipeline, delivery._sender = UNASSIGNED, pipeline, sender
+        delivery._message, delivery._partition, delivery._hash = message, partition, hashed
         pipeline.used_bytes += size
-        pipeline.inbox.append((delivery, message, size, partition, hashed, sender))
+        pipeline.inbox.append(delivery)
         if not pipeline.is_awake:
             pipeline.wake()
         return delivery

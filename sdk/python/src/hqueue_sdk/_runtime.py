@@ -179,9 +179,13 @@ async def logs_written() -> None:
         await within(_REPORT_SECONDS, written.wait())
 
 
-def check_can_wait() -> None:
+def check_not_finalizing() -> None:
     if sys.is_finalizing():
         raise ClosedError("the interpreter is shutting down")
+
+
+def check_can_wait() -> None:
+    check_not_finalizing()
     notice_fork()
     # The garbage collector runs finalizers on any thread.
     if asyncio._get_running_loop() is loop():
