@@ -1,6 +1,9 @@
 //! `hqueue import`
 
-use hqueue_tests::{Broker, Message};
+use std::io::Write;
+use std::process::{Command, Stdio};
+
+use hqueue_tests::{Broker, Message, PATIENCE, hqueue, wait};
 use serde_json::{Value, json};
 
 fn line(partition: i16, value: &str) -> String {
@@ -76,4 +79,49 @@ fn positions_need_paused_subscribers_and_the_former_ids() {
     broker.run(&["resume", "q", "s"]).text();
     let polled = broker.run(&["poll", "q", "--name", "s", "--format", "json"]).json_lines();
     assert_eq!(polled.iter().map(|message| &message["value"]).collect::<Vec<_>>(), ["6:0"]);
+}
+
+#[test]
+fn positions_skip_no_message_that_was_put_before_or_during_the_import() {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    broker.run(&["put", "q", "--topic", "other", "before"]).text();
+    let subscribers: [(&str, &[&str], &[&str]); 3] = [
+        ("all", &["--from", "earliest"], &["before", "5:0", "during", "5:1", "6:0"]),
+        ("late", &["--from", "latest"], &["during", "5:1", "6:0"]),
+        ("filtered", &["--from", "earliest", "--topic", "t"], &["6:0"]),
+    ];
+    let listing = subscribers.map(|(name, flags, _)| {
+        broker.run(&[&["add_subscriber", "q", name], flags].concat()).text();
+        broker.run(&["pause", "q", name]).text();
+        json!({"name": name, "checkpoints": [{"partition": 0, "id": "5:1"}]})
+    });
+    let positions = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(positions.path(), json!({"subscribers": listing}).to_string()).unwrap();
+    let words = broker.words(&["import", "q", "-", "--positions", positions.path().to_str().unwrap()]);
+    let mut import = Command::new(hqueue()).args(words).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut feed =
+        |id| writeln!(import.stdin.as_mut().unwrap(), "{}", json!({"partition": 0, "id": id, "topic": "t", "value": id}));
+    feed("5:0").unwrap();
+    wait("the first line is stored", PATIENCE, || broker.scan("q", 0).len() == 2);
+    broker.run(&["put", "q", "--topic", "other", "during"]).text();
+    feed("5:1").and_then(|()| feed("6:0")).unwrap();
+    let done = import.wait_with_output().unwrap();
+    let warnings = String::from_utf8(done.stderr).unwrap();
+    assert!(done.status.success(), "{warnings}");
+    for (name, _, expected) in subscribers {
+        assert_eq!(warnings.contains(&format!("subscriber {name} continues")), name != "filtered", "{warnings}");
+        broker.run(&["resume", "q", name]).text();
+        let polled = broker.run(&["poll", "q", "--name", name, "--format", "json"]).json_lines();
+        assert_eq!(polled.iter().map(|message| message["value"].as_str().unwrap()).collect::<Vec<_>>(), expected);
+    }
+}
+
+#[test]
+fn lines_that_each_fit_the_size_limit_are_not_rejected_together() {
+    let broker = Broker::start();
+    broker.run(&["create", "q", "--partitions", "1", "--max-bytes", "100KB", "--when-full", "drop_oldest"]).text();
+    let input = line(0, &"x".repeat(1000)).repeat(500) + &line(0, "last");
+    broker.run_with(&["import", "q", "-"], input.as_bytes()).text();
+    assert_eq!(broker.scan("q", 0).last().unwrap().text(), "last");
 }

@@ -65,7 +65,7 @@ impl Import {
             warn("the input has no messages");
         }
         if let Some(positions) = &importer.positions {
-            positions.apply(&admin, &self.queue).await?;
+            positions.apply(&admin, &importer.queue, &self.queue).await?;
         }
         if self.connection.is_json() {
             return print_json(&serde_json::json!({"stored": importer.stored}));
@@ -182,14 +182,14 @@ impl Importer {
             match self.queue.put_all(partition.map_or(Target::Any, Target::Partition), part).await {
                 Ok(placed) => {
                     if let Some(positions) = &mut self.positions {
-                        for (former, new) in former_ids.iter().skip(done).zip(placed.ids) {
-                            positions.stored(placed.partition, *former, new);
-                        }
+                        positions.stored(placed.partition, former_ids.get(done..).unwrap_or_default(), &placed.ids);
                     }
                     (done, self.stored) = (done + part.len(), self.stored + part.len());
                 }
-                // Only the broker knows its size limit. Bisect to find the line that exceeds it.
-                Err(error) if part.len() > 1 && error.code() == Some(ErrorCode::TooLarge) => size = part.len() / 2,
+                // Only the broker knows the size limits. Bisect to find the line that exceeds one.
+                Err(error) if part.len() > 1 && matches!(error.code(), Some(ErrorCode::TooLarge | ErrorCode::NoSpace)) => {
+                    size = part.len() / 2
+                }
                 Err(error) if error.may_have_been_carried_out() => {
                     let unknown = format!("{error}; up to {} more messages from this line on may have been stored", part.len());
                     return Err(self.failure(line, unknown));
