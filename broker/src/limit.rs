@@ -16,7 +16,7 @@ const MAX_SUBSCRIBERS: usize = 10_000;
 /// Per filter.
 const MAX_TOPICS: usize = 10_000;
 /// Per message.
-const MAX_HEADERS: usize = 1000;
+pub const MAX_HEADERS: usize = 1000;
 /// A decoded list takes many times its size on the wire, so calls without messages are kept small.
 const MAX_COMMAND_BYTES: usize = 1 << 20;
 const LOG_INTERVAL: Duration = Duration::from_secs(10);

@@ -220,3 +220,9 @@ fn shared_calls_survive_the_restart_of_an_owner_without_duplicates() {
         assert!(stored.eq(expected), "partition {partition}");
     }
 }
+
+#[test]
+fn forwarded_requests_are_stored_as_far_as_the_size_limit_admits_them() {
+    let cluster = Cluster::start(2);
+    hqueue_tests::size_limit::check_publish_many(&cluster.brokers[0], "reject", 2);
+}

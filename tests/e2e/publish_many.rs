@@ -112,3 +112,26 @@ fn large_calls_beyond_the_memory_limit_are_busy_and_store_nothing() {
     assert!(stored > 0);
     assert_eq!((call(4), values(&broker, 0).len()), (20_100, stored + 20_100), "the room is returned");
 }
+
+#[test]
+fn requests_are_stored_as_far_as_the_size_limit_would_admit_them_one_by_one() {
+    let broker = Broker::start();
+    for policy in ["reject", "drop_oldest"] {
+        hqueue_tests::size_limit::check_publish_many(&broker, policy, 1);
+    }
+}
+
+#[test]
+fn too_many_headers_do_not_fail_the_requests_before_them() {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    for (count, key) in [(1001, None), (1000, Some(b"k".to_vec()))] {
+        let mut message = to_put("t", "too many");
+        message.headers = Some((0..count).map(|n| (format!("h{n}"), Vec::new())).collect());
+        let requests =
+            vec![request(Some(0), "fine"), TPublishRequest { messages: Some(vec![message]), key, ..Default::default() }];
+        let outcomes = broker.gateway().publish_many("q".into(), requests).unwrap();
+        assert_eq!(outcomes.iter().map(|outcome| outcome.error.is_some()).collect::<Vec<_>>(), [false, true]);
+    }
+    assert_eq!(values(&broker, 0), ["fine", "fine"]);
+}

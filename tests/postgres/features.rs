@@ -149,3 +149,11 @@ fn a_wrong_command_line_is_explained_without_the_password() {
         assert!(done.code == Some(2) && done.err.contains(reason) && !done.err.contains("hunter2"), "{done:?}");
     }
 }
+
+#[test]
+fn requests_are_stored_as_far_as_the_size_limit_admits_them() {
+    let [broker] = crate::cluster::start([&Postgres::shared_url()], "10s");
+    for policy in ["reject", "drop_oldest"] {
+        hqueue_tests::size_limit::check_publish_many(&broker, policy, 1);
+    }
+}

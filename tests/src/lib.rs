@@ -37,6 +37,7 @@ pub mod rising;
 pub mod security;
 mod seed;
 pub mod silent;
+pub mod size_limit;
 pub mod small_disk;
 pub mod streaming;
 mod subscription;

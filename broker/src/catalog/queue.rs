@@ -158,6 +158,10 @@ impl Queue {
         self.record.lock().0.dedup_window_ms()
     }
 
+    pub fn max_bytes(&self) -> Option<u64> {
+        self.record.lock().0.retention.max_bytes.map(i64::unsigned_abs)
+    }
+
     /// The earlier partition counts under which unexpired idempotency keys may have been stored.
     pub fn former_partitions(&self) -> Vec<i16> {
         let record = &self.record.lock().0;

@@ -12,22 +12,19 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use hqueue_protocol::generated::{TErrorCode, TErrorReason, TPublishResult};
 use hqueue_protocol::limits::MAX_PUBLISH_REQUESTS;
-use hqueue_protocol::stored::{PublishOutcome, PublishPart, PutBatch, with_key_header};
+use hqueue_protocol::stored::{PublishOutcome, PublishPart, PutBatch};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::outbox::Outbox;
 use super::place::{DeferredPut, Transport};
 use super::select::select;
+use super::step::Step;
 use super::{Producer, key_copy_limit};
 use crate::api::RequestContext;
-use crate::api::forward::needs_publish;
-use crate::api::put_order::Stage;
 use crate::catalog::Queue;
 use crate::limit::Limit;
 use crate::refusal::Refusal;
 
-/// Requests share a step up to this size.
-const STEP_BYTES: usize = 1 << 20;
 /// A call with this many requests is always admitted, so that large ones cannot lock out ordinary producers.
 const SMALL_CALL: u32 = 1024;
 
@@ -36,8 +33,7 @@ const SMALL_CALL: u32 = 1024;
 struct Lane {
     /// Each request's index in the call, and its number of messages.
     requests: Vec<(usize, usize)>,
-    /// Each put, and how many requests it covers.
-    steps: Vec<(DeferredPut, usize)>,
+    steps: Vec<Step>,
     /// Why the request after the last step is invalid.
     invalid: Option<Refusal>,
 }
@@ -85,7 +81,7 @@ impl Producer {
         // Requests for any partition join a lane now if there are others whose order they could disturb.
         let has = |selected: bool| selections.iter().any(|(partition, _)| partition.is_some() == selected);
         let any = (has(true) && has(false)).then(|| self.pick(context.origin, queue, None, &[]).ok()).flatten();
-        let mut lanes = BTreeMap::<Option<i16>, Lane>::new();
+        let (mut lanes, max_bytes) = (BTreeMap::<Option<i16>, Lane>::new(), queue.max_bytes());
         for (index, (part, (selected, former))) in parts.into_iter().zip(selections).enumerate() {
             let PublishPart { partition, options, batch, .. } = part;
             let (requested, transport) = (selected.or(any), Transport::Together(Arc::clone(&outbox)));
@@ -95,13 +91,14 @@ impl Producer {
                 let added = batch.map_err(Refusal::from).and_then(|batch| {
                     options.check(partition).map_err(Refusal::invalid)?;
                     self.check_supported(&options)?;
-                    lane.add(DeferredPut { context, requested, former, batch, options, transport, ticket: None })
+                    let put = DeferredPut { context, requested, former, batch, options, transport, ticket: None };
+                    Step::add(&mut lane.steps, put, max_bytes)
                 });
                 lane.invalid = added.err();
             }
         }
         let lanes: FuturesUnordered<_> =
-            lanes.into_iter().map(|(partition, lane)| self.start_lane(context, Arc::clone(queue), partition, lane)).collect();
+            lanes.into_iter().map(|(partition, lane)| self.start_lane(Arc::clone(queue), partition, lane)).collect();
         async move {
             let mut outcomes = Vec::with_capacity(count);
             outbox.run(lanes.map(|lane| outcomes.extend(lane)).collect::<()>()).await;
@@ -113,31 +110,24 @@ impl Producer {
     /// Every step has its place in the connection's order when this returns.
     fn start_lane(
         &self,
-        context: RequestContext,
         queue: Arc<Queue>,
         partition: Option<i16>,
         lane: Lane,
     ) -> impl Future<Output = Vec<(usize, PublishOutcome)>> + Send + use<> {
         let Lane { requests, steps, invalid } = lane;
-        let start = |(number, (mut put, covered)): (usize, (DeferredPut, usize))| {
-            if number == 0 {
-                return (self.start(context, Arc::clone(&queue), put).left_future(), covered);
-            }
-            put.ticket = Some(self.order.join(context.peer, queue.name.as_str().as_bytes(), Stage::Partition(partition)));
-            // Created on its first poll, so that waiting steps stay small.
-            let (producer, queue) = (self.clone(), Arc::clone(&queue));
-            (async move { producer.deliver(queue, put, None).boxed().await }.right_future(), covered)
-        };
+        let start = |(number, step): (usize, Step)| step.start(self, Arc::clone(&queue), number == 0);
         let steps: Vec<_> = steps.into_iter().enumerate().map(start).collect();
         async move {
             let (mut outcomes, mut requests) = (Vec::with_capacity(requests.len()), requests.into_iter());
             let (mut failure, mut counted) = (invalid.map(|refusal| (refusal, 1)), 0);
-            for (step, covered) in steps {
-                match step.await {
-                    Ok(receipt) => split(receipt.into(), requests.by_ref().take(covered), &mut outcomes),
-                    Err(refusal) => {
-                        (failure, counted) = (Some((refusal, covered)), 1);
-                        break;
+            'steps: for step in steps {
+                for (result, covered) in step.await {
+                    match result {
+                        Ok(receipt) => split(receipt.into(), requests.by_ref().take(covered), &mut outcomes),
+                        Err(refusal) => {
+                            (failure, counted) = (Some((refusal, covered)), 1);
+                            break 'steps;
+                        }
                     }
                 }
             }
@@ -148,30 +138,6 @@ impl Producer {
             }
             outcomes
         }
-    }
-}
-
-impl Lane {
-    /// Adds a valid request, and sets its key header.
-    fn add(&mut self, mut put: DeferredPut) -> Result<(), Refusal> {
-        // The partition is selected, so the owner needs only the header.
-        let key = put.options.key.take();
-        let size = put.batch.byte_len() + put.batch.count() * key.as_ref().map_or(0, Vec::len);
-        if let Some((last, covered)) = self.steps.last_mut()
-            && !needs_publish(&last.options)
-            && !needs_publish(&put.options)
-            && last.batch.byte_len() + size <= STEP_BYTES
-        {
-            // Cannot fail halfway: the messages are valid and far below the size limits.
-            last.batch.append(&put.batch, key.as_deref())?;
-            *covered += 1;
-            return Ok(());
-        }
-        if let Some(key) = key {
-            put.batch = with_key_header(&put.batch, &key)?;
-        }
-        self.steps.push((put, 1));
-        Ok(())
     }
 }
 

@@ -5,6 +5,7 @@ mod outbox;
 mod patience;
 mod place;
 mod select;
+mod step;
 
 use std::future::ready;
 use std::sync::Arc;

@@ -37,6 +37,7 @@ pub(super) struct DeferredPut {
 }
 
 /// How a put is forwarded.
+#[derive(Clone)]
 pub(super) enum Transport {
     /// In a call of its own, if possible as the client encoded it.
     Alone(Option<EncodedPut>),
@@ -52,7 +53,13 @@ impl DeferredPut {
         Self { context: self.context, requested: Some(partition), former: Vec::new(), batch, options, transport, ticket: None }
     }
 
-    async fn turn(&mut self, address: Option<&str>) {
+    /// A put of other messages to the same place. It has no ticket, so the caller keeps it in order.
+    pub(super) fn with_batch(&self, batch: PutBatch) -> Self {
+        let (options, transport) = (self.options.clone(), self.transport.clone());
+        Self { context: self.context, requested: self.requested, former: Vec::new(), batch, options, transport, ticket: None }
+    }
+
+    pub(super) async fn turn(&mut self, address: Option<&str>) {
         if let Some(ticket) = &self.ticket {
             ticket.turn(address).await;
         }
