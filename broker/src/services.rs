@@ -9,7 +9,7 @@ use hqueue_storage::admin::StoreAdmin;
 
 use crate::api::{AccessControl, Api, BrokerIdentity};
 use crate::catalog::QueueRegistry;
-use crate::cluster::{Lease, retry_startup};
+use crate::cluster::{ClockKeeper, Lease, retry_startup};
 use crate::dead_letters::DeadLetters;
 use crate::delayed::ReleaseBudget;
 use crate::memory::MemoryBudgets;
@@ -42,6 +42,10 @@ impl Services {
         scope: &TaskScope,
     ) -> Result<Self, CoordinationError> {
         retry_startup(|| metadata.create_node(paths::QUEUES, &[])).await?;
+        if let Some(clock) = store.clock() {
+            let local_to = matches!(placement, Placement::Pinned(_)).then_some(identity.name.as_str());
+            ClockKeeper::start(clock, metadata.clone(), local_to, scope).await?;
+        }
         let registry = Arc::new(QueueRegistry::new(metadata.clone(), Arc::clone(&memory.footprint)));
         let router = Arc::new(Router::new(Arc::clone(&registry), placement.clone(), Lease::new(&**metadata.coordinator())));
         let checkpoints =

@@ -62,6 +62,11 @@ impl LiveSpec {
         now_ms.saturating_sub(ttl_ms).max(earlier)
     }
 
+    /// Like [`expired_before`](Self::expired_before), but allows for the periods in which the clock was behind.
+    pub(crate) fn cutoff_ms(&self, now: &GuardedTime) -> i64 {
+        now.lower(self.expired_before(now.earliest_ms))
+    }
+
     /// Whether expired messages may be deleted, or only hidden. Lowering the TTL is a request to delete, so it ends the grace period.
     pub fn may_delete(&self, now: GuardedTime) -> bool {
         let Retention { ttl_ms, was_shortened, .. } = *self.retention.read();

@@ -1,9 +1,10 @@
-//! Ids rise whatever happens between two puts. (Steps of the clock are tested beside the code that takes them, with a clock of its own.)
+//! Ids rise whatever happens between two puts, and a correction of the clock outlives a restart.
 
+use hqueue_tests::clock::{LateClock, check_nothing_is_early};
 use hqueue_tests::gateway::put_for_ids;
 use hqueue_tests::message::to_put;
 use hqueue_tests::order::check_rising;
-use hqueue_tests::{Broker, Id};
+use hqueue_tests::{Broker, Id, PATIENCE, Setup, wait};
 
 #[test]
 fn ids_go_on_above_those_before_a_restart() {
@@ -43,4 +44,21 @@ fn ids_go_on_above_those_that_are_gone() {
     broker.kill();
     broker.restart();
     assert!(broker.put("q", 0, &["next"])[0] > ids[39_999]);
+}
+
+#[test]
+fn a_clock_that_was_behind_ends_nothing_early_after_a_restart() {
+    for crashes in [false, true] {
+        let (clock, mut broker) = LateClock::start(Setup::default());
+        clock.set("+0");
+        if crashes {
+            assert_eq!(broker.scan("q", 0).len(), 1);
+            wait("the jump is recorded", PATIENCE, || broker.log().contains("recorded the jump"));
+            broker.kill();
+        } else {
+            broker.stop();
+        }
+        broker.restart();
+        check_nothing_is_early(&broker);
+    }
 }

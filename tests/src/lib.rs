@@ -12,6 +12,7 @@ pub mod alerts;
 pub mod alter;
 mod binary;
 mod broker;
+pub mod clock;
 pub mod cluster;
 mod command;
 pub mod consumer;

@@ -9,7 +9,7 @@ use futures_util::{FutureExt, TryFutureExt};
 use hqueue_protocol::generated::{TErrorCode, TErrorReason, TPublishResult, TPutResult};
 use hqueue_protocol::stored::{PublishOptions, PutBatch};
 use hqueue_storage::dedup::{Identity, MAX_KEYS, Skipped, Tag};
-use hqueue_storage::delayed::PutKey;
+use hqueue_storage::delayed::{NewPut, PutKey};
 use hqueue_storage::store::{IdRuns, StoreError};
 
 use super::RequestContext;
@@ -105,18 +105,21 @@ fn schedule(
     tag: Option<Tag>,
     traced: Option<u64>,
 ) -> BoxFuture<'static, PutResult> {
-    let (now_ms, messages, bytes) = (queue.store.now().latest_ms, batch.count() as u64, batch.byte_len() as u64);
-    let due_ms = options.deliver_at_ms.unwrap_or_else(|| now_ms.saturating_add(options.delay_ms.unwrap_or(0)));
+    let (now, messages, bytes) = (queue.store.now(), batch.count() as u64, batch.byte_len() as u64);
     let (key, traced_key) = match tag {
         Some(Tag { identity: Identity::Key { hash, content }, window_ms, .. }) => {
-            let key = |content| PutKey::new(u128::from_be_bytes(hash), content, now_ms.saturating_add(window_ms));
+            let key = |content| PutKey::new(u128::from_be_bytes(hash), content, now.latest_ms.saturating_add(window_ms));
             (Some(key(content)), traced.map(key))
         }
         _ => (None, None),
     };
+    let put = match options.deliver_at_ms {
+        Some(due_ms) => NewPut::new(due_ms, batch, key),
+        None => NewPut::after(options.delay_ms.unwrap_or(0), &now, batch, key),
+    };
     let stored = match key {
         Some(key) if options.lookup_only => queue.delayed.lookup(partition, key).left_future(),
-        _ => queue.delayed.put(partition, due_ms, batch, key).map_ok(Some).right_future(),
+        _ => queue.delayed.put(partition, put).map_ok(Some).right_future(),
     };
     Box::pin(async move {
         let mut stored = stored.await;

@@ -15,6 +15,7 @@
 
 mod balancer;
 mod claims;
+mod clock;
 mod election;
 mod features;
 mod grace;
@@ -39,6 +40,7 @@ use std::sync::Arc;
 
 pub use balancer::Balancer;
 pub use claims::{Claimed, Claims, release};
+pub use clock::ClockKeeper;
 pub use features::Feature;
 pub use greetings::{Greet, greet_members};
 pub use lease::Lease;

@@ -29,6 +29,7 @@ pub(super) struct Context {
     pub(super) ttl_ms: AtomicI64,
     /// Messages from before this time expired under an earlier, shorter TTL.
     pub(super) former_cutoff_ms: AtomicI64,
+    pub(super) key_window_ms: AtomicI64,
     /// This broker's share of the queue's size limit.
     pub(super) max_bytes: AtomicU64,
     /// Of all partitions, including the puts that are being written.

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use hqueue_protocol::names::QueueName;
-use hqueue_protocol::stored::PutBatch;
 use hqueue_storage::delayed::{Cancellation, DelayTable, DelayedPut, Handle, NewPut, PutKey, Schedule, Scheduled};
 use hqueue_storage::store::{QueueSpec, QueueStore, StoreError};
 use parking_lot::Mutex;
@@ -85,6 +84,7 @@ impl Scheduler {
             memory,
             ttl_ms: i64::MAX.into(),
             former_cutoff_ms: i64::MIN.into(),
+            key_window_ms: 0.into(),
             max_bytes: u64::MAX.into(),
             pending_bytes: 0.into(),
             released: 0.into(),
@@ -103,15 +103,10 @@ impl Scheduler {
 
     /// Schedules a put. Its order is fixed when this returns, and the future resolves once it is durable. The caller holds the
     /// partition's ownership guard.
-    pub fn put(
-        &self,
-        partition: i16,
-        due_ms: i64,
-        batch: PutBatch,
-        key: Option<PutKey>,
-    ) -> impl Future<Output = Result<Scheduled, Refusal>> + Send + use<> {
+    pub fn put(&self, partition: i16, put: NewPut) -> impl Future<Output = Result<Scheduled, Refusal>> + Send + use<> {
+        let due_ms = put.due_ms();
         let is_allowed = due_ms.saturating_sub(self.context.store.now().latest_ms) <= MAX_DELAY_DAYS * 86_400_000;
-        let stored = is_allowed.then(|| self.request(partition, |reply| Request::Put(NewPut::new(due_ms, batch, key), reply)));
+        let stored = is_allowed.then(|| self.request(partition, |reply| Request::Put(put, reply)));
         let too_late =
             move || format!("a message can be delayed by at most a year ({MAX_DELAY_DAYS} days), not until {}", Moment(due_ms));
         async move { answer(stored.ok_or_else(|| Refusal::invalid(too_late()))?).await }
@@ -159,9 +154,10 @@ impl Scheduler {
     }
 
     /// Applies the queue's settings and state. This broker serves `served` of its partitions.
-    pub fn configure(&self, spec: &QueueSpec, former_cutoff_ms: Option<i64>, served: usize) {
+    pub fn configure(&self, spec: &QueueSpec, former_cutoff_ms: Option<i64>, key_window_ms: i64, served: usize) {
         let served = i16::try_from(served).unwrap_or(i16::MAX);
         self.context.former_cutoff_ms.store(former_cutoff_ms.unwrap_or(i64::MIN), Relaxed);
+        self.context.key_window_ms.store(key_window_ms, Relaxed);
         self.context.ttl_ms.store(spec.ttl_ms, Relaxed);
         self.context.max_bytes.store(spec.limit.map_or(u64::MAX, |limit| limit.share(served, spec.partitions)), Relaxed);
         self.wake_all();

@@ -81,7 +81,7 @@ async fn a_step_releases_nothing_and_a_late_start_releases_at_once_but_keeps_the
         let queue = Queue::open(&store, spec.clone()).await.unwrap();
         let (scheduler, _session) = start_scheduler(dir.path(), &queue);
         if start_ms == START_MS {
-            let put = scheduler.put(0, START_MS + HOUR_MS, batch("t", &["a"]), Some(key)).await.unwrap();
+            let put = scheduler.put(0, NewPut::new(START_MS + HOUR_MS, batch("t", &["a"]), Some(key))).await.unwrap();
             assert_eq!(put.duplicate, left == 0);
         }
         clock.set_wall(START_MS + 2 * HOUR_MS);
@@ -110,7 +110,7 @@ async fn a_release_that_expired_before_the_ttl_was_raised_is_not_repeated() {
     assert!(queue.all(0).await.messages.is_empty());
 
     let (scheduler, _session) = start_scheduler(dir.path(), &queue);
-    scheduler.configure(&raised, Some(former.until_ms - former.ttl_ms), 1);
+    scheduler.configure(&raised, Some(former.until_ms - former.ttl_ms), 0, 1);
     // The worker answers after its recovery and before its next release.
     assert!(scheduler.list(vec![0], None, 1).await.unwrap().is_empty());
     scheduler.close().await;

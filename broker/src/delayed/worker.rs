@@ -109,9 +109,10 @@ impl Worker {
         self.check_owned()?;
         let (store, ttl_ms) = (&self.context.store, self.context.ttl_ms.load(Relaxed));
         let now = store.now();
+        self.schedule.set_key_window(self.context.key_window_ms.load(Relaxed));
         self.schedule.keep_keys_until(if now.grace_ms() > 0 { now.earliest_ms.saturating_add(now.grace_ms()) } else { i64::MIN });
         // While expiry is in doubt, an interrupted release is repeated rather than taken for expired.
-        let cutoff = if store.may_delete_expired() { now.earliest_ms.saturating_sub(ttl_ms) } else { i64::MIN };
+        let cutoff = if store.may_delete_expired() { now.cutoff_ms(ttl_ms) } else { i64::MIN };
         let recovered = self.schedule.recover(cutoff.max(self.context.former_cutoff_ms.load(Relaxed))).await;
         self.report();
         Ok(recovered?)

@@ -91,7 +91,8 @@ impl<'a> Partitions<'a> {
             }
         };
         let record = queue.record().0;
-        queue.delayed.configure(&store_spec(name, &record), record.former_ttl.map(|former| former.cutoff()), outcome.0.len());
+        let former_cutoff_ms = record.former_ttl.map(|former| former.cutoff());
+        queue.delayed.configure(&store_spec(name, &record), former_cutoff_ms, record.dedup_window_ms(), outcome.0.len());
         if (0..queue.partitions()).zip(&before).any(|(p, before)| queue.ownership.claim_of(p) != *before) {
             queue.delayed.discover();
         }

@@ -87,8 +87,8 @@ impl IntentLog<'_> {
     /// Deletes what former owners left incomplete, and collects the receipts of the rest.
     pub(super) async fn recover(&self, partition: i16, record: &Record, session: u64) -> Result<Recovered, StoreError> {
         let Some(key_window_ms) = record.key_window_ms else { return Ok(Recovered::default()) };
-        let now_ms = self.partitions.now().earliest_ms;
-        let since = |window_ms| record.summary.gone.begin(MessageId::new(now_ms.saturating_sub(window_ms).max(0), 0));
+        let now = self.partitions.now();
+        let since = |window_ms| record.summary.gone.begin(MessageId::new(now.cutoff_ms(window_ms).max(0), 0));
         let mut intents = self.latest(partition, PRODUCER_INTENT, since(PRODUCER_EXPIRY_MS), RECOVERED_BATCHES).await?;
         if key_window_ms > 0 {
             // The latest puts may need a rollback even if their keys have expired.
@@ -136,7 +136,7 @@ impl IntentLog<'_> {
             );
             self.roll_back(&aborted).await?;
         }
-        stored.retain(|receipt| receipt.expires_ms > now_ms);
+        stored.retain(|receipt| receipt.is_needed(&now));
         Ok(Recovered { receipts: stored, undecided })
     }
 

@@ -33,6 +33,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use futures_util::future::BoxFuture;
 use hqueue_storage::clock::Clock;
 use hqueue_storage::engine::Engine;
+use hqueue_storage::expiry::GuardedClock;
 use hqueue_storage::marks::Marks;
 use hqueue_storage::store::{CommitListener, Leftover, MessageStore, QueueSpec, QueueStore, StoreCounters, StoreError};
 use uuid::Uuid;
@@ -312,6 +313,10 @@ impl MessageStore for HBaseStore {
 
     fn outage(&self) -> Option<String> {
         self.shared.gateways.outage()
+    }
+
+    fn clock(&self) -> Option<Arc<GuardedClock>> {
+        Some(self.engine.clock())
     }
 
     fn scale_caches(&self, percent: u8) {

@@ -32,6 +32,7 @@ use futures_util::future::BoxFuture;
 use hqueue_storage::admin::{Capabilities, Properties, StoreAdmin};
 use hqueue_storage::clock::Clock;
 use hqueue_storage::engine::{Batching, Engine, EngineOptions};
+use hqueue_storage::expiry::GuardedClock;
 use hqueue_storage::marks::Marks;
 use hqueue_storage::store::{CommitListener, Leftover, MessageStore, QueueSpec, QueueStore, StoreCounters, StoreError};
 use tokio::time::timeout;
@@ -174,6 +175,10 @@ impl MessageStore for PostgresStore {
 
     fn outage(&self) -> Option<String> {
         self.outage.reason()
+    }
+
+    fn clock(&self) -> Option<Arc<GuardedClock>> {
+        Some(self.engine.clock())
     }
 
     fn scale_caches(&self, percent: u8) {

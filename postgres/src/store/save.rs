@@ -137,7 +137,7 @@ async fn send(queue: &Queue, owned: &Owned, snapshots: &[Snapshot], role: Role) 
     };
     // After a start the clock may be wrong, so what seems to have expired is kept.
     let now = owned.now();
-    let expired_before = if now.grace_ms() == 0 { now.earliest_ms } else { 0 };
+    let expired_before = if now.grace_ms() == 0 { Receipt::needed_from_ms(&now) } else { 0 };
     let rows = queue
         .pool()
         .query(

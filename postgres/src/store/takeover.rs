@@ -152,7 +152,7 @@ async fn load_receipts(
             one.receipts.push(Receipt::decode(bytes).ok_or_else(|| damaged("a receipt"))?);
         }
     }
-    let now_ms = owned.now().earliest_ms;
+    let now = owned.now();
     for one in acquired {
         let truncated_to = one.summary.gone.truncated.map(|truncated| truncated.to);
         one.receipts.retain(|receipt| Some(receipt.first) > truncated_to);
@@ -161,7 +161,7 @@ async fn load_receipts(
         let start = start(one);
         one.state.receipts = one.receipts.iter().filter(|receipt| receipt.first >= start).copied().collect();
         one.state.to_replay = one.state.receipts.len();
-        one.receipts.retain(|receipt| receipt.expires_ms > now_ms);
+        one.receipts.retain(|receipt| receipt.is_needed(&now));
     }
     Ok(())
 }

@@ -105,14 +105,15 @@ pub(super) async fn a_jump_of_the_clock_destroys_nothing(world: &mut World) {
 
 pub(super) async fn a_jump_of_the_clock_is_believed_in_the_end(world: &mut World) {
     let queue = world.queue_with_ttl(1, 3 * HOUR_MS).await;
-    let ids = queue.put(0, &["before the jump"; 3]).await;
+    let mut ids = queue.put(0, &["before the jump"; 3]).await;
+    world.clock.advance(MINUTE_MS);
     world.clock.set_wall(START_MS + 24 * HOUR_MS);
-    for _ in 0..10 {
-        expect(&queue, &ids).await;
-        world.clock.advance(MINUTE_MS);
+    ids.extend(queue.put(0, &["after the jump"]).await);
+    // The clock was behind, so each message still gets its whole TTL.
+    for (wait_ms, expired) in [(9 * MINUTE_MS, 0), (MINUTE_MS, 0), (169 * MINUTE_MS, 0), (1, 3), (MINUTE_MS - 1, 3), (1, 4)] {
+        world.clock.advance(wait_ms);
+        expect(&queue, &ids[expired..]).await;
     }
-    world.clock.advance(1);
-    expect(&queue, &[]).await;
 }
 
 pub(super) async fn a_reader_is_told_what_expired(world: &mut World) {

@@ -16,7 +16,11 @@ use std::num::NonZeroU32;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::limits::PRODUCER_EXPIRY_MS;
 
+use crate::expiry::{Correction, GuardedTime};
 use crate::store::{IdRun, IdRuns};
+
+/// The longest deduplication window that a queue can have.
+const MAX_WINDOW_MS: i64 = 86_400_000;
 
 /// What makes two puts to a partition the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +85,27 @@ pub struct Receipt {
 
 impl Receipt {
     pub const LEN: usize = 49;
+
+    /// Whether the receipt has to be kept. It does not record its window, so after a correction of the clock this errs towards yes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_needed(&self, now: &GuardedTime) -> bool {
+        let extends = |period: &Correction| {
+            // Ids can be ahead of the clock, in which case only the expiry shows that the put came before the correction.
+            let may_belong = (period.lowest_ms()..period.corrected_at_ms()).contains(&self.first.timestamp.min(self.expires_ms));
+            let expires_ms = self.expires_ms.min(period.end_ms.saturating_add(MAX_WINDOW_MS));
+            may_belong && expires_ms.saturating_add(period.behind_ms) > now.earliest_ms
+        };
+        self.expires_ms > now.earliest_ms || now.corrections().any(extends)
+    }
+
+    /// No receipt that expires before the returned time [is needed](Self::is_needed).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn needed_from_ms(now: &GuardedTime) -> i64 {
+        let recent = now.corrections().filter(|period| period.corrected_at_ms().saturating_add(MAX_WINDOW_MS) > now.earliest_ms);
+        recent.map(|period| now.earliest_ms.saturating_sub(period.behind_ms)).fold(now.earliest_ms, i64::min)
+    }
 
     #[must_use]
     pub fn ids(&self) -> IdRuns {

@@ -6,6 +6,7 @@ use hqueue_protocol::limits::PRODUCER_BATCHES;
 
 use super::budget::{Account, KEYS, PRODUCERS};
 use super::receipt::{Identity, Receipt, Tag};
+use crate::expiry::GuardedTime;
 
 /// Further idempotency keys are rejected: forgetting one early would break its guarantee silently.
 pub const MAX_KEYS: usize = 500_000;
@@ -55,7 +56,11 @@ impl Default for ReceiptTable {
 impl ReceiptTable {
     /// Decides whether a put of `count` messages is to be stored.
     pub fn admit(&mut self, partition: i16, tag: &Tag, count: u32, now_ms: i64) -> Result<(), Skipped> {
-        self.sweep(now_ms);
+        self.admit_at(partition, tag, count, &GuardedTime::exact(now_ms))
+    }
+
+    pub(crate) fn admit_at(&mut self, partition: i16, tag: &Tag, count: u32, now: &GuardedTime) -> Result<(), Skipped> {
+        self.sweep_at(now);
         if let Some(client) = tag.client {
             self.key_memory.charge_rest_to(client);
         }
@@ -65,7 +70,9 @@ impl ReceiptTable {
         };
         match tag.identity {
             Identity::Key { hash, .. } => match self.keys.get(&(partition, hash)) {
-                Some(earlier) if earlier.expires_ms > now_ms => repeats(earlier),
+                Some(earlier) if earlier.expires_ms.saturating_add(now.extension_ms(tag.window_ms)) > now.earliest_ms => {
+                    repeats(earlier)
+                }
                 _ if tag.lookup_only => Err(Skipped::Unknown),
                 None if self.is_full() || tag.client.is_some_and(|client| !self.key_memory.has_room_for(client)) => {
                     Err(Skipped::TooManyKeys)
@@ -152,14 +159,18 @@ impl ReceiptTable {
 
     /// Frees expired receipts, unless that was done recently.
     pub fn sweep(&mut self, now_ms: i64) {
-        if now_ms.abs_diff(self.swept_ms) >= if self.is_full() { FULL_SWEEP_MS } else { SWEEP_MS } {
-            self.swept_ms = now_ms;
+        self.sweep_at(&GuardedTime::exact(now_ms));
+    }
+
+    pub(crate) fn sweep_at(&mut self, now: &GuardedTime) {
+        if now.earliest_ms.abs_diff(self.swept_ms) >= if self.is_full() { FULL_SWEEP_MS } else { SWEEP_MS } {
+            self.swept_ms = now.earliest_ms;
             self.keys.retain(|_, receipt| {
-                let is_live = receipt.expires_ms > now_ms;
+                let is_live = receipt.is_needed(now);
                 self.key_memory.transfer(receipt.client.filter(|_| !is_live), None);
                 is_live
             });
-            self.producers.retain(|_, batches| batches.last().is_some_and(|last| last.expires_ms > now_ms));
+            self.producers.retain(|_, batches| batches.last().is_some_and(|last| last.is_needed(now)));
             self.account();
         }
     }

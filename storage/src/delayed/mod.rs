@@ -5,6 +5,9 @@
 
 mod handle;
 mod idempotency;
+mod origins;
+mod put;
+mod release_order;
 mod rows;
 mod schedule;
 mod stamp;
@@ -12,8 +15,9 @@ mod table;
 
 pub use handle::{Handle, InvalidHandle};
 pub use idempotency::PutKey;
+pub use put::{Cancellation, MAX_PUT_BYTES, NewPut, Rejection, Scheduled};
 pub use rows::{DelayedPut, Totals};
 pub(crate) use rows::{KEY_ROWS, STATE_KEY, State};
-pub use schedule::{Cancellation, GROUP_BYTES, GROUP_PUTS, MAX_PUT_BYTES, NewPut, Rejection, Schedule, Scheduled};
+pub use schedule::{GROUP_BYTES, GROUP_PUTS, Schedule};
 pub use stamp::HEADER;
 pub use table::{Change, DelayTable, Row, Value};

@@ -3,12 +3,17 @@
 //! ```text
 //! key                   value
 //! 00                    version (1), next sequence number (8), messages (8), bytes (8), head position (16), next key expiry (8),
-//!                       and during a release: puts (4), last id (10), next running number (8), time (8)
+//!                       and during a release: puts (4), last id (10), next running number (8), time (8),
+//!                       and if it does not start at the head: its first position (16)
 //! b position            the messages in stored form
-//! d position            messages (4), bytes (4), partly released (1), topic of the first message
+//! c                     for each period of a clock: the period (8), its first sequence number (8), that of the next one (8)
+//! d position            messages (4), bytes (4), kind (1), topic of the first message
 //! k key hash (16)       content hash (8), expiry (8), position
 //! x expiry, key hash    empty
 //! ```
+//!
+//! The kind is 1 for a put that is partly released, 2 for one whose due time was computed from a delay, and otherwise 0. Brokers before
+//! 0.1.2 read kind 2 as 0, and ignore the `c` row and the first position of a release.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -26,6 +31,8 @@ pub(crate) const KEY_ROWS: Range<&[u8]> = b"k"..b"y";
 const BODY: u8 = b'b';
 const DUE: u8 = b'd';
 const VERSION: u8 = 1;
+const PARTIAL: u8 = 1;
+const RELATIVE: u8 = 2;
 
 /// The time of an event that is not scheduled.
 pub(super) const NEVER: i64 = i64::MAX;
@@ -49,31 +56,44 @@ pub struct DelayedPut {
     pub topic: Vec<u8>,
     /// Some of its messages have entered the partition, and the counts exclude them.
     pub(super) is_partial: bool,
+    /// Its due time was computed from a delay, and so depends on the broker's clock.
+    pub(super) is_relative: bool,
 }
 
 impl DelayedPut {
     fn decode(partition: i16, (key, mut value): Row) -> Option<Self> {
+        let (messages, bytes, kind) = (value.try_get_u32().ok()?, value.try_get_u32().ok()?, value.try_get_u8().ok()?);
         Some(Self {
             handle: get_position(partition, &mut key.get(1..)?)?,
-            messages: value.try_get_u32().ok()?,
-            bytes: value.try_get_u32().ok()?,
-            is_partial: value.try_get_u8().ok()? == 1,
+            messages,
+            bytes,
+            is_partial: kind == PARTIAL,
+            is_relative: kind == RELATIVE,
             topic: value.to_vec(),
         })
     }
 
     fn encode(&self) -> Vec<u8> {
-        [&self.messages.to_be_bytes()[..], &self.bytes.to_be_bytes(), &[self.is_partial.into()], &self.topic].concat()
+        let kind = if self.is_partial {
+            PARTIAL
+        } else if self.is_relative {
+            RELATIVE
+        } else {
+            0
+        };
+        [&self.messages.to_be_bytes()[..], &self.bytes.to_be_bytes(), &[kind], &self.topic].concat()
     }
 }
 
-/// Says that the first `puts` puts may have been appended after a position in the partition.
+/// Says that `puts` consecutive puts may have been appended after a position in the partition.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Intent {
     pub(super) puts: u32,
     pub(super) after: MessageId,
     pub(super) next_number: u64,
     pub(super) at_ms: i64,
+    /// The first of them, unless they start at the head.
+    pub(super) first: Option<Handle>,
 }
 
 /// A partition's summary, which is part of every write.
@@ -109,6 +129,7 @@ impl State {
                 after: MessageId::new(bytes.try_get_i64().ok()?, bytes.try_get_i16().ok()?),
                 next_number: bytes.try_get_u64().ok()?,
                 at_ms: bytes.try_get_i64().ok()?,
+                first: get_position(partition, &mut bytes),
             });
         }
         Some(state)
@@ -125,6 +146,9 @@ impl State {
             out.put_i16(intent.after.sequence);
             out.put_u64(intent.next_number);
             out.put_i64(intent.at_ms);
+            if let Some(first) = intent.first {
+                put_position(&mut out, first);
+            }
         }
         out
     }

@@ -11,13 +11,14 @@ use hqueue_protocol::stored::{PREFIX_LEN, PutBatch, StoredMessage, StoredSlice};
 
 use super::handle::Handle;
 use super::idempotency::{self, KnownKeys, PutKey};
+use super::origins::Origins;
+use super::put::{Cancellation, MAX_PUT_BYTES, NewPut, Rejection, Scheduled};
+use super::release_order::ReleaseOrder;
 use super::rows::{DelayedPut, Intent, NEVER, Rows, State, Totals, Update};
 use super::stamp::{Appended, HEADER, stamp};
 use super::table::DelayTable;
 use crate::store::{IdRuns, QueueStore, StoreError};
 
-/// The largest delayed put in stored form. It has to fit into one journal block and one HBase cell.
-pub const MAX_PUT_BYTES: usize = 6 << 20;
 /// The most puts that are written together.
 pub const GROUP_PUTS: usize = 1024;
 /// The size limit of a group with more than one put.
@@ -27,59 +28,6 @@ pub const GROUP_BYTES: usize = 1 << 20;
 const RELEASE_MESSAGES: usize = 1000;
 /// Expired idempotency keys are collected for this long, to delete many at once.
 const KEY_SWEEP_MS: i64 = 5_000;
-
-/// A put to be scheduled.
-#[derive(Debug)]
-pub struct NewPut {
-    due_ms: i64,
-    batch: PutBatch,
-    key: Option<PutKey>,
-}
-
-impl NewPut {
-    /// A time in the past means now.
-    #[must_use]
-    pub const fn new(due_ms: i64, batch: PutBatch, key: Option<PutKey>) -> Self {
-        Self { due_ms, batch, key }
-    }
-
-    #[must_use]
-    pub fn byte_len(&self) -> usize {
-        self.batch.byte_len()
-    }
-}
-
-/// A durable put.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Scheduled {
-    pub handle: Handle,
-    /// The handle is that of an earlier put with the same idempotency key.
-    pub duplicate: bool,
-}
-
-/// Why one put of a group was not stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
-pub enum Rejection {
-    #[error("a delayed put needs at least one message, and all must be well-formed")]
-    Invalid,
-    #[error("a delayed put of {0} bytes is too large, the limit is {MAX_PUT_BYTES} bytes")]
-    TooLarge(usize),
-    #[error("the idempotency key was already used for a put with different content")]
-    KeyReused,
-    #[error("no room for a delayed put of {0} bytes")]
-    Full(u64),
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Cancellation {
-    /// None of this many messages will enter the partition.
-    Cancelled(u32),
-    /// It is unknown, cancelled, or released at least in part.
-    NotPending,
-}
 
 /// Only the partition's owner may use it. Call [`load`](Self::load) and [`recover`](Self::recover) before the first operation and
 /// after any error. No method is cancel-safe.
@@ -92,13 +40,31 @@ pub struct Schedule {
     /// Set while the append of the current intent is known to have failed: the ids that it was given.
     failed_append: Option<IdRuns>,
     keep_keys_until_ms: i64,
+    key_window_ms: i64,
+    origins: Origins,
+    order: ReleaseOrder,
 }
 
 impl Schedule {
     #[must_use]
     pub fn new(table: Arc<dyn DelayTable>, store: Arc<dyn QueueStore>, partition: i16) -> Self {
         let (rows, state) = (Rows::new(table, partition), State::empty(partition));
-        Self { rows, store, state, is_loaded: false, failed_append: None, keep_keys_until_ms: i64::MIN }
+        Self {
+            rows,
+            store,
+            state,
+            is_loaded: false,
+            failed_append: None,
+            keep_keys_until_ms: i64::MIN,
+            key_window_ms: 0,
+            origins: Origins::default(),
+            order: ReleaseOrder::default(),
+        }
+    }
+
+    /// Sets the queue's deduplication window, which keys keep if the clock turns out to have been behind.
+    pub const fn set_key_window(&mut self, ms: i64) {
+        self.key_window_ms = ms;
     }
 
     /// Deletes no expired idempotency key before this time.
@@ -114,7 +80,7 @@ impl Schedule {
     /// No pending put is due earlier.
     #[must_use]
     pub fn next_due_ms(&self) -> Option<i64> {
-        (self.state.totals.messages > 0).then_some(self.state.head.due_ms)
+        (self.state.totals.messages > 0).then(|| self.order.next_due_ms(self.state.head))
     }
 
     /// Forgets everything, after the table was cleared or the partition had another owner.
@@ -126,15 +92,17 @@ impl Schedule {
     #[must_use]
     pub fn next_release_ms(&self) -> Option<i64> {
         // Clocks are rounded down, so a put is only certain to be due once its millisecond has passed.
-        self.state.head.due_ms.min(self.next_key_sweep_ms()).checked_add(1)
+        self.order.next_due_ms(self.state.head).min(self.next_key_sweep_ms()).checked_add(1)
     }
 
     /// Reads the state unless it is known, and fences earlier owners. The caller then confirms that it still owns the partition.
     pub async fn load(&mut self) -> Result<(), StoreError> {
         if !self.is_loaded {
             self.state = self.rows.load().await?;
+            (self.origins, self.order) = (Origins::read(&self.rows).await?, ReleaseOrder::default());
             self.is_loaded = true;
         }
+        self.follow_clock();
         Ok(())
     }
 
@@ -148,7 +116,7 @@ impl Schedule {
         }
         // This fails until the log is reopened, which may bring a failed append to light.
         self.store.sync().await?;
-        let puts = self.rows.puts(self.state.head, NEVER, intent.puts as usize).await?;
+        let puts = self.rows.puts(intent.first.unwrap_or(self.state.head), NEVER, intent.puts as usize).await?;
         let appended = Appended::read(&*self.store, self.rows.partition(), intent).await?;
         // Expiry may have removed the evidence. It would have removed these messages too, so they count as released.
         let is_expired = self.failed_append.is_none()
@@ -166,6 +134,7 @@ impl Schedule {
             if messages == 0 {
                 update.remove(put);
             } else if messages < put.messages {
+                self.order.rewind(put.handle);
                 update.replace(put, &DelayedPut { messages, bytes: to_u32(rest.len()), is_partial: true, ..put.clone() }, rest);
             }
         }
@@ -184,8 +153,9 @@ impl Schedule {
         let mut update = Update::of(self.state);
         // Following the clock keeps handles unique after a truncation or a restore.
         update.state.next_sequence = self.state.next_sequence.max(now_ms.unsigned_abs() << 16);
-        let schedule = |NewPut { due_ms, batch, key }| {
-            if let Some(earlier) = key.and_then(|key| known.find(key, now_ms)) {
+        let (now, key_time_ms, mut has_new_origin) = (self.store.now(), self.key_time_ms(now_ms), false);
+        let schedule = |NewPut { due_ms, batch, key, period }| {
+            if let Some(earlier) = key.and_then(|key| known.find(key, key_time_ms)) {
                 return repeat_of(earlier);
             }
             let handle = Handle { due_ms: due_ms.max(now_ms), sequence: update.state.next_sequence, ..self.state.head };
@@ -197,13 +167,16 @@ impl Schedule {
                 _ => update.state.next_sequence += 1,
             }
             let (messages, bytes) = (to_u32(batch.count()), to_u32(body.len()));
-            update.insert(&DelayedPut { handle, messages, bytes, topic, is_partial: false }, body);
+            update.insert(&DelayedPut { handle, messages, bytes, topic, is_partial: false, is_relative: period.is_some() }, body);
+            has_new_origin |= period.is_some_and(|period| self.origins.record(period, handle.sequence, &now));
+            self.order.rewind(handle);
             if let Some(key) = key {
                 known.insert(key, handle, now_ms, &mut update);
             }
             Ok(Scheduled { handle, duplicate: false })
         };
         let results = puts.into_iter().map(schedule).collect();
+        update.changes.extend(has_new_origin.then(|| self.origins.row()));
         if !update.changes.is_empty() {
             self.commit(update).await?;
         }
@@ -212,7 +185,7 @@ impl Schedule {
 
     /// What [`put`](Self::put) would return if `key` is in use. Stores nothing.
     pub async fn lookup(&self, key: PutKey, now_ms: i64) -> Result<Option<Result<Scheduled, Rejection>>, StoreError> {
-        Ok(KnownKeys::read(&self.rows, vec![key]).await?.find(key, now_ms).map(repeat_of))
+        Ok(KnownKeys::read(&self.rows, vec![key]).await?.find(key, self.key_time_ms(now_ms)).map(repeat_of))
     }
 
     /// Cancels a group of puts in one write.
@@ -260,7 +233,12 @@ impl Schedule {
         max_bytes: usize,
         reserve: impl FnOnce(usize) -> F,
     ) -> Result<usize, StoreError> {
-        let mut puts = self.rows.puts(self.state.head, now_ms, RELEASE_MESSAGES).await?;
+        self.follow_clock();
+        let mut puts = self.order.due(&self.rows, self.state.head, now_ms, RELEASE_MESSAGES).await?;
+        if puts.is_empty() && self.order.is_shifted() && self.next_key_sweep_ms() >= now_ms {
+            // Only a cursor has moved, so there is nothing to write.
+            return Ok(0);
+        }
         let (mut count, mut bytes) = (0, 0);
         let fits = |put: &&DelayedPut| {
             count += put.messages as usize;
@@ -278,17 +256,40 @@ impl Schedule {
         let mut update = Update::of(State { intent: None, ..self.state });
         puts.iter().for_each(|put| update.remove(put));
         if update.state.totals.messages > 0 {
-            let last = puts.last().map(|put| put.handle);
-            update.state.head = self.list(last, 1).await?.pop().ok_or_else(|| self.rows.damaged())?.handle;
+            update.state.head = self.head_without(&puts).await?;
         }
         if self.next_key_sweep_ms() < now_ms {
-            idempotency::expire(&self.rows, now_ms, &mut update).await?;
+            idempotency::expire(&self.rows, self.key_time_ms(now_ms), &mut update).await?;
         }
         self.commit(update).await.map(|()| messages)
     }
 
+    fn follow_clock(&mut self) {
+        if self.state.totals.messages == 0 {
+            self.origins.forget_earlier();
+        }
+        self.order.set_shifts(self.origins.shifts(&self.store.now()), self.state.head);
+    }
+
+    /// The first put that is left after these consecutive ones are removed.
+    async fn head_without(&self, puts: &[DelayedPut]) -> Result<Handle, StoreError> {
+        let keeps_first = self.order.is_shifted() && self.list(None, 1).await?.first() != puts.first();
+        let after = puts.last().filter(|_| !keeps_first).map(|put| put.handle);
+        Ok(self.list(after, 1).await?.pop().ok_or_else(|| self.rows.damaged())?.handle)
+    }
+
+    /// The time with which the stored expiry of a key is compared.
+    fn key_time_ms(&self, now_ms: i64) -> i64 {
+        now_ms.saturating_sub(self.key_extension_ms())
+    }
+
+    fn key_extension_ms(&self) -> i64 {
+        self.store.now().extension_ms(self.key_window_ms)
+    }
+
     fn next_key_sweep_ms(&self) -> i64 {
-        self.state.key_expiry_ms.saturating_add(KEY_SWEEP_MS).max(self.keep_keys_until_ms)
+        let expiry_ms = self.state.key_expiry_ms.saturating_add(self.key_extension_ms());
+        expiry_ms.saturating_add(KEY_SWEEP_MS).max(self.keep_keys_until_ms)
     }
 
     /// Records the intent, and appends the messages durably.
@@ -302,7 +303,8 @@ impl Schedule {
         let (partition, messages) = (self.rows.partition(), batch.count());
         let committed = self.store.committed(partition)?;
         let after = committed.last.unwrap_or(MessageId::MIN);
-        let intent = Intent { puts: to_u32(puts.len()), after, next_number: committed.next_number, at_ms: now_ms };
+        let first = puts.first().map(|put| put.handle).filter(|_| self.order.is_shifted());
+        let intent = Intent { puts: to_u32(puts.len()), after, next_number: committed.next_number, at_ms: now_ms, first };
         self.failed_append = Some(IdRuns::default());
         self.commit(Update::of(State { intent: Some(intent), ..self.state })).await?;
         if let Some(reserving_ids) = self.store.ready(partition, messages) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::ids::Reservations;
 use super::receipts::ReceiptTables;
 use crate::clock::Clock;
-use crate::expiry::{GuardedTime, SharedExpiryClock};
+use crate::expiry::{GuardedClock, GuardedTime};
 use crate::marks::Marks;
 use crate::store::{Block, StoreCounters};
 
@@ -29,8 +29,7 @@ pub struct EngineOptions {
 #[derive(Debug)]
 pub(super) struct Context {
     pub(super) options: EngineOptions,
-    pub(super) clock: Arc<dyn Clock>,
-    expiry: SharedExpiryClock,
+    pub(super) clock: Arc<GuardedClock>,
     pub(super) reservations: Arc<Reservations>,
     pub(super) counters: Counters,
     pub(super) receipts: ReceiptTables,
@@ -43,8 +42,7 @@ impl Context {
     pub(super) fn new(options: EngineOptions, clock: Arc<dyn Clock>, marks: Arc<dyn Marks>) -> Self {
         Self {
             options,
-            expiry: SharedExpiryClock::starting(&*clock),
-            clock,
+            clock: GuardedClock::start(clock),
             reservations: Arc::new(Reservations::new(marks)),
             counters: Counters::default(),
             receipts: ReceiptTables::default(),
@@ -54,7 +52,7 @@ impl Context {
     }
 
     pub(super) fn now(&self) -> GuardedTime {
-        self.expiry.read(&*self.clock)
+        self.clock.read()
     }
 }
 

@@ -46,6 +46,7 @@ use self::queue::Queue;
 pub use self::searches::Search;
 pub use self::view::{Summary, View};
 use crate::clock::Clock;
+use crate::expiry::GuardedClock;
 use crate::marks::Marks;
 use crate::store::{CommitListener, QueueSpec, QueueStore, StoreCounters, StoreError};
 use crate::tails::Tails;
@@ -76,6 +77,10 @@ impl<B: Backend> Engine<B> {
             queues: Mutex::default(),
             is_closed: AtomicBool::new(false),
         }
+    }
+
+    pub fn clock(&self) -> Arc<GuardedClock> {
+        Arc::clone(&self.context.clock)
     }
 
     pub fn check_open(&self) -> Result<(), StoreError> {

@@ -69,7 +69,7 @@ impl<S: PartitionState> Partitions<S> {
 
     /// Messages that arrived before this time have expired.
     pub fn cut_ms(&self) -> i64 {
-        self.spec.expired_before(self.now().earliest_ms)
+        self.spec.cutoff_ms(&self.now())
     }
 
     /// Rejects a partition that does not exist, and everything once the queue is closed.
@@ -84,7 +84,7 @@ impl<S: PartitionState> Partitions<S> {
     pub(super) fn reading<R>(&self, partition: i16, read: impl FnOnce(&Partition<S>, i64) -> R) -> Result<R, StoreError> {
         self.check(partition)?;
         let now = self.now();
-        let cut_ms = self.spec.expired_before(now.earliest_ms);
+        let cut_ms = self.spec.cutoff_ms(&now);
         self.with(partition, |held| {
             if let Some(last) = held.summary.last.filter(|_| cut_ms > 0 && self.spec.may_delete(now)) {
                 held.summary.gone.note_expired(last, cut_ms);

@@ -5,6 +5,7 @@ use std::sync::{Arc, Weak};
 use parking_lot::Mutex;
 
 use crate::dedup::ReceiptTable;
+use crate::expiry::GuardedTime;
 
 const SWEEP_MS: u64 = 1000;
 
@@ -29,11 +30,11 @@ impl ReceiptTables {
     }
 
     /// Frees expired receipts, unless that was done recently. The caller must not have locked a table.
-    pub(super) fn sweep(&self, now_ms: i64) {
+    pub(super) fn sweep(&self, now: &GuardedTime) {
         let mut state = self.0.lock();
-        if now_ms.abs_diff(state.swept_ms) >= SWEEP_MS {
-            state.swept_ms = now_ms;
-            state.tables.iter().filter_map(Weak::upgrade).for_each(|table| table.lock().sweep(now_ms));
+        if now.earliest_ms.abs_diff(state.swept_ms) >= SWEEP_MS {
+            state.swept_ms = now.earliest_ms;
+            state.tables.iter().filter_map(Weak::upgrade).for_each(|table| table.lock().sweep_at(now));
         }
     }
 }
@@ -53,7 +54,7 @@ mod tests {
             idle.lock().insert(Tag::key(hash, 0, window_ms).receipt(0, MessageId::MIN, 1, 0));
         }
         (0..100).for_each(|_| drop(tables.add()));
-        tables.sweep(20_000);
+        tables.sweep(&GuardedTime::exact(20_000));
         assert_eq!(idle.lock().iter().map(|receipt| receipt.expires_ms).collect::<Vec<_>>(), [30_000]);
         assert!(tables.0.lock().tables.len() < 10);
     }

@@ -39,8 +39,7 @@ pub(super) fn append<B: Backend>(
         let (now_ms, now) = (context.clock.now_ms(), context.now());
         context.reservations.check(partition, held.session, held.would_reach(messages, now_ms), now_ms, &context.runtime)?;
         let count = u32::try_from(messages).unwrap_or(u32::MAX);
-        if let Some(skipped) = tag.and_then(|tag| partitions.receipts.lock().admit(partition, &tag, count, now.earliest_ms).err())
-        {
+        if let Some(skipped) = tag.and_then(|tag| partitions.receipts.lock().admit_at(partition, &tag, count, &now).err()) {
             let original = match skipped {
                 Skipped::Duplicate(earlier) | Skipped::Conflict(earlier) => held.pending_at(earlier.first),
                 _ => None,
@@ -66,7 +65,7 @@ pub(super) fn append<B: Backend>(
     })?;
     new_writer.into_iter().for_each(|lane| start(queue, lane));
     if matches!(appended, Ok((_, Some(Skipped::TooManyKeys)))) {
-        context.receipts.sweep(context.now().earliest_ms);
+        context.receipts.sweep(&context.now());
     }
     appended
 }

@@ -46,7 +46,7 @@ impl QueueLog {
         dirs.claim(&spec.name, spec.uid, expected)?;
         shared.journal.redo(spec.uid, &spec.name)?;
         let scan = Scan::read(&*shared.disk, &dir, spec.uid, spec.partitions(), ending)?;
-        scan.check_complete(expected.unwrap_or_default(), spec.expired_before(shared.now().earliest_ms))?;
+        scan.check_complete(expected.unwrap_or_default(), spec.cutoff_ms(&shared.now()))?;
         let recovered = scan.recover(&spec.snapshot())?;
         shared.journal.release(spec.uid);
         // Before the manifest is updated, which removes the evidence.

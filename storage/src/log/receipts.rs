@@ -18,7 +18,7 @@ use super::source::Source;
 use super::state::LogState;
 use crate::dedup::{Identity, Receipt, ReceiptTable};
 use crate::disk::{Disk, DiskFile, is_no_space, read_file, write_all_at};
-use crate::expiry::JUMP_MS;
+use crate::expiry::{GuardedTime, JUMP_MS};
 use crate::store::MissingReason;
 
 const MAGIC: &[u8] = b"HQR1";
@@ -45,7 +45,7 @@ struct Grace {
 }
 
 impl Grace {
-    fn load(&self, log: &LogState, now_ms: i64) -> io::Result<ReceiptTable> {
+    fn load(&self, log: &LogState, now: &GuardedTime) -> io::Result<ReceiptTable> {
         let mut table = ReceiptTable::default();
         for &epoch in &self.epochs {
             let bytes = match self.replayed.get(&epoch) {
@@ -53,7 +53,7 @@ impl Grace {
                 None => &read_sealed(log, epoch)?,
             };
             // A segment may have been given up, or replaced by an older copy.
-            let is_live = |r: &Receipt| r.expires_ms > now_ms && Some(r.first) <= log.mark(r.partition).committed.last;
+            let is_live = |r: &Receipt| r.is_needed(now) && Some(r.first) <= log.mark(r.partition).committed.last;
             decode(bytes).filter(is_live).for_each(|receipt| table.insert(Receipt { epoch, ..receipt }));
         }
         Ok(table)
@@ -65,8 +65,9 @@ impl Receipts {
         delete_truncated(&log, recovered.floor_epoch)?;
         let files: BTreeSet<_> = folder::list(&*log.shared.disk, &log.dir)?.receipts.into_iter().collect();
         let epochs = files.iter().chain(recovered.receipts.keys()).copied().collect();
-        let grace = Grace { epochs, replayed: recovered.receipts.clone(), swept_ms: log.shared.now().earliest_ms };
-        let table = grace.load(&log, grace.swept_ms)?;
+        let now = log.shared.now();
+        let grace = Grace { epochs, replayed: recovered.receipts.clone(), swept_ms: now.earliest_ms };
+        let table = grace.load(&log, &now)?;
         if table.iter().any(|receipt| matches!(receipt.identity, Identity::Key { .. })) {
             log.shared.downgrade.close_if_possible();
         }
@@ -78,12 +79,12 @@ impl Receipts {
     }
 
     /// Brings the table up to date with the guarded clock, and returns the time by which receipts expire. No write may be in flight.
-    pub(super) fn sweep(&mut self) -> i64 {
+    pub(super) fn sweep(&mut self) -> GuardedTime {
         let now = self.log.shared.now();
         if let Some(grace) = &mut self.grace {
             // If the files cannot be read, the next call tries again.
             if now.earliest_ms < grace.swept_ms.saturating_sub(JUMP_MS)
-                && let Ok(mut table) = grace.load(&self.log, now.earliest_ms)
+                && let Ok(mut table) = grace.load(&self.log, &now)
             {
                 self.table.iter().for_each(|receipt| table.insert(*receipt));
                 (self.table, grace.swept_ms) = (table, now.earliest_ms);
@@ -91,13 +92,13 @@ impl Receipts {
             grace.swept_ms = grace.swept_ms.max(now.earliest_ms);
         }
         self.grace.take_if(|_| now.grace_ms() == 0);
-        self.table.sweep(now.earliest_ms);
-        now.earliest_ms
+        self.table.sweep_at(&now);
+        now
     }
 
     /// Saves the receipts of a synced segment that is about to be sealed, and deletes the files that are no longer needed.
     pub(super) fn seal(&mut self, epoch: u64) -> io::Result<()> {
-        self.table.sweep(self.log.shared.now().earliest_ms);
+        self.table.sweep_at(&self.log.shared.now());
         let (mut bytes, mut unused) = (MAGIC.to_vec(), self.files.clone());
         let replayed = self.grace.as_ref().and_then(|grace| grace.replayed.get(&epoch));
         bytes.extend(replayed.into_iter().flatten());

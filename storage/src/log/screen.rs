@@ -15,12 +15,12 @@ pub(super) fn next_group(waiting: &mut VecDeque<WaitingPart>, receipts: &mut Rec
     if waiting.iter().all(|part| part.tagged.is_none()) {
         return (std::mem::take(waiting).into(), Vec::new());
     }
-    let now_ms = receipts.sweep();
+    let now = receipts.sweep();
     let table = receipts.table();
     let (mut group, mut skipped) = (Vec::with_capacity(waiting.len()), Vec::new());
     while let Some(part) = waiting.pop_front() {
         let admitted = part.tagged.as_ref().map_or(Ok(()), |tagged| {
-            table.admit(part.partition, &tagged.tag, part.slice.count, now_ms).map(|()| table.insert(tagged.receipt))
+            table.admit_at(part.partition, &tagged.tag, part.slice.count, &now).map(|()| table.insert(tagged.receipt))
         });
         match admitted {
             Ok(()) => group.push(part),

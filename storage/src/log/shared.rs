@@ -21,7 +21,7 @@ use super::read_cache::ReadCache;
 use super::state::LogState;
 use crate::clock::Clock;
 use crate::disk::{Disk, Reserve, is_no_space};
-use crate::expiry::{GuardedTime, SharedExpiryClock};
+use crate::expiry::{GuardedClock, GuardedTime};
 use crate::store::StoreError;
 use crate::tails::Tails;
 
@@ -29,8 +29,7 @@ use crate::tails::Tails;
 pub(super) struct Shared {
     pub(super) options: StoreOptions,
     pub(super) disk: Arc<dyn Disk>,
-    pub(super) clock: Arc<dyn Clock>,
-    expiry: SharedExpiryClock,
+    pub(super) clock: Arc<GuardedClock>,
     /// Writes and syncs.
     pub(super) io: Pool,
     /// How many queues are being committed by `io`, or wait for it.
@@ -75,7 +74,7 @@ impl Shared {
         let journal = Arc::new(Journal::open(Arc::clone(&disk), &options, &manifest, Arc::clone(&downgrade))?);
         let syncs = Arc::new(Pool::start("hqueue-sync", 2)?);
         Ok(Self {
-            expiry: SharedExpiryClock::starting(&*clock),
+            clock: GuardedClock::start(clock),
             io: Pool::start("hqueue-io", options.io_threads)?,
             committing_alone: AtomicUsize::new(0),
             lane: Arc::new(Lane::new(Arc::clone(&journal), Arc::clone(&syncs), Arc::clone(&counters))),
@@ -99,13 +98,12 @@ impl Shared {
             stopping: AtomicBool::new(false),
             options,
             disk,
-            clock,
         })
     }
 
     /// Reads the guarded clock.
     pub(super) fn now(&self) -> GuardedTime {
-        self.expiry.read(&*self.clock)
+        self.clock.read()
     }
 
     /// Ends all threads when what they were given is done.

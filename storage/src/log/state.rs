@@ -108,7 +108,7 @@ impl LogState {
 
     pub(super) fn expiry(&self) -> Expiry {
         let now = self.shared.now();
-        Expiry { before_ms: self.spec.expired_before(now.earliest_ms), may_delete: self.spec.may_delete(now) }
+        Expiry { before_ms: self.spec.cutoff_ms(&now), may_delete: self.spec.may_delete(now) }
     }
 
     /// The mark of a partition as readers see it.

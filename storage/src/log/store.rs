@@ -22,6 +22,7 @@ use crate::admin::StoreAdmin;
 use crate::clock::Clock;
 use crate::data_format;
 use crate::disk::{Disk, create_dir_durably};
+use crate::expiry::GuardedClock;
 use crate::store::{CommitListener, Leftover, MessageStore, QueueSpec, QueueStore, StoreCounters, StoreError, StoredQueue};
 
 /// The queues of one data folder, in segment files with a group commit.
@@ -328,6 +329,10 @@ impl MessageStore for SegmentStore {
                 Err(error) => tracing::error!(%error, "the store cannot be closed cleanly: the next start recovers it"),
             }
         })
+    }
+
+    fn clock(&self) -> Option<Arc<GuardedClock>> {
+        Some(Arc::clone(&self.core.shared.clock))
     }
 
     fn scale_caches(&self, percent: u8) {

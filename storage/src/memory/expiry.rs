@@ -9,7 +9,8 @@ use crate::store::MissingReason;
 impl Partition {
     /// Removes or hides every block that is older than `ttl_ms`. Returns the number of removed messages.
     pub(super) fn expire(&mut self, now: GuardedTime, ttl_ms: i64) -> u64 {
-        let is_expired = |arrival_ms: i64| now.earliest_ms.saturating_sub(arrival_ms) > ttl_ms;
+        let cutoff_ms = now.cutoff_ms(ttl_ms);
+        let is_expired = |arrival_ms: i64| arrival_ms < cutoff_ms;
         if !self.oldest_arrival_ms.is_some_and(is_expired) {
             return 0;
         }

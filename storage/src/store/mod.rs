@@ -30,7 +30,7 @@ pub use self::error::StoreError;
 use crate::clock::{Clock, SystemClock};
 use crate::dedup::{Tag, TaggedAppend};
 use crate::delayed::DelayTable;
-use crate::expiry::GuardedTime;
+use crate::expiry::{GuardedClock, GuardedTime};
 use crate::live_spec::FormerTtl;
 
 /// What a store has to know of a queue.
@@ -99,6 +99,12 @@ pub trait MessageStore: Debug + Send + Sync + 'static {
 
     /// Counters of the whole store, for the metrics.
     fn counters(&self) -> StoreCounters;
+
+    /// The store's clock. The broker stores its corrections, and restores them before it opens a queue.
+    #[doc(hidden)]
+    fn clock(&self) -> Option<Arc<GuardedClock>> {
+        None
+    }
 
     /// Limits the caches of messages to `percent` of their configured sizes, until the next call. Must not wait for the disk.
     fn scale_caches(&self, _percent: u8) {}

@@ -140,3 +140,22 @@ async fn a_start_with_the_clock_ahead_forgets_no_key() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_key_from_a_clock_that_was_behind_keeps_exactly_its_window() {
+    for ids_are_ahead in [false, true] {
+        let rig = Rig::simulated();
+        if ids_are_ahead {
+            rig.three_segments().await;
+        }
+        rig.clock.set_wall(START_MS - DAY_MS);
+        let store = rig.open();
+        let queue = rig.queue(&store).await;
+        put(&queue, KEY, 1).await.unwrap().unwrap();
+        rig.clock.set_wall(START_MS);
+        for (wait_ms, is_known) in [(0, true), (KEY.window_ms - 1, true), (1, false)] {
+            rig.clock.advance(wait_ms);
+            assert_eq!(is_duplicate(&queue, KEY).await, is_known);
+        }
+    }
+}

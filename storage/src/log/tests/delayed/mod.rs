@@ -1,5 +1,6 @@
 //! Delayed messages on the local log.
 
+mod clock;
 mod crashes;
 mod files;
 mod scheduling;

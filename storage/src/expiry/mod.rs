@@ -5,13 +5,18 @@
 //! one, and expires or becomes due by the earlier one, so nothing happens early whichever is right.
 //!
 //! A wrong clock at startup cannot be told from a long downtime. For the same period, expired data is therefore hidden but kept.
+//!
+//! A jump forward also means that the data from before it is younger than its timestamps say. The `correction` module accounts for that.
 
-use std::sync::{Mutex, PoisonError};
+mod correction;
 
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tokio::sync::Notify;
+
+pub use self::correction::{Correction, JUMP_MS};
+use self::correction::{MAX_CORRECTIONS, Periods};
 use crate::clock::Clock;
-
-/// A difference that is not yet a jump. Milliseconds.
-pub const JUMP_MS: i64 = 60_000;
 
 /// A jump is believed when the wall clock has gone on beside the monotonic one for so long. Milliseconds.
 pub const BELIEVED_AFTER_MS: i64 = 600_000;
@@ -25,13 +30,44 @@ pub struct GuardedTime {
     /// The start of a new TTL, deduplication window or delay.
     pub latest_ms: i64,
     uptime_ms: i64,
+    /// Identifies the period between two jumps to which `latest_ms` belongs.
+    pub(crate) period: i64,
+    corrections: [Correction; MAX_CORRECTIONS],
 }
 
 impl GuardedTime {
     /// A time that is not in doubt.
     #[must_use]
     pub const fn exact(now_ms: i64) -> Self {
-        Self { earliest_ms: now_ms, latest_ms: now_ms, uptime_ms: i64::MAX }
+        Self {
+            earliest_ms: now_ms,
+            latest_ms: now_ms,
+            uptime_ms: i64::MAX,
+            period: 0,
+            corrections: [Correction::NONE; MAX_CORRECTIONS],
+        }
+    }
+
+    /// Data with a lower timestamp than the result is older than `age_ms`, even if the clock was behind when it arrived.
+    #[must_use]
+    pub fn cutoff_ms(&self, age_ms: i64) -> i64 {
+        self.lower(self.earliest_ms.saturating_sub(age_ms))
+    }
+
+    /// Lowers a cutoff in true time to one that is safe to compare with stored timestamps.
+    pub(crate) fn lower(&self, cutoff_ms: i64) -> i64 {
+        self.corrections().map(|period| period.lower(cutoff_ms)).fold(cutoff_ms, i64::min)
+    }
+
+    /// How long the stored end of a window of this length must be in the past before the window has really ended.
+    pub(crate) fn extension_ms(&self, window_ms: i64) -> i64 {
+        self.earliest_ms.saturating_sub(window_ms).saturating_sub(self.cutoff_ms(window_ms))
+    }
+
+    /// The corrections in effect. One that lies in the future is still doubted, or was taken back while the broker was down.
+    pub(crate) fn corrections(&self) -> impl Iterator<Item = &Correction> {
+        let known = self.corrections.iter().take_while(|period| period.behind_ms > 0);
+        known.filter(|period| period.corrected_at_ms() <= self.earliest_ms.saturating_add(JUMP_MS))
     }
 
     /// What is left of the period after startup in which expired data is kept, or 0.
@@ -119,7 +155,8 @@ impl ExpiryClock {
 /// The same clock for many, with its reports in the log.
 #[derive(Debug)]
 pub struct SharedExpiryClock {
-    expiry: Mutex<ExpiryClock>,
+    state: Mutex<(ExpiryClock, Periods)>,
+    jumped: Notify,
     started_monotonic_ms: i64,
 }
 
@@ -127,8 +164,10 @@ impl SharedExpiryClock {
     /// Believes the wall clock as it is now.
     #[must_use]
     pub fn starting(clock: &dyn Clock) -> Self {
-        let started_monotonic_ms = clock.monotonic_ms();
-        Self { expiry: Mutex::new(ExpiryClock::starting(clock.now_ms(), started_monotonic_ms)), started_monotonic_ms }
+        let (wall_ms, monotonic_ms) = (clock.now_ms(), clock.monotonic_ms());
+        let state =
+            (ExpiryClock::starting(wall_ms, monotonic_ms), Periods::starting(wall_ms, monotonic_ms, clock.suspended_ms()));
+        Self { state: Mutex::new(state), jumped: Notify::new(), started_monotonic_ms: monotonic_ms }
     }
 
     /// The time by which messages expire. Milliseconds since 1970 UTC.
@@ -138,11 +177,16 @@ impl SharedExpiryClock {
 
     /// Reads the guarded clock, and logs a jump.
     pub fn read(&self, clock: &dyn Clock) -> GuardedTime {
-        let mut expiry = self.expiry.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let (expiry, periods) = &mut *state;
         let (wall_ms, monotonic_ms) = (clock.now_ms(), clock.monotonic_ms());
         let (earliest_ms, report) = expiry.now(wall_ms, monotonic_ms);
         let latest_ms = wall_ms.max(expiry.expected_ms(monotonic_ms));
-        drop(expiry);
+        if periods.observe(latest_ms, monotonic_ms, clock) {
+            self.jumped.notify_one();
+        }
+        let (period, corrections) = (periods.start_ms, periods.corrections);
+        drop(state);
         match report {
             Some(ClockReport::Doubted { by_ms }) => tracing::warn!(
                 by_ms,
@@ -154,7 +198,50 @@ impl SharedExpiryClock {
             Some(ClockReport::Corrected) => tracing::info!("the wall clock has returned to the expected time"),
             None => {}
         }
-        GuardedTime { earliest_ms, latest_ms, uptime_ms: monotonic_ms.saturating_sub(self.started_monotonic_ms) }
+        GuardedTime {
+            earliest_ms,
+            latest_ms,
+            uptime_ms: monotonic_ms.saturating_sub(self.started_monotonic_ms),
+            period,
+            corrections,
+        }
+    }
+}
+
+/// A store's clock together with its guard. This type is unstable, and public only for HQueue's own crates.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct GuardedClock {
+    clock: Arc<dyn Clock>,
+    guard: SharedExpiryClock,
+}
+
+impl GuardedClock {
+    pub(crate) fn start(clock: Arc<dyn Clock>) -> Arc<Self> {
+        Arc::new(Self { guard: SharedExpiryClock::starting(&*clock), clock })
+    }
+
+    pub fn read(&self) -> GuardedTime {
+        self.guard.read(&*self.clock)
+    }
+
+    /// Applies the stored corrections, and returns the list that should be stored now.
+    pub fn merge(&self, stored: Vec<Correction>) -> Vec<Correction> {
+        self.guard.state.lock().unwrap_or_else(PoisonError::into_inner).1.merge(stored)
+    }
+
+    /// Waits until a reading has found a jump since the last call. Only one task may wait. This is cancel-safe.
+    pub async fn jumped(&self) {
+        self.guard.jumped.notified().await;
+    }
+
+    /// Reads the wall clock without the guard, as ids do.
+    pub(crate) fn now_ms(&self) -> i64 {
+        self.clock.now_ms()
+    }
+
+    pub(crate) fn monotonic_ms(&self) -> i64 {
+        self.clock.monotonic_ms()
     }
 }
 

@@ -1,0 +1,151 @@
+//! Records the periods in which the wall clock was behind.
+//!
+//! Jumps divide a process's life into periods. When the clock jumps forward, the timestamps of all earlier periods turn out to be too
+//! low by that much. Stored timestamps are never rewritten. Readers apply a correction instead, so a jump that is taken back leaves no
+//! trace.
+
+use crate::clock::Clock;
+
+/// The wall clock has jumped if it moves against the monotonic clock by more than this many milliseconds.
+pub const JUMP_MS: i64 = 60_000;
+
+/// Only this many of the latest corrections are kept.
+pub(super) const MAX_CORRECTIONS: usize = 16;
+/// A smaller difference between the clocks is not worth asking whether the machine was suspended.
+const MIN_SUSPENSION_MS: i64 = 1000;
+
+/// A period in which a clock was behind. This type is unstable, and public only for HQueue's own crates.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Correction {
+    /// What the wrong clock showed at the start of the period. This also identifies the period.
+    pub start_ms: i64,
+    /// What it showed at the end.
+    pub end_ms: i64,
+    pub behind_ms: i64,
+}
+
+impl Correction {
+    pub(super) const NONE: Self = Self { start_ms: 0, end_ms: 0, behind_ms: 0 };
+
+    /// The true time at the end of the period.
+    pub(crate) const fn corrected_at_ms(&self) -> i64 {
+        self.end_ms.saturating_add(self.behind_ms)
+    }
+
+    /// No timestamp of the period is lower, even after a step back that was too small to be a jump.
+    pub(crate) const fn lowest_ms(&self) -> i64 {
+        self.start_ms.saturating_sub(JUMP_MS)
+    }
+
+    /// Lowers a cutoff so that it passes no timestamp of the period whose true time is at or after it.
+    pub(super) fn lower(&self, cutoff_ms: i64) -> i64 {
+        if cutoff_ms > self.corrected_at_ms() {
+            return cutoff_ms;
+        }
+        cutoff_ms.saturating_sub(self.behind_ms).max(self.lowest_ms()).min(cutoff_ms)
+    }
+}
+
+/// The periods of this process, and the corrections that apply to its store.
+#[derive(Debug)]
+pub(super) struct Periods {
+    /// The start of the current period.
+    pub(super) start_ms: i64,
+    /// The corrections from this process and from others, oldest first and padded with [`Correction::NONE`].
+    pub(super) corrections: [Correction; MAX_CORRECTIONS],
+    /// The earlier periods of this process, including those in which the clock was right or ahead.
+    ended: Vec<Correction>,
+    /// The difference between timestamps and the monotonic clock at the last reading.
+    offset_ms: i64,
+    suspended_ms: i64,
+}
+
+impl Periods {
+    pub(super) const fn starting(wall_ms: i64, monotonic_ms: i64, suspended_ms: i64) -> Self {
+        let (corrections, offset_ms) = ([Correction::NONE; MAX_CORRECTIONS], wall_ms.saturating_sub(monotonic_ms));
+        Self { start_ms: wall_ms, corrections, ended: Vec::new(), offset_ms, suspended_ms }
+    }
+
+    /// Takes the timestamp that new data gets now. Returns true if it starts a new period.
+    pub(super) fn observe(&mut self, stamp_ms: i64, monotonic_ms: i64, clock: &dyn Clock) -> bool {
+        let offset_ms = stamp_ms.saturating_sub(monotonic_ms);
+        let mut step_ms = offset_ms.saturating_sub(std::mem::replace(&mut self.offset_ms, offset_ms));
+        if step_ms > MIN_SUSPENSION_MS {
+            // Time in suspension has really passed.
+            let slept_ms = clock.suspended_ms().saturating_sub(self.suspended_ms).max(0);
+            self.suspended_ms = self.suspended_ms.saturating_add(slept_ms);
+            step_ms -= slept_ms.min(step_ms);
+        }
+        if step_ms.saturating_abs() <= JUMP_MS {
+            return false;
+        }
+        self.ended.push(Correction { start_ms: self.start_ms, end_ms: stamp_ms.saturating_sub(step_ms), behind_ms: 0 });
+        self.ended.iter_mut().for_each(|period| period.behind_ms = period.behind_ms.saturating_add(step_ms));
+        self.start_ms = stamp_ms;
+        self.merge(self.corrections.to_vec());
+        self.ended.drain(..self.ended.len().saturating_sub(MAX_CORRECTIONS));
+        true
+    }
+
+    /// Replaces the corrections with `known`, except for the periods of this process, and returns the result.
+    pub(super) fn merge(&mut self, mut known: Vec<Correction>) -> Vec<Correction> {
+        known.retain(|other| self.ended.iter().all(|own| own.start_ms != other.start_ms));
+        known.extend(&self.ended);
+        known.retain(|period| period.behind_ms > JUMP_MS);
+        known.sort_unstable_by_key(|period| (period.corrected_at_ms(), period.start_ms));
+        known.drain(..known.len().saturating_sub(MAX_CORRECTIONS));
+        self.corrections = std::array::from_fn(|index| known.get(index).copied().unwrap_or(Correction::NONE));
+        known
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: i64 = 3_600_000;
+
+    #[derive(Debug)]
+    struct Suspended(i64);
+
+    impl Clock for Suspended {
+        fn now_ms(&self) -> i64 {
+            0
+        }
+
+        fn monotonic_ms(&self) -> i64 {
+            0
+        }
+
+        fn suspended_ms(&self) -> i64 {
+            self.0
+        }
+    }
+
+    #[test]
+    fn suspension_is_not_a_correction() {
+        let mut periods = Periods::starting(0, 0, 0);
+        assert!(!periods.observe(8 * HOUR, 0, &Suspended(8 * HOUR)));
+        assert!(periods.observe(11 * HOUR, 0, &Suspended(9 * HOUR)));
+        assert_eq!(periods.merge(Vec::new()), [Correction { start_ms: 0, end_ms: 9 * HOUR, behind_ms: 2 * HOUR }]);
+    }
+
+    #[test]
+    fn jumps_add_up_and_can_be_taken_back() {
+        let mut periods = Periods::starting(0, 0, 0);
+        let mut stored = vec![Correction { start_ms: -9 * HOUR, end_ms: -8 * HOUR, behind_ms: 7 * HOUR }];
+        for (hour, behind) in [(1, &[7, 1][..]), (3, &[7, 3, 2]), (0, &[7])] {
+            periods.observe(hour * HOUR, 0, &Suspended(0));
+            stored = periods.merge(stored);
+            assert_eq!(stored.iter().map(|period| period.behind_ms / HOUR).collect::<Vec<_>>(), behind);
+        }
+    }
+
+    #[test]
+    fn a_cutoff_waits_before_the_period_and_then_passes_through_it() {
+        let period = Correction { start_ms: 10 * HOUR, end_ms: 12 * HOUR, behind_ms: 8 * HOUR };
+        let lowered = [9, 15, 19, 20, 21].map(|hour| period.lower(hour * HOUR));
+        assert_eq!(lowered, [9 * HOUR, 10 * HOUR - JUMP_MS, 11 * HOUR, 12 * HOUR, 21 * HOUR]);
+    }
+}
