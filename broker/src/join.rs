@@ -70,9 +70,10 @@ impl Applicant<'_> {
     }
 }
 
-/// Tells the cluster that the port is open, as soon as the advertised address does not lead to another broker.
+/// Tells the cluster that the port is open, and starts to check where the advertised address leads.
 pub async fn announce(placement: &Placement, scope: &TaskScope) {
     let (Placement::Shared(cluster) | Placement::Pinned(cluster)) = placement.clone() else { return };
+    cluster.members.serve();
     cluster.own_address.check(&cluster.members, &cluster.peers).await;
     scope.spawn_until_stop(async move { cluster.own_address.keep_checking(&cluster.members, &cluster.peers).await });
 }

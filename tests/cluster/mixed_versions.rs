@@ -39,7 +39,9 @@ fn first_release() -> String {
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let mut length = [0; 4];
-            stream.read_exact(&mut length).unwrap();
+            if stream.read_exact(&mut length).is_err() {
+                continue;
+            }
             let mut frame = vec![0; u32::from_be_bytes(length) as usize];
             stream.read_exact(&mut frame).unwrap();
             // The call's header with the type EXCEPTION, and the kind UNKNOWN_METHOD.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use hqueue_coordination::{Claim, CoordinationError, SharedCoordinator, Watched, claim, create_all};
@@ -39,6 +41,7 @@ pub struct Members {
     book: Arc<SessionBook>,
     name: String,
     record: Mutex<MemberRecord>,
+    is_misaddressed: AtomicBool,
     cluster_id: Mutex<Option<String>>,
     /// Has our node looked at although nothing has changed in coordination.
     nudge: Notify,
@@ -53,16 +56,35 @@ impl Members {
         let lease = Lease::new(&*coordinator);
         let record = Mutex::new(record);
         let (brokers, registered) = (watch::Sender::new(Arc::default()), watch::Sender::new(None));
-        Self { coordinator, lease, book, name, record, cluster_id: Mutex::default(), nudge: Notify::new(), brokers, registered }
+        Self {
+            coordinator,
+            lease,
+            book,
+            name,
+            record,
+            is_misaddressed: false.into(),
+            cluster_id: Mutex::default(),
+            nudge: Notify::new(),
+            brokers,
+            registered,
+        }
     }
 
     fn record(&self) -> MemberRecord {
-        self.record.lock().clone()
+        let mut record = self.record.lock().clone();
+        record.reaches_store = record.reaches_store.map(|reaches| reaches && !self.is_misaddressed.load(Relaxed));
+        record
     }
 
     /// Our door is open.
     pub fn serve(&self) {
-        if std::mem::take(&mut self.record.lock().broker.starting) {
+        self.record.lock().broker.starting = false;
+        self.nudge.notify_one();
+    }
+
+    /// While set, the balancer treats this broker like one that cannot reach the shared store, and moves its partitions away.
+    pub(super) fn set_misaddressed(&self, is_misaddressed: bool) {
+        if self.is_misaddressed.swap(is_misaddressed, Relaxed) != is_misaddressed {
             self.nudge.notify_one();
         }
     }

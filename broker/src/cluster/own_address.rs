@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use hqueue_protocol::rpc::Identify;
 use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
 
 use super::members::Members;
 use super::peers::Peers;
@@ -13,6 +14,8 @@ use super::trust::ANY_QUEUE;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const CONFLICT_INTERVAL: Duration = Duration::from_secs(1);
+/// A conflict that lasts this long costs the broker its partitions. Until then, a member may still be about to reach it.
+const GIVE_UP_AFTER: Duration = Duration::from_secs(5);
 
 enum Answerer {
     Member(String),
@@ -49,7 +52,7 @@ impl OwnAddress {
         }
     }
 
-    /// Updates the conflict. Once there is none, the balancer may assign partitions to this broker.
+    /// Updates the conflict.
     pub async fn check(&self, members: &Members, peers: &Peers) {
         let other = match self.probe(peers).await {
             Some(Answerer::Member(name)) if name != members.name() => Some(format!("{name:?}")),
@@ -60,17 +63,21 @@ impl OwnAddress {
         };
         let conflict = other.map(|other| self.describe(members.name(), &other));
         let before = std::mem::replace(&mut *self.conflict.lock(), conflict.clone());
-        match conflict {
-            None => members.serve(),
-            Some(conflict) if before.is_none() => tracing::error!("not ready: {conflict}"),
-            Some(_) => {}
+        if let (None, Some(conflict)) = (before, conflict) {
+            tracing::error!("not ready: {conflict}");
         }
     }
 
     /// Repeats the check, because a name or a forwarded port can change at any time.
     pub async fn keep_checking(&self, members: &Members, peers: &Peers) {
+        let mut fine_at = Instant::now();
         while self.address.is_some() {
-            tokio::time::sleep(if self.conflict().is_some() { CONFLICT_INTERVAL } else { CHECK_INTERVAL }).await;
+            let is_fine = self.conflict().is_none();
+            members.set_misaddressed(!is_fine && fine_at.elapsed() >= GIVE_UP_AFTER);
+            sleep(if is_fine { CHECK_INTERVAL } else { CONFLICT_INTERVAL }).await;
+            if is_fine {
+                fine_at = Instant::now();
+            }
             self.check(members, peers).await;
         }
     }

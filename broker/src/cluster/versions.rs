@@ -132,7 +132,7 @@ impl Versions {
 
     async fn probe(&self, peers: &Peers, broker: &BrokerInfo) {
         // A connection of its own, because a timeout would fail the other calls on the shared one.
-        let client = peers.client(&broker.address).with_credentials(peers.credentials(&broker.address));
+        let client = peers.probe(&broker.address);
         let args = ListDelayedArgs { queue_name: Vec::new(), after_handle: String::new(), limit: 0 };
         let release = match client.with_call_timeout(PROBE_TIMEOUT).call_owner::<ListDelayed>(&args).await {
             Ok(_) | Err(ClientError::Refused { .. }) => Release::Second,
