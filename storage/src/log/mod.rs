@@ -1,54 +1,28 @@
 //! Messages in segment files: the store that a broker has by default.
 //!
-//! An open queue (`queue`) consists of a `committer`, which batches appends and drives the `writer` and `retention`, and a `reader`.
-//! They share only `state`, the in-memory view of what is committed. `recovery` builds that view from the files.
-//! When many queues commit at once, their small groups share a sync through the `lane` and its `journal`.
+//! An open `queue` consists of a committer (`write`) and a reader (`read`). They share only `state`, the in-memory view of what is
+//! committed, which `recover` builds from the files. `ARCHITECTURE.md` lists all modules and their layering.
 
-mod buffers;
-mod committer;
+mod cache;
 mod counters;
 mod delayed;
-mod directory;
-mod downgrade;
-mod files;
-mod folder;
 mod format;
-mod health;
 mod index;
-mod indexing;
-mod intake;
-mod journal;
-mod lane;
-mod manifest;
+mod layout;
 mod options;
-mod partition;
-mod pipeline;
-mod pool;
 mod queue;
-mod queue_dirs;
-mod read_behind;
-mod read_cache;
-mod read_history;
-mod reader;
-mod receipts;
-mod recovery;
-mod replay;
-mod restore_guard;
-mod retention;
-mod scan;
-mod screen;
-mod segment;
-mod segments;
+mod read;
+mod recover;
 mod shared;
-mod source;
+mod shared_sync;
 mod state;
 mod store;
-mod verify;
-mod writer;
+mod thread_pool;
+mod write;
 
 pub use options::{BadOption, StoreOptions};
+pub use recover::verify::{Finding, Report, VerifiedQueue, verify};
 pub use store::SegmentStore;
-pub use verify::{Finding, Report, VerifiedQueue, verify};
 
 #[cfg(test)]
 mod tests;

@@ -14,15 +14,15 @@ use crate::data_format::unsupported;
 use crate::delayed::{STATE_KEY, State};
 use crate::disk::{Disk, list_if_exists};
 use crate::journal::Journal;
-use crate::log::folder;
+use crate::log::layout::folder;
 
 /// Checks every checksum. `is_expected` is what the manifest says.
-pub(in crate::log) fn verify(disk: &dyn Disk, queue_dir: &Path, uid: Uuid, is_expected: bool) -> io::Result<()> {
+pub(crate) fn verify(disk: &dyn Disk, queue_dir: &Path, uid: Uuid, is_expected: bool) -> io::Result<()> {
     read(disk, queue_dir, uid, is_expected).map(drop)
 }
 
 /// The number of delayed messages in each partition that has any.
-pub(in crate::log) fn pending_messages(disk: &dyn Disk, queue_dir: &Path, uid: Uuid) -> io::Result<BTreeMap<i16, u64>> {
+pub(crate) fn pending_messages(disk: &dyn Disk, queue_dir: &Path, uid: Uuid) -> io::Result<BTreeMap<i16, u64>> {
     let (view, mut pending) = (read(disk, queue_dir, uid, false)?, BTreeMap::new());
     for partition in view.partitions(disk)? {
         let row = view.scan(disk, None, &(key_in(partition, STATE_KEY)..ALL_KEYS.end.clone()), 1)?.pop();

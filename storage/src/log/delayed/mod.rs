@@ -12,15 +12,13 @@
 
 mod compaction;
 mod inspect;
-mod memory;
 mod merge;
 mod run;
 mod table;
-mod tree;
+pub(super) mod tree;
 mod view;
 
 pub(super) use inspect::{pending_messages, verify};
-pub(super) use memory::TableMemory;
 pub(super) use table::LocalTable;
 
 const JOURNAL: &str = "journal";

@@ -15,8 +15,8 @@ use uuid::Uuid;
 use crate::data_format::invalid;
 use crate::delayed::{Change, Value};
 use crate::disk::{Disk, DiskFile, read_exact_at, write_all_at};
-use crate::log::files::FileKey;
-use crate::log::read_cache::ReadCache;
+use crate::log::cache::open_files::FileKey;
+use crate::log::cache::read_cache::ReadCache;
 
 pub(super) const EXTENSION: &str = ".run";
 const HEADER_BYTES: usize = 8;

@@ -15,7 +15,7 @@ use uuid::Uuid;
 use super::tree::Tree;
 use super::view::key_in;
 use crate::delayed::{Change, DelayTable, GROUP_PUTS, KEY_ROWS, Row};
-use crate::log::folder;
+use crate::log::layout::folder;
 use crate::log::shared::Shared;
 use crate::store::{IdRuns, StoreError};
 
@@ -23,7 +23,7 @@ use crate::store::{IdRuns, StoreError};
 const GROUP_BYTES: usize = 2 << 20;
 
 #[derive(Debug)]
-pub(in crate::log) struct LocalTable {
+pub(crate) struct LocalTable {
     this: Weak<Self>,
     shared: Arc<Shared>,
     queue_dir: PathBuf,
@@ -49,20 +49,20 @@ struct Write {
 }
 
 impl LocalTable {
-    pub(in crate::log) fn new(shared: Arc<Shared>, queue_dir: PathBuf, uid: Uuid) -> Arc<Self> {
+    pub(crate) fn new(shared: Arc<Shared>, queue_dir: PathBuf, uid: Uuid) -> Arc<Self> {
         let (state, waiting) = (RwLock::new(State::Unopened), Mutex::default());
         Arc::new_cyclic(|this| Self { this: this.clone(), shared, queue_dir, uid, state, waiting })
     }
 
     /// Blocks until no file is in use.
-    pub(in crate::log) fn close(&self) {
+    pub(crate) fn close(&self) {
         if let State::Open(tree) = std::mem::replace(&mut *self.state.write(), State::Closed) {
             tree.close();
         }
     }
 
     /// Deletes all idempotency keys and keeps the pending puts. Blocks.
-    pub(in crate::log) fn forget_keys(&self) -> Result<(), StoreError> {
+    pub(crate) fn forget_keys(&self) -> Result<(), StoreError> {
         self.with_tree(false, |tree| {
             for partition in tree.partitions()? {
                 let keys = key_in(partition, KEY_ROWS.start)..key_in(partition, KEY_ROWS.end);

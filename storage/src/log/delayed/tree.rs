@@ -33,7 +33,7 @@ const ROW_BYTES: usize = 160;
 const TURN_CHECK: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
-pub(super) struct Tree {
+pub(crate) struct Tree {
     shared: Arc<Shared>,
     dir: PathBuf,
     uid: Uuid,
@@ -125,12 +125,12 @@ impl Tree {
         Ok(known.iter().flatten().copied().collect())
     }
 
-    pub(super) fn memory(&self) -> usize {
+    pub(crate) fn memory(&self) -> usize {
         self.memory.load(SeqCst)
     }
 
     /// Moves the changes in the journal to a run, if that is possible at the moment.
-    pub(super) fn free_memory(self: &Arc<Self>) {
+    pub(crate) fn free_memory(self: &Arc<Self>) {
         let mut writer = self.writer.lock();
         if self.memory() == 0 || self.is_stopping() || self.shared.clock.monotonic_ms() < writer.merge_after_ms {
             return;

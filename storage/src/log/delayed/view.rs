@@ -19,7 +19,7 @@ use crate::data_format::invalid;
 use crate::delayed::{Change, Row, Value};
 use crate::disk::Disk;
 use crate::journal::Snapshot;
-use crate::log::read_cache::ReadCache;
+use crate::log::cache::read_cache::ReadCache;
 
 const VERSION: u8 = 1;
 

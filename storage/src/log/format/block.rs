@@ -38,19 +38,19 @@ use super::table::Trim;
 use crate::dedup::Receipt;
 use crate::store::MissingReason;
 
-pub(in crate::log) const MAGIC: [u8; 4] = *b"HQB1";
+pub(crate) const MAGIC: [u8; 4] = *b"HQB1";
 
 /// Bytes of a header without topics.
-pub(in crate::log) const FIXED_LEN: usize = 90;
+pub(crate) const FIXED_LEN: usize = 90;
 
 /// No header is longer. Topics that would make it longer are not noted.
-pub(in crate::log) const MAX_HEADER_LEN: usize = 8192;
+pub(crate) const MAX_HEADER_LEN: usize = 8192;
 
 /// The part of a header that is reserved for receipts.
-pub(in crate::log) const MAX_RECEIPT_BYTES: usize = 64 * Receipt::LEN;
+pub(crate) const MAX_RECEIPT_BYTES: usize = 64 * Receipt::LEN;
 
 /// Control records belong to no partition.
-pub(in crate::log) const NO_PARTITION: i16 = -1;
+pub(crate) const NO_PARTITION: i16 = -1;
 
 const TOPICS_NOTED: u8 = 1;
 
@@ -58,45 +58,45 @@ const TOPICS_NOTED: u8 = 1;
 const MAX_COUNTER: u64 = u64::MAX / 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::log) enum Kind {
+pub(crate) enum Kind {
     Messages,
     Control,
 }
 
 /// All of a header but what depends on the place.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::log) struct BlockHeader {
-    pub(in crate::log) kind: Kind,
-    pub(in crate::log) header_len: usize,
-    pub(in crate::log) body_len: u32,
-    pub(in crate::log) body_crc: u32,
-    pub(in crate::log) in_group: u32,
-    pub(in crate::log) group: u64,
-    pub(in crate::log) partition: i16,
-    pub(in crate::log) count: u32,
-    pub(in crate::log) number: u64,
-    pub(in crate::log) bytes_before: u64,
-    pub(in crate::log) first: MessageId,
-    pub(in crate::log) last: MessageId,
-    pub(in crate::log) arrival_ms: i64,
-    pub(in crate::log) topics: TopicTable,
+pub(crate) struct BlockHeader {
+    pub(crate) kind: Kind,
+    pub(crate) header_len: usize,
+    pub(crate) body_len: u32,
+    pub(crate) body_crc: u32,
+    pub(crate) in_group: u32,
+    pub(crate) group: u64,
+    pub(crate) partition: i16,
+    pub(crate) count: u32,
+    pub(crate) number: u64,
+    pub(crate) bytes_before: u64,
+    pub(crate) first: MessageId,
+    pub(crate) last: MessageId,
+    pub(crate) arrival_ms: i64,
+    pub(crate) topics: TopicTable,
     /// Encoded, because only recovery reads them.
-    pub(in crate::log) receipts: Vec<u8>,
+    pub(crate) receipts: Vec<u8>,
 }
 
 impl BlockHeader {
     /// Bytes of header and body.
-    pub(in crate::log) fn total_len(&self) -> u64 {
+    pub(crate) fn total_len(&self) -> u64 {
         self.header_len as u64 + u64::from(self.body_len)
     }
 
     /// The running number behind the last message.
-    pub(in crate::log) fn end_number(&self) -> u64 {
+    pub(crate) fn end_number(&self) -> u64 {
         self.number.saturating_add(u64::from(self.count))
     }
 
     /// The number of messages at or above `from`, if the ids in the header tell: those of one millisecond are usually consecutive.
-    pub(in crate::log) fn count_from(&self, from: MessageId) -> Option<u64> {
+    pub(crate) fn count_from(&self, from: MessageId) -> Option<u64> {
         let up_to_last = |id: MessageId| u64::from(self.last.sequence.abs_diff(id.sequence)) + 1;
         if from <= self.first {
             return Some(self.count.into());
@@ -108,7 +108,7 @@ impl BlockHeader {
     }
 
     /// The front of the partition, if it is gone up to the end of this block.
-    pub(in crate::log) fn trim_behind(&self, why: MissingReason) -> Trim {
+    pub(crate) fn trim_behind(&self, why: MissingReason) -> Trim {
         let bytes = self.bytes_before.saturating_add(u64::from(self.body_len));
         Trim { number: self.end_number(), last: Some(self.last), bytes, why }
     }
@@ -116,26 +116,26 @@ impl BlockHeader {
 
 /// Which file of which queue, in which of its uses: what every block's CRC begins with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::log) struct Place {
+pub(crate) struct Place {
     epoch: u64,
     seed: u32,
 }
 
 impl Place {
-    pub(in crate::log) fn new(uid: Uuid, epoch: u64) -> Self {
+    pub(crate) fn new(uid: Uuid, epoch: u64) -> Self {
         Self { epoch, seed: crc32c::crc32c_append(crc32c::crc32c(uid.as_bytes()), &epoch.to_be_bytes()) }
     }
 
-    pub(in crate::log) fn epoch(&self) -> u64 {
+    pub(crate) fn epoch(&self) -> u64 {
         self.epoch
     }
 
-    pub(in crate::log) fn crc(&self, offset: u64, rest: &[u8]) -> u32 {
+    pub(crate) fn crc(&self, offset: u64, rest: &[u8]) -> u32 {
         crc32c::crc32c_append(crc32c::crc32c_append(self.seed, &offset.to_be_bytes()), rest)
     }
 
     /// Appends the header of a block that will stand at `offset`. `header.header_len` is not used: it follows from the topics.
-    pub(in crate::log) fn encode(&self, header: &BlockHeader, offset: u64, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, header: &BlockHeader, offset: u64, out: &mut Vec<u8>) {
         let start = out.len();
         let topics = encode_topics(&header.topics);
         let header_len = FIXED_LEN + topics.as_ref().map_or(0, Vec::len) + header.receipts.len();
@@ -168,7 +168,7 @@ impl Place {
     }
 
     /// Reads the header of the block at `offset`; `bytes` begin there and may go on behind it.
-    pub(in crate::log) fn decode(&self, bytes: &[u8], offset: u64) -> Decoded {
+    pub(crate) fn decode(&self, bytes: &[u8], offset: u64) -> Decoded {
         let Some(header_len) = self.claimed_len(bytes) else {
             return self.other_version(bytes).map_or(Decoded::NoBlock, Decoded::Unsupported);
         };
@@ -185,13 +185,13 @@ impl Place {
     }
 
     /// The magic of a header that is intact apart from it. Zeros do not count: they are the padding of a later write.
-    pub(in crate::log) fn unknown_magic(&self, bytes: &[u8], offset: u64) -> Option<String> {
+    pub(crate) fn unknown_magic(&self, bytes: &[u8], offset: u64) -> Option<String> {
         let (magic, rest) = bytes.split_first_chunk().filter(|(magic, _)| **magic != MAGIC && !magic.contains(&0))?;
         matches!(self.decode(&[&MAGIC, rest].concat(), offset), Decoded::Block(_)).then(|| magic.escape_ascii().to_string())
     }
 
     /// Do these bytes begin like a block of this epoch, whatever their CRC says?
-    pub(in crate::log) fn looks_like_block(&self, bytes: &[u8]) -> bool {
+    pub(crate) fn looks_like_block(&self, bytes: &[u8]) -> bool {
         self.claimed_len(bytes).is_some()
     }
 
@@ -209,7 +209,7 @@ impl Place {
 
 /// What stands at an offset.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::log) enum Decoded {
+pub(crate) enum Decoded {
     Block(BlockHeader),
     /// So many bytes are needed to tell.
     Longer(usize),
@@ -258,7 +258,7 @@ fn decode_all(all: &[u8], crc_fits: impl FnOnce(u32, &[u8]) -> bool) -> Option<D
 }
 
 /// Bytes of the header of a block with these topics and no receipts.
-pub(in crate::log) fn header_len(topics: &TopicTable) -> usize {
+pub(crate) fn header_len(topics: &TopicTable) -> usize {
     FIXED_LEN + topics_len(topics).unwrap_or(0)
 }
 

@@ -11,14 +11,14 @@ use super::table::Trim;
 
 /// What a control record says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::log) struct Control {
+pub(crate) struct Control {
     /// Segments of a lower epoch are gone.
-    pub(in crate::log) floor_epoch: u64,
-    pub(in crate::log) trims: Vec<(i16, Trim)>,
+    pub(crate) floor_epoch: u64,
+    pub(crate) trims: Vec<(i16, Trim)>,
 }
 
 impl Control {
-    pub(in crate::log) fn encode(&self) -> Vec<u8> {
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = self.floor_epoch.to_be_bytes().to_vec();
         for (partition, trim) in &self.trims {
             out.extend_from_slice(&partition.to_be_bytes());
@@ -27,7 +27,7 @@ impl Control {
         out
     }
 
-    pub(in crate::log) fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut taker = Taker(bytes);
         let mut found = Self { floor_epoch: taker.u64()?, trims: Vec::new() };
         while !taker.0.is_empty() {

@@ -30,59 +30,59 @@ use super::table::{ENTRY_LEN, PartitionMark};
 const MAGIC: [u8; 8] = *b"HQSEGM2\n";
 
 /// Bytes before the table.
-pub(in crate::log) const FIXED_LEN: usize = 128;
+pub(crate) const FIXED_LEN: usize = 128;
 
 /// Blocks begin at a multiple of it; what disks write at once.
-pub(in crate::log) const PAGE: u64 = 4096;
+pub(crate) const PAGE: u64 = 4096;
 
 /// No header is longer: that of 32,767 partitions fits. Bytes.
-pub(in crate::log) const MAX_LEN: u64 = 2 << 20;
+pub(crate) const MAX_LEN: u64 = 2 << 20;
 
 /// Before the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::log) struct SegmentHeader {
-    pub(in crate::log) uid: Uuid,
-    pub(in crate::log) epoch: u64,
-    pub(in crate::log) created_ms: i64,
+pub(crate) struct SegmentHeader {
+    pub(crate) uid: Uuid,
+    pub(crate) epoch: u64,
+    pub(crate) created_ms: i64,
     /// Set by [`SegmentHeader::encode`].
-    pub(in crate::log) data_start: u64,
-    pub(in crate::log) previous: Option<Previous>,
+    pub(crate) data_start: u64,
+    pub(crate) previous: Option<Previous>,
     /// Segments of a lower epoch are gone.
-    pub(in crate::log) floor_epoch: u64,
+    pub(crate) floor_epoch: u64,
     /// Where the clock last stepped back.
-    pub(in crate::log) last_step: LogPosition,
+    pub(crate) last_step: LogPosition,
     /// Bytes of the file below may be of an earlier use.
-    pub(in crate::log) used_len: u64,
+    pub(crate) used_len: u64,
     /// Set by [`SegmentHeader::encode`].
-    pub(in crate::log) partitions: u32,
+    pub(crate) partitions: u32,
     table_crc: u32,
 }
 
 /// How the segment before ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::log) struct Previous {
-    pub(in crate::log) epoch: u64,
-    pub(in crate::log) end: u64,
-    pub(in crate::log) last_arrival_ms: i64,
+pub(crate) struct Previous {
+    pub(crate) epoch: u64,
+    pub(crate) end: u64,
+    pub(crate) last_arrival_ms: i64,
 }
 
 /// A place in the log of a queue. Zero lies before everything.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(in crate::log) struct LogPosition {
-    pub(in crate::log) epoch: u64,
-    pub(in crate::log) offset: u64,
+pub(crate) struct LogPosition {
+    pub(crate) epoch: u64,
+    pub(crate) offset: u64,
 }
 
 impl SegmentHeader {
     /// A header of what is not told by the table.
-    pub(in crate::log) fn new(uid: Uuid, epoch: u64, created_ms: i64, previous: Option<Previous>, floor_epoch: u64) -> Self {
+    pub(crate) fn new(uid: Uuid, epoch: u64, created_ms: i64, previous: Option<Previous>, floor_epoch: u64) -> Self {
         let (last_step, used_len) = (LogPosition::default(), 0);
         let (data_start, partitions, table_crc) = (0, 0, 0);
         Self { uid, epoch, created_ms, data_start, previous, floor_epoch, last_step, used_len, partitions, table_crc }
     }
 
     /// The whole header up to the first block, with the marks of `partitions` in their order.
-    pub(in crate::log) fn encode(&mut self, partitions: impl Iterator<Item = (i16, PartitionMark)>) -> Vec<u8> {
+    pub(crate) fn encode(&mut self, partitions: impl Iterator<Item = (i16, PartitionMark)>) -> Vec<u8> {
         let mut out = vec![0; FIXED_LEN];
         self.partitions = 0;
         for (partition, mark) in partitions {
@@ -120,7 +120,7 @@ impl SegmentHeader {
     }
 
     /// Reads what stands before the table. `None` if it is damaged, or none.
-    pub(in crate::log) fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut taker = Taker(bytes.get(..FIXED_LEN)?);
         let (magic, crc) = (taker.take::<8>()?, taker.u32()?);
         if magic != MAGIC || crc != crc32c::crc32c(taker.0) {
@@ -146,7 +146,7 @@ impl SegmentHeader {
     }
 
     /// The version in the magic, if it is not the supported one.
-    pub(in crate::log) fn other_version(bytes: &[u8]) -> Option<char> {
+    pub(crate) fn other_version(bytes: &[u8]) -> Option<char> {
         let magic @ [b'H', b'Q', b'S', b'E', b'G', b'M', version @ b'1'..=b'9', _] = Taker(bytes).take()? else { return None };
         (magic[6] != MAGIC[6]).then_some(char::from(version))
     }
@@ -156,7 +156,7 @@ impl SegmentHeader {
     }
 
     /// Bytes of the table, which begins at [`FIXED_LEN`].
-    pub(in crate::log) fn table_len(&self) -> usize {
+    pub(crate) fn table_len(&self) -> usize {
         usize::try_from(self.partitions).unwrap_or(usize::MAX).saturating_mul(ENTRY_LEN)
     }
 
@@ -165,7 +165,7 @@ impl SegmentHeader {
     }
 
     /// Reads what the table says of one partition, without the thousands of others. `None` if the table is damaged.
-    pub(in crate::log) fn decode_entry(&self, table: &[u8], partition: i16) -> Option<PartitionMark> {
+    pub(crate) fn decode_entry(&self, table: &[u8], partition: i16) -> Option<PartitionMark> {
         if !self.is_table(table) {
             return None;
         }
@@ -178,7 +178,7 @@ impl SegmentHeader {
     }
 
     /// Reads the table. `None` if it is damaged.
-    pub(in crate::log) fn decode_table(&self, table: &[u8]) -> Option<Vec<(i16, PartitionMark)>> {
+    pub(crate) fn decode_table(&self, table: &[u8]) -> Option<Vec<(i16, PartitionMark)>> {
         if !self.is_table(table) {
             return None;
         }

@@ -18,27 +18,27 @@ use super::bytes::{Taker, put_id};
 use crate::store::{Committed, MissingReason};
 
 /// Bytes of an entry.
-pub(in crate::log) const ENTRY_LEN: usize = 55;
+pub(crate) const ENTRY_LEN: usize = 55;
 
 /// A partition at some moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::log) struct PartitionMark {
-    pub(in crate::log) committed: Committed,
+pub(crate) struct PartitionMark {
+    pub(crate) committed: Committed,
     /// Bytes of all messages that were ever committed.
-    pub(in crate::log) bytes: u64,
-    pub(in crate::log) trim: Trim,
+    pub(crate) bytes: u64,
+    pub(crate) trim: Trim,
 }
 
 /// The front of a partition that is gone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::log) struct Trim {
+pub(crate) struct Trim {
     /// Messages with a lower running number are gone.
-    pub(in crate::log) number: u64,
+    pub(crate) number: u64,
     /// The highest id among them.
-    pub(in crate::log) last: Option<MessageId>,
+    pub(crate) last: Option<MessageId>,
     /// Bytes of all of them.
-    pub(in crate::log) bytes: u64,
-    pub(in crate::log) why: MissingReason,
+    pub(crate) bytes: u64,
+    pub(crate) why: MissingReason,
 }
 
 impl Default for Trim {
@@ -49,11 +49,11 @@ impl Default for Trim {
 
 impl PartitionMark {
     /// Bytes of the messages that are there.
-    pub(in crate::log) fn live_bytes(&self) -> u64 {
+    pub(crate) fn live_bytes(&self) -> u64 {
         self.bytes.saturating_sub(self.trim.bytes)
     }
 
-    pub(in crate::log) fn encode(&self, partition: i16, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, partition: i16, out: &mut Vec<u8>) {
         out.extend_from_slice(&partition.to_be_bytes());
         out.extend_from_slice(&self.committed.next_number.to_be_bytes());
         out.extend_from_slice(&self.bytes.to_be_bytes());
@@ -61,7 +61,7 @@ impl PartitionMark {
         self.trim.encode(out);
     }
 
-    pub(in crate::log) fn decode(taker: &mut Taker<'_>) -> Option<(i16, Self)> {
+    pub(crate) fn decode(taker: &mut Taker<'_>) -> Option<(i16, Self)> {
         let partition = taker.i16()?;
         let next_number = taker.u64()?;
         let bytes = taker.u64()?;
@@ -71,7 +71,7 @@ impl PartitionMark {
 }
 
 impl Trim {
-    pub(in crate::log) fn encode(&self, out: &mut Vec<u8>) {
+    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.number.to_be_bytes());
         put_id(out, self.last.unwrap_or(NONE));
         out.extend_from_slice(&self.bytes.to_be_bytes());
@@ -82,7 +82,7 @@ impl Trim {
         });
     }
 
-    pub(in crate::log) fn decode(taker: &mut Taker<'_>) -> Option<Self> {
+    pub(crate) fn decode(taker: &mut Taker<'_>) -> Option<Self> {
         let number = taker.u64()?;
         let last = some_id(taker.id()?);
         let bytes = taker.u64()?;

@@ -20,7 +20,7 @@ use uuid::Uuid;
 
 use crate::log::format::bytes::Taker;
 use crate::log::format::header::LogPosition;
-use crate::log::segment::IndexEntry;
+use crate::log::layout::segment::IndexEntry;
 
 /// Under this key stands which index it is: sled may come back empty without an error.
 const GENERATION: &[u8] = b"generation";

@@ -19,8 +19,8 @@ use uuid::Uuid;
 
 use self::checkpoint::{Checkpoint, Left};
 use self::database::{Database, Reason};
-use super::recovery::Ending;
-use super::segment::IndexEntry;
+use super::layout::segment::IndexEntry;
+use super::recover::recovery::Ending;
 use crate::disk::Disk;
 
 /// Of the segments that are gone, so many entries of a partition stay, to tell how many messages went.

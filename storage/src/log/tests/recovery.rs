@@ -3,16 +3,16 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::super::folder::segment_path;
 use super::super::format::block::Place;
 use super::super::format::header::{FIXED_LEN, SegmentHeader};
-use super::super::recovery::{Ending, Recovered, Scan};
-use super::super::replay::replay;
-use super::super::scan::block_at;
-use super::super::source::Source;
 use super::{Rig, UID, numbers, refused};
 use crate::disk::{Disk, PowerCut, SimulatedDisk};
 use crate::log::SegmentStore;
+use crate::log::cache::source::Source;
+use crate::log::layout::folder::segment_path;
+use crate::log::layout::scan::block_at;
+use crate::log::recover::recovery::{Ending, Recovered, Scan};
+use crate::log::recover::replay::replay;
 use crate::store::MessageStore;
 
 const ENDINGS: [Ending; 3] = [Ending::Clean, Ending::Killed, Ending::PowerCut];

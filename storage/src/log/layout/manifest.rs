@@ -1,0 +1,155 @@
+//! Which queues and segments a data directory should have. It lives outside `queues/`, so that an unmounted volume or a deleted file
+//! is not taken for an empty queue.
+//!
+//! Each queue has an empty file `<data>/manifest/<uid>.<floor>.<newest>.<end>.<name>`. It is updated by a rename, which
+//! also works on a full disk. An entry is recorded after the segment is durable, so it may lag but never claims too much.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use uuid::Uuid;
+
+use crate::disk::{Disk, list_if_exists};
+
+/// The segments that a queue is known to have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Expected {
+    /// The epoch of the newest segment, or 0.
+    pub(crate) newest: u64,
+    /// Where its blocks ended when the log was last closed, or 0.
+    pub(crate) end: u64,
+    /// Segments below this epoch were deleted while the disk was too full to record that in the log.
+    pub(crate) floor: u64,
+}
+
+/// A queue's uid and name.
+type Key = (Uuid, String);
+type Entry = (Key, Expected);
+
+#[derive(Debug)]
+pub(crate) struct Manifest {
+    disk: Arc<dyn Disk>,
+    dir: PathBuf,
+    entries: Mutex<BTreeMap<Key, Expected>>,
+}
+
+impl Manifest {
+    /// Reads the manifest without writing anything.
+    pub(crate) fn load(disk: Arc<dyn Disk>, data: &Path) -> io::Result<Self> {
+        let dir = data.join("manifest");
+        let mut entries: Vec<_> = list_if_exists(&*disk, &dir)?.iter().filter_map(|name| parse(name)).collect();
+        // A backup copied over the directory leaves two entries for a queue. The later one wins.
+        entries.sort_unstable();
+        Ok(Self { disk, dir, entries: Mutex::new(entries.into_iter().collect()) })
+    }
+
+    /// Creates the manifest of a directory that has none yet, from the queues that earlier runs opened. Their names are unknown.
+    pub(crate) fn seed(&self, queues: Vec<Uuid>) -> io::Result<()> {
+        if !self.disk.exists(&self.dir)? {
+            queues.into_iter().for_each(|uid| self.record("", uid, Expected::default()));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn get(&self, name: &str, uid: Uuid) -> Option<Expected> {
+        self.find(name, uid).map(|(_, expected)| expected)
+    }
+
+    pub(crate) fn entries(&self) -> Vec<Entry> {
+        self.entries.lock().clone().into_iter().collect()
+    }
+
+    pub(crate) fn path(&self, ((uid, name), expected): &Entry) -> PathBuf {
+        self.dir.join(format!("{uid}.{:x}.{:x}.{:x}.{name}", expected.floor, expected.newest, expected.end))
+    }
+
+    /// Raises the entry of a queue. Calls for one queue must not overlap.
+    pub(crate) fn record(&self, name: &str, uid: Uuid, seen: Expected) {
+        let old = self.find(name, uid);
+        let known = old.as_ref().map(|(_, expected)| *expected).unwrap_or_default();
+        let new = ((uid, name.to_owned()), Expected { floor: known.floor.max(seen.floor), ..known.max(seen) });
+        if old.as_ref() == Some(&new) {
+            return;
+        }
+        // A raised floor must be durable, because files are deleted next.
+        if let Err(error) = self.replace(old, new).and_then(|()| if seen.floor > known.floor { self.sync() } else { Ok(()) }) {
+            tracing::warn!(path = %self.dir.display(), %error, "cannot update the manifest");
+        }
+    }
+
+    /// Durably removes the entry of a dropped queue.
+    pub(crate) fn remove(&self, name: &str, uid: Uuid) -> io::Result<()> {
+        self.remove_delayed(uid)?;
+        let Some(entry) = self.find(name, uid) else { return Ok(()) };
+        match self.disk.remove_file(&self.path(&entry)).and_then(|()| self.disk.sync_dir(&self.dir)) {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            _ => self.entries.lock().remove(&entry.0),
+        };
+        Ok(())
+    }
+
+    /// The empty file that says that a queue has a table of delayed messages.
+    pub(crate) fn delayed_path(&self, uid: Uuid) -> PathBuf {
+        self.dir.join(format!("{uid}.delayed"))
+    }
+
+    pub(crate) fn has_delayed(&self, uid: Uuid) -> io::Result<bool> {
+        self.disk.exists(&self.delayed_path(uid))
+    }
+
+    pub(crate) fn record_delayed(&self, uid: Uuid) -> io::Result<()> {
+        if self.has_delayed(uid)? {
+            return Ok(());
+        }
+        self.disk.create_dir_all(&self.dir)?;
+        self.disk.create(&self.delayed_path(uid))?;
+        self.sync()
+    }
+
+    pub(crate) fn remove_delayed(&self, uid: Uuid) -> io::Result<()> {
+        match self.disk.remove_file(&self.delayed_path(uid)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| self.disk.sync_dir(&self.dir)),
+        }
+    }
+
+    fn find(&self, name: &str, uid: Uuid) -> Option<Entry> {
+        let entries = self.entries.lock();
+        [name, ""]
+            .into_iter()
+            .map(|name| (uid, name.to_owned()))
+            .find_map(|key| entries.get(&key).map(|expected| (key, *expected)))
+    }
+
+    fn replace(&self, old: Option<Entry>, new: Entry) -> io::Result<()> {
+        let path = self.path(&new);
+        match old.as_ref().map_or(Err(ErrorKind::NotFound.into()), |old| self.disk.rename(&self.path(old), &path)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {
+                self.disk.create_dir_all(&self.dir)?;
+                self.disk.create(&path)?;
+            }
+            renamed => renamed?,
+        }
+        let mut entries = self.entries.lock();
+        if let Some((key, _)) = old {
+            entries.remove(&key);
+        }
+        entries.extend([new]);
+        Ok(())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        self.dir.ancestors().take(2).try_for_each(|dir| self.disk.sync_dir(dir))
+    }
+}
+
+fn parse(file_name: &str) -> Option<Entry> {
+    let mut fields = file_name.splitn(5, '.');
+    let uid = Uuid::try_parse(fields.next()?).ok()?;
+    let mut number = || u64::from_str_radix(fields.next()?, 16).ok();
+    let expected = Expected { floor: number()?, newest: number()?, end: number()? };
+    Some(((uid, fields.next()?.to_owned()), expected))
+}

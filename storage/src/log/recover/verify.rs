@@ -1,0 +1,202 @@
+//! Checks a data directory offline, without writing to it.
+
+use std::collections::HashMap;
+use std::fmt::Display;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::queue_dirs::QueueDirs;
+use super::recovery::{Ending, Scan};
+use crate::data_format;
+use crate::disk::Disk;
+use crate::log::cache::source::Source;
+use crate::log::delayed;
+use crate::log::index::closed_queues;
+use crate::log::layout::folder;
+use crate::log::layout::manifest::{Expected, Manifest};
+use crate::log::layout::scan::{block_at, body_of, next_block};
+use crate::log::layout::segment::Segment;
+use crate::log::shared_sync::journal;
+use crate::store::StoredQueue;
+
+/// The result of [`verify`].
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Report {
+    pub format_version: u32,
+    /// The directories that have segments.
+    pub queues: Vec<VerifiedQueue>,
+    /// Data that is damaged, missing or unreadable.
+    pub problems: Vec<Finding>,
+    /// Bytes that are not part of a log, as a crash or a full disk leaves them.
+    pub notes: Vec<Finding>,
+}
+
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct VerifiedQueue {
+    pub stored: StoredQueue,
+    /// Messages that are not recorded as removed, including damaged ones. `None` if the log cannot be read.
+    pub messages: Option<u64>,
+    pub intact: bool,
+}
+
+/// Something that was found in a file or directory.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Finding {
+    pub path: PathBuf,
+    pub description: String,
+}
+
+impl Finding {
+    pub fn new(path: &Path, description: impl Display) -> Self {
+        Self { path: path.to_owned(), description: description.to_string() }
+    }
+}
+
+/// Verifies every checksum of every log under `data`, which no store may have open. `progress` receives bytes done and bytes in total.
+///
+/// # Errors
+/// The directory cannot be listed, or has an unsupported format version. Everything else is in the report.
+pub fn verify(disk: &Arc<dyn Disk>, data: &Path, progress: &mut dyn FnMut(u64, u64)) -> io::Result<Report> {
+    let mut report = Report { format_version: data_format::check(&**disk, data)?, ..Report::default() };
+    let manifest = Manifest::load(Arc::clone(disk), data)?;
+    let closed = closed_queues(&**disk, data)?;
+    let dirs = QueueDirs::new(&**disk, data);
+    let mut queues = Vec::new();
+    for dir in dirs.list()? {
+        match dirs.describe(&dir) {
+            Ok(stored) => queues.extend(stored),
+            Err(error) => report.problems.push(Finding::new(&dir.path, error)),
+        }
+    }
+    let mut absent = manifest.entries();
+    absent.retain(|((uid, _), expected)| expected.newest > 0 && queues.iter().all(|queue| queue.uid != *uid));
+    for ((uid, name), _) in manifest.entries() {
+        if queues.iter().all(|queue| queue.uid != uid) && manifest.has_delayed(uid)? {
+            report.problems.push(Finding::new(&folder::delayed_dir(&dirs.path(&name)), "the delayed messages are missing"));
+        }
+    }
+    let total = queues.iter().map(|queue| queue.bytes).sum();
+    let incomplete = journal::incomplete_segments(&**disk, data).unwrap_or_else(|error| {
+        report.problems.push(Finding::new(&folder::journal_dir(data), error));
+        HashMap::new()
+    });
+    let mut verifier = Verifier { disk: &**disk, incomplete, report, done: 0, progress: &mut |done| progress(done, total) };
+    for stored in queues {
+        let ending = if closed.contains(&stored.uid) { Ending::Clean } else { Ending::Killed };
+        let expected = manifest.get(&stored.name, stored.uid).unwrap_or_default();
+        let has_delayed = manifest.has_delayed(stored.uid)?;
+        verifier.check_queue(stored, expected, ending, has_delayed);
+    }
+    for entry @ ((_, name), _) in &absent {
+        let text = format!(
+            "the segments of this queue are missing from {}. If they were deleted on purpose, delete this file",
+            dirs.path(name).display()
+        );
+        verifier.problem(&manifest.path(entry), text);
+    }
+    Ok(verifier.report)
+}
+
+struct Verifier<'a> {
+    disk: &'a dyn Disk,
+    /// The segments that the next start completes from the journal, and from which offset.
+    incomplete: HashMap<PathBuf, u64>,
+    report: Report,
+    done: u64,
+    progress: &'a mut dyn FnMut(u64),
+}
+
+impl Verifier<'_> {
+    fn problem(&mut self, path: &Path, description: impl Display) {
+        self.report.problems.push(Finding::new(path, description));
+    }
+
+    fn check_queue(&mut self, stored: StoredQueue, expected: Expected, ending: Ending, has_delayed: bool) {
+        let (problems, done) = (self.report.problems.len(), self.done);
+        let messages = self.check_log(&stored, expected, ending).map_err(|error| self.problem(&stored.path, error)).ok();
+        if let Err(error) = delayed::verify(self.disk, &stored.path, stored.uid, has_delayed) {
+            self.problem(&folder::delayed_dir(&stored.path), error);
+        }
+        self.done = done + stored.bytes;
+        (self.progress)(self.done);
+        self.report.queues.push(VerifiedQueue { stored, messages, intact: self.report.problems.len() == problems });
+    }
+
+    fn check_log(&mut self, stored: &StoredQueue, expected: Expected, ending: Ending) -> io::Result<u64> {
+        let scan = Scan::read(self.disk, &stored.path, stored.uid, 0, ending)?;
+        if let Err(error) = scan.check_complete(expected, i64::MIN) {
+            self.problem(&stored.path, error);
+        }
+        let mut segments = scan.segments().peekable();
+        while let Some((segment, bad_tail)) = segments.next() {
+            if let Err(error) = self.check_segment(stored, segment) {
+                self.problem(&segment.path, error);
+            }
+            let (path, end) = (&segment.path, segment.end());
+            if bad_tail > 0 && segments.peek().is_none() && ending != Ending::Clean {
+                self.report.notes.push(Finding::new(path, format_args!("incomplete write at byte {end}, normal after a crash")));
+            } else if bad_tail > 0 && segment.epoch == expected.newest && (1..=end).contains(&expected.end) {
+                // Everything up to the end that the last stop recorded is there.
+                self.report.notes.push(Finding::new(
+                    path,
+                    format_args!("incomplete write at byte {end}, normal after a crash or a full disk"),
+                ));
+            } else if bad_tail > 0 {
+                self.problem(path, format_args!("{bad_tail} bytes are damaged or missing at byte {end}"));
+            }
+            self.done += segment.file_len();
+        }
+        Ok(scan.messages())
+    }
+
+    fn check_segment(&mut self, stored: &StoredQueue, segment: &Segment) -> io::Result<()> {
+        let (path, journaled) = (&segment.path, self.incomplete.get(&segment.path).copied());
+        let end = segment.end().min(journaled.unwrap_or(u64::MAX));
+        let mut source = Source::plain(self.disk.open_read_only(path)?, end);
+        if let Some(header) =
+            Segment::header(&mut source)?.filter(|header| (header.uid, header.epoch) != (stored.uid, segment.epoch))
+        {
+            return Err(io::Error::other(format!("this is {} of queue {}", folder::segment_name(header.epoch), header.uid)));
+        }
+        if Segment::marks(&mut source)?.is_none() {
+            self.problem(path, if segment.file_len() == 0 { "the file is empty" } else { "the segment header is damaged" });
+        }
+        let mut offset = segment.data_start;
+        while offset < end {
+            if let Some(header) = block_at(&mut source, &segment.place, offset)? {
+                if body_of(&mut source, offset, &header)?.is_none() {
+                    let content = match header.count {
+                        0 => "a control record".to_owned(),
+                        _ => format!("messages {} to {} of partition {}", header.first, header.last, header.partition),
+                    };
+                    self.problem(path, format_args!("checksum mismatch at byte {offset}: {content}"));
+                }
+                offset += header.total_len();
+            } else {
+                let next = next_block(&mut source, &segment.place, offset + 1, end)?.map_or(end, |(next, _)| next);
+                self.problem(path, format_args!("{} bytes are damaged at byte {offset}", next - offset));
+                offset = next;
+            }
+            (self.progress)(self.done + offset);
+        }
+        if let Some(offset) = journaled {
+            let text = format!("the next start completes this file from the journal, from byte {offset}");
+            self.report.notes.push(Finding::new(path, text));
+            return Ok(());
+        }
+        let mut rest = Source::plain(self.disk.open_read_only(path)?, segment.file_len());
+        if let Some(header) = block_at(&mut rest, &segment.place, end)?
+            && body_of(&mut rest, end, &header)?.is_some()
+        {
+            let text = format!(
+                "intact blocks after byte {end} are not part of the log: a rejected write, or data that was restored too late"
+            );
+            self.report.notes.push(Finding::new(path, text));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,46 @@
+//! Bounds the memory that the tables of all queues use together.
+
+use std::cmp::Reverse;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+
+use crate::log::delayed::tree::Tree;
+
+#[derive(Debug)]
+pub(crate) struct TableMemory {
+    /// For the changes that are in a journal and in no run yet.
+    limit: usize,
+    used: AtomicUsize,
+    trees: Mutex<Vec<Weak<Tree>>>,
+    /// Held by a merge of runs with large rows, which keeps a row of each run in memory.
+    pub(crate) large_merge: Mutex<()>,
+}
+
+impl TableMemory {
+    pub(crate) fn new(limit: usize) -> Self {
+        Self { limit, used: 0.into(), trees: Mutex::default(), large_merge: Mutex::default() }
+    }
+
+    pub(crate) fn register(&self, tree: &Arc<Tree>) {
+        let mut trees = self.trees.lock();
+        trees.retain(|tree| tree.strong_count() > 0);
+        trees.push(Arc::downgrade(tree));
+    }
+
+    /// Changes a tree's share to `bytes`.
+    pub(crate) fn resize(&self, share: &AtomicUsize, bytes: usize) {
+        self.used.fetch_add(bytes.wrapping_sub(share.swap(bytes, Relaxed)), Relaxed);
+    }
+
+    /// Turns the largest journals into runs until the rest fit. Blocks, and the caller must hold no lock of a tree.
+    pub(crate) fn enforce(&self) {
+        let is_exceeded = || self.used.load(Relaxed) > self.limit;
+        if is_exceeded() {
+            let mut trees: Vec<_> = self.trees.lock().iter().filter_map(Weak::upgrade).collect();
+            trees.sort_by_cached_key(|tree| Reverse(tree.memory()));
+            trees.iter().take_while(|_| is_exceeded()).for_each(Tree::free_memory);
+        }
+    }
+}
