@@ -24,6 +24,7 @@ pub mod log;
 pub mod marks;
 #[cfg(any(test, feature = "testing"))]
 pub mod memory;
+mod model;
 pub mod per_partition;
 pub mod store;
 pub mod tails;

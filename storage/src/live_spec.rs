@@ -6,7 +6,7 @@ use parking_lot::RwLock;
 use uuid::Uuid;
 
 use crate::expiry::GuardedTime;
-use crate::store::{QueueSpec, SizeLimit};
+use crate::model::spec::{QueueSpec, SizeLimit};
 
 /// A shorter TTL that applied earlier. Messages that expired under it stay expired.
 ///

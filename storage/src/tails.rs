@@ -18,13 +18,13 @@ pub trait Tail {
 
 /// Lets go of the oldest blocks of all queues once there are too many bytes.
 #[derive(Debug)]
-pub struct Tails<Q> {
+pub struct Tails<Q: ?Sized> {
     full_bytes: usize,
     state: Mutex<State<Q>>,
 }
 
 #[derive(Debug)]
-struct State<Q> {
+struct State<Q: ?Sized> {
     /// In the order in which they became visible.
     blocks: VecDeque<Entry<Q>>,
     bytes: usize,
@@ -32,14 +32,14 @@ struct State<Q> {
 }
 
 #[derive(Debug)]
-struct Entry<Q> {
+struct Entry<Q: ?Sized> {
     queue: Weak<Q>,
     partition: i16,
     number: u64,
     bytes: usize,
 }
 
-impl<Q: Tail> Tails<Q> {
+impl<Q: Tail + ?Sized> Tails<Q> {
     #[must_use]
     pub const fn new(limit_bytes: usize) -> Self {
         Self { full_bytes: limit_bytes, state: Mutex::new(State { blocks: VecDeque::new(), bytes: 0, limit_bytes }) }

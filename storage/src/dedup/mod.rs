@@ -10,7 +10,8 @@ use futures_util::future::BoxFuture;
 pub use self::budget::{limit_memory, memory_used};
 pub use self::receipt::{Identity, Receipt, Tag};
 pub use self::table::{MAX_KEYS, ReceiptTable, Skipped};
-use crate::store::{IdRuns, StoreError};
+use crate::model::append::IdRuns;
+use crate::model::error::StoreError;
 
 /// Resolves to the ids of the durable messages, or to the reason why nothing was stored.
 pub type TaggedAppend = BoxFuture<'static, Result<Result<IdRuns, Skipped>, StoreError>>;

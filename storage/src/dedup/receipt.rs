@@ -17,7 +17,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::limits::PRODUCER_EXPIRY_MS;
 
 use crate::expiry::{Correction, GuardedTime};
-use crate::store::{IdRun, IdRuns};
+use crate::model::append::{IdRun, IdRuns};
 
 /// The longest deduplication window that a queue can have.
 const MAX_WINDOW_MS: i64 = 86_400_000;

@@ -6,7 +6,8 @@ use std::ops::Range;
 use bytes::{Buf, BufMut, Bytes};
 use futures_util::future::BoxFuture;
 
-use crate::store::{IdRuns, StoreError};
+use crate::model::append::IdRuns;
+use crate::model::error::StoreError;
 
 /// A key and its value.
 pub type Row = (Bytes, Bytes);

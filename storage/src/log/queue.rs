@@ -14,18 +14,19 @@ use super::delayed::LocalTable;
 use super::layout::manifest::Expected;
 use super::read::{Counter, LogReader};
 use super::recover::queue_dirs::QueueDirs;
-use super::recover::recovery::{Ending, Scan};
+use super::recover::recovery::Scan;
 use super::shared::Shared;
 use super::state::LogState;
 use super::state::health;
 use super::write::committer::Committer;
 use super::write::indexing;
+use super::write::intake::Command;
 use super::write::receipts::{self, Receipts};
-use super::write::retention::Command;
 use crate::dedup::{Tag, TaggedAppend};
 use crate::delayed::DelayTable;
 use crate::expiry::GuardedTime;
 use crate::live_spec::{FormerTtl, LiveSpec};
+use crate::log::layout::ending::Ending;
 use crate::store::{
     Append, Backlog, CommitListener, Committed, Count, Cursor, PartitionStatistics, QueueSpec, QueueStore, ReadBatch, StoreError,
     TailRead,

@@ -14,16 +14,16 @@ use super::layout::manifest::Expected;
 use super::options::StoreOptions;
 use super::queue::QueueHandle;
 use super::recover::queue_dirs::{QueueDir, QueueDirs};
-use super::recover::recovery::Ending;
 use super::recover::restore_guard::RestoreGuard;
 use super::shared::Shared;
 use super::write::indexing;
-use super::write::retention::Command;
+use super::write::intake::Command;
 use crate::admin::StoreAdmin;
 use crate::clock::Clock;
 use crate::data_format;
 use crate::disk::{Disk, create_dir_durably};
 use crate::expiry::GuardedClock;
+use crate::log::layout::ending::Ending;
 use crate::store::{CommitListener, Leftover, MessageStore, QueueSpec, QueueStore, StoreCounters, StoreError, StoredQueue};
 
 /// The queues of one data folder, in segment files with a group commit.

@@ -15,7 +15,7 @@ mod inspect;
 mod merge;
 mod run;
 mod table;
-pub(super) mod tree;
+mod tree;
 mod view;
 
 pub(super) use inspect::{pending_messages, verify};

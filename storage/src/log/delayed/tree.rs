@@ -22,6 +22,7 @@ use crate::delayed::{Change, Row, Value};
 use crate::disk::list_if_exists;
 use crate::journal::{Journal, JournalError, RecordBatch};
 use crate::log::shared::Shared;
+use crate::log::shared::table_memory::MemoryUser;
 
 /// The journal becomes a run at this size, which bounds both memory and the time to open the table.
 const JOURNAL_BYTES: u64 = 2 << 20;
@@ -33,7 +34,7 @@ const ROW_BYTES: usize = 160;
 const TURN_CHECK: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
-pub(crate) struct Tree {
+pub(super) struct Tree {
     shared: Arc<Shared>,
     dir: PathBuf,
     uid: Uuid,
@@ -123,22 +124,6 @@ impl Tree {
             *known = Some(self.view().partitions(&*self.shared.disk)?.into_iter().collect());
         }
         Ok(known.iter().flatten().copied().collect())
-    }
-
-    pub(crate) fn memory(&self) -> usize {
-        self.memory.load(SeqCst)
-    }
-
-    /// Moves the changes in the journal to a run, if that is possible at the moment.
-    pub(crate) fn free_memory(self: &Arc<Self>) {
-        let mut writer = self.writer.lock();
-        if self.memory() == 0 || self.is_stopping() || self.shared.clock.monotonic_ms() < writer.merge_after_ms {
-            return;
-        }
-        match self.flush(&mut writer.journal) {
-            Ok(()) => self.start_merging(&mut writer),
-            Err(error) => self.back_off(&mut writer, &error),
-        }
     }
 
     /// Undoes a failed write, which could otherwise take effect at the next start.
@@ -301,6 +286,23 @@ impl Tree {
 
     fn is_stopping(&self) -> bool {
         self.is_closed.load(SeqCst) || self.shared.stopping.load(SeqCst)
+    }
+}
+
+impl MemoryUser for Tree {
+    fn memory(&self) -> usize {
+        self.memory.load(SeqCst)
+    }
+
+    fn free_memory(self: Arc<Self>) {
+        let mut writer = self.writer.lock();
+        if self.memory() == 0 || self.is_stopping() || self.shared.clock.monotonic_ms() < writer.merge_after_ms {
+            return;
+        }
+        match self.flush(&mut writer.journal) {
+            Ok(()) => self.start_merging(&mut writer),
+            Err(error) => self.back_off(&mut writer, &error),
+        }
     }
 }
 

@@ -18,7 +18,7 @@ use uuid::Uuid;
 
 use crate::disk::{Disk, read_file, write_file_atomically};
 use crate::log::format::bytes::Taker;
-use crate::log::recover::recovery::Ending;
+use crate::log::layout::ending::Ending;
 
 const MAGIC: &[u8; 8] = b"HQCKPT1\n";
 

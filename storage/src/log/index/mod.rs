@@ -20,8 +20,8 @@ use uuid::Uuid;
 use self::checkpoint::{Checkpoint, Left};
 use self::database::{Database, Reason};
 use super::layout::segment::IndexEntry;
-use super::recover::recovery::Ending;
 use crate::disk::Disk;
+use crate::log::layout::ending::Ending;
 
 /// Of the segments that are gone, so many entries of a partition stay, to tell how many messages went.
 const KEPT_OF_GONE: usize = 16;

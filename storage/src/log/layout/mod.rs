@@ -1,6 +1,7 @@
 //! The files of a data directory: where they are, which of them should exist, and how to find the blocks in a segment.
 
 pub(super) mod downgrade;
+pub(super) mod ending;
 pub(super) mod folder;
 pub(super) mod manifest;
 pub(super) mod scan;

@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 
 use uuid::Uuid;
 
-use super::recovery::{Ending, Scan};
+use super::recovery::Scan;
 use crate::data_format::invalid;
 use crate::disk::{Disk, create_dir_durably, is_no_space, list_if_exists};
 use crate::log::delayed::pending_messages;
+use crate::log::layout::ending::Ending;
 use crate::log::layout::folder::{self, Contents};
 use crate::log::layout::manifest::Expected;
 use crate::store::{Leftover, StoredQueue};

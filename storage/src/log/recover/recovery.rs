@@ -18,22 +18,12 @@ use crate::log::format::block::{BlockHeader, Kind, MAX_HEADER_LEN};
 use crate::log::format::control::Control;
 use crate::log::format::header::{FIXED_LEN, LogPosition, MAX_LEN, PAGE, SegmentHeader};
 use crate::log::format::table::{PartitionMark, Trim};
+use crate::log::layout::ending::Ending;
 use crate::log::layout::folder::{self, segment_name};
 use crate::log::layout::manifest::Expected;
 use crate::log::layout::scan::{body_of, lone_block_at};
 use crate::log::layout::segment::{Segment, SegmentIndex};
 use crate::store::{Committed, MissingReason, QueueSpec};
-
-/// How the store was left by the run before.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ending {
-    /// It was closed.
-    Clean,
-    /// The process ended; what it had written is there.
-    Killed,
-    /// The machine may have stopped: of what was not synced, anything may be there.
-    PowerCut,
-}
 
 /// One segment as its header and its successor's tell.
 #[derive(Debug)]

@@ -5,9 +5,9 @@
 
 use std::io;
 
-use super::recovery::Ending;
 use crate::log::cache::source::{Source, WINDOW};
 use crate::log::format::block::{BlockHeader, Place};
+use crate::log::layout::ending::Ending;
 use crate::log::layout::scan::{block_at, body_of, next_block, torn_len};
 
 /// Behind what is no block, so many bytes are searched for one: more than the longest block takes.

@@ -7,12 +7,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::queue_dirs::QueueDirs;
-use super::recovery::{Ending, Scan};
+use super::recovery::Scan;
 use crate::data_format;
 use crate::disk::Disk;
 use crate::log::cache::source::Source;
 use crate::log::delayed;
 use crate::log::index::closed_queues;
+use crate::log::layout::ending::Ending;
 use crate::log::layout::folder;
 use crate::log::layout::manifest::{Expected, Manifest};
 use crate::log::layout::scan::{block_at, body_of, next_block};

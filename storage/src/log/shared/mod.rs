@@ -1,6 +1,6 @@
 //! What all queues of a store share.
 
-mod table_memory;
+pub(super) mod table_memory;
 
 use std::io;
 use std::path::Path;
@@ -19,13 +19,15 @@ use super::layout::manifest::Manifest;
 use super::options::StoreOptions;
 use super::shared_sync::Lane;
 use super::shared_sync::journal::Journal;
-use super::state::LogState;
 use super::thread_pool::Pool;
 use crate::clock::Clock;
 use crate::disk::{Disk, Reserve, is_no_space};
 use crate::expiry::{GuardedClock, GuardedTime};
 use crate::store::StoreError;
-use crate::tails::Tails;
+use crate::tails::{Tail, Tails};
+
+/// An open log, as the tail cache sees it.
+pub(crate) trait LogTail: Tail + std::fmt::Debug + Send + Sync {}
 
 #[derive(Debug)]
 pub(super) struct Shared {
@@ -46,7 +48,7 @@ pub(super) struct Shared {
     pub(super) upkeep: Pool,
     /// Compacts the delayed messages of all queues. Its size bounds the memory of their buffers.
     pub(super) merges: Pool,
-    pub(super) tails: Tails<LogState>,
+    pub(super) tails: Tails<dyn LogTail>,
     pub(super) cache: ReadCache,
     pub(super) delayed: TableMemory,
     pub(super) files: OpenFiles,

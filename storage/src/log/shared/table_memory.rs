@@ -1,4 +1,4 @@
-//! Bounds the memory that the tables of all queues use together.
+//! Bounds the memory that the delayed-message tables of all queues use together.
 
 use std::cmp::Reverse;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -6,14 +6,20 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-use crate::log::delayed::tree::Tree;
+/// An open table of delayed messages.
+pub(crate) trait MemoryUser: Send + Sync {
+    fn memory(&self) -> usize;
+
+    /// Moves the changes in the journal to a run, if that is possible at the moment.
+    fn free_memory(self: Arc<Self>);
+}
 
 #[derive(Debug)]
 pub(crate) struct TableMemory {
     /// For the changes that are in a journal and in no run yet.
     limit: usize,
     used: AtomicUsize,
-    trees: Mutex<Vec<Weak<Tree>>>,
+    trees: Mutex<Vec<Weak<dyn MemoryUser>>>,
     /// Held by a merge of runs with large rows, which keeps a row of each run in memory.
     pub(crate) large_merge: Mutex<()>,
 }
@@ -23,10 +29,10 @@ impl TableMemory {
         Self { limit, used: 0.into(), trees: Mutex::default(), large_merge: Mutex::default() }
     }
 
-    pub(crate) fn register(&self, tree: &Arc<Tree>) {
+    pub(crate) fn register(&self, tree: &Arc<impl MemoryUser + 'static>) {
         let mut trees = self.trees.lock();
         trees.retain(|tree| tree.strong_count() > 0);
-        trees.push(Arc::downgrade(tree));
+        trees.push(Arc::downgrade(tree) as _);
     }
 
     /// Changes a tree's share to `bytes`.
@@ -40,7 +46,7 @@ impl TableMemory {
         if is_exceeded() {
             let mut trees: Vec<_> = self.trees.lock().iter().filter_map(Weak::upgrade).collect();
             trees.sort_by_cached_key(|tree| Reverse(tree.memory()));
-            trees.iter().take_while(|_| is_exceeded()).for_each(Tree::free_memory);
+            trees.into_iter().take_while(|_| is_exceeded()).for_each(MemoryUser::free_memory);
         }
     }
 }

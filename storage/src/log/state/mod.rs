@@ -21,7 +21,7 @@ use super::format::table::{PartitionMark, Trim};
 use super::layout::segment::Segment;
 use super::layout::segments::Segments;
 use super::recover::recovery::Recovered;
-use super::shared::Shared;
+use super::shared::{LogTail, Shared};
 use crate::disk::DiskFile;
 use crate::live_spec::LiveSpec;
 use crate::per_partition::PerPartition;
@@ -196,6 +196,8 @@ impl LogState {
         Failure::Rejected(self.shared.error(what, path, error))
     }
 }
+
+impl LogTail for LogState {}
 
 impl Tail for LogState {
     fn evict(&self, partition: i16, number: u64) {

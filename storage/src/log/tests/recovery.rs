@@ -9,9 +9,10 @@ use super::{Rig, UID, numbers, refused};
 use crate::disk::{Disk, PowerCut, SimulatedDisk};
 use crate::log::SegmentStore;
 use crate::log::cache::source::Source;
+use crate::log::layout::ending::Ending;
 use crate::log::layout::folder::segment_path;
 use crate::log::layout::scan::block_at;
-use crate::log::recover::recovery::{Ending, Recovered, Scan};
+use crate::log::recover::recovery::{Recovered, Scan};
 use crate::log::recover::replay::replay;
 use crate::store::MessageStore;
 

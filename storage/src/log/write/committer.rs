@@ -11,10 +11,10 @@ use hqueue_protocol::stored::PutBatch;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 
-use super::intake::{Intake, Waiting};
+use super::intake::{Command, Intake, Waiting};
 use super::pipeline::{Pipeline, Recycled};
 use super::receipts::Receipts;
-use super::retention::{Command, is_expiry_due};
+use super::retention::is_expiry_due;
 use super::writer::LogWriter;
 use crate::dedup::{Skipped, Tag};
 use crate::log::layout::folder;

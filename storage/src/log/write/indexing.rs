@@ -7,8 +7,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use crate::log::cache::source::Source;
 use crate::log::format::block::Kind;
 use crate::log::format::header::LogPosition;
+use crate::log::layout::ending::Ending;
 use crate::log::layout::segment::{IndexEntry, Segment, SegmentIndex};
-use crate::log::recover::recovery::Ending;
 use crate::log::recover::replay::replay;
 use crate::log::state::LogState;
 

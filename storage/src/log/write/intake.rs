@@ -8,7 +8,6 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::{PutBatch, StoredSlice, TopicTable};
 use tokio::sync::oneshot;
 
-use super::retention::Command;
 use crate::dedup::{Receipt, Skipped, Tag};
 use crate::store::{IdRun, IdRuns, StoreError};
 
@@ -39,6 +38,18 @@ pub(super) struct Intake {
 pub(super) struct Waiting {
     pub(super) parts: Vec<WaitingPart>,
     pub(super) commands: Vec<(Command, Answer)>,
+}
+
+/// Work that runs between two groups.
+#[derive(Debug)]
+pub(crate) enum Command {
+    Truncate,
+    /// Persist the trims that readers made in memory.
+    SaveTrims,
+    /// Remove the segments that have expired, or hide them during the grace period after a start.
+    Expire,
+    /// Recycle the removed segments that readers have released.
+    Reclaim,
 }
 
 /// One batch.

@@ -5,9 +5,9 @@
 
 pub(super) mod committer;
 pub(super) mod indexing;
-mod intake;
+pub(super) mod intake;
 mod pipeline;
 pub(super) mod receipts;
-pub(super) mod retention;
+mod retention;
 mod screen;
 mod writer;

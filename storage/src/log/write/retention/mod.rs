@@ -10,9 +10,10 @@ use std::io;
 use std::sync::Arc;
 
 use self::size_limit::SizeLimiter;
-pub(crate) use self::size_limit::{Admission, Eviction, split_for_limit};
-pub(crate) use self::sweep::is_expiry_due;
+pub(super) use self::size_limit::{Admission, Eviction, split_for_limit};
+pub(super) use self::sweep::is_expiry_due;
 use self::sweep::{Expired, expired_segments};
+use super::intake::Command;
 use super::writer::LogWriter;
 use crate::log::cache::source::Source;
 use crate::log::format::control::Control;
@@ -24,30 +25,18 @@ use crate::log::state::LogState;
 use crate::log::state::health::Failure;
 use crate::store::{Committed, MissingReason, SizeLimit, StoreError};
 
-/// Work that runs between two groups.
 #[derive(Debug)]
-pub(crate) enum Command {
-    Truncate,
-    /// Persist the trims that readers made in memory.
-    SaveTrims,
-    /// Remove the segments that have expired, or hide them during the grace period after a start.
-    Expire,
-    /// Recycle the removed segments that readers have released.
-    Reclaim,
-}
-
-#[derive(Debug)]
-pub(crate) struct Retention {
+pub(super) struct Retention {
     log: Arc<LogState>,
     limiter: SizeLimiter,
 }
 
 impl Retention {
-    pub(crate) fn new(log: Arc<LogState>) -> Self {
+    pub(super) fn new(log: Arc<LogState>) -> Self {
         Self { limiter: SizeLimiter::new(Arc::clone(&log)), log }
     }
 
-    pub(crate) fn run(&self, writer: &mut LogWriter, command: &Command) -> Result<(), Failure> {
+    pub(super) fn run(&self, writer: &mut LogWriter, command: &Command) -> Result<(), Failure> {
         match command {
             Command::Truncate => {
                 self.truncate(writer)?;
@@ -64,12 +53,12 @@ impl Retention {
     }
 
     /// Decides which batches of these sizes fit, and what must be evicted for them.
-    pub(crate) fn admit(&mut self, sizes: &[u64], limit: &SizeLimit) -> io::Result<Admission> {
+    pub(super) fn admit(&mut self, sizes: &[u64], limit: &SizeLimit) -> io::Result<Admission> {
         self.limiter.admit(sizes, limit)
     }
 
     /// Carries out an eviction whose control record is durable.
-    pub(crate) fn evict(&mut self, writer: &mut LogWriter, eviction: Eviction) {
+    pub(super) fn evict(&mut self, writer: &mut LogWriter, eviction: Eviction) {
         let epoch = self.limiter.apply(eviction);
         if epoch > writer.floor_epoch() {
             // Covers damaged blocks. If the header is unreadable now, the next recovery takes the trims from it.

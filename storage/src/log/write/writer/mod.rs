@@ -164,7 +164,7 @@ impl LogWriter {
                 partition.publish(Arc::clone(block), at);
             }
         }
-        shared.tails.published(&Arc::downgrade(&self.log), group.blocks().map(|(block, _)| &**block));
+        shared.tails.published(&(Arc::downgrade(&self.log) as _), group.blocks().map(|(block, _)| &**block));
         let mut notified = None;
         for (block, _) in group.blocks() {
             if notified.replace(block.partition) != Some(block.partition) {

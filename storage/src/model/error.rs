@@ -35,7 +35,7 @@ pub enum StoreError {
     /// Another broker owns it, or nobody does yet: it was not acquired, or the session in which it was has ended.
     #[error("partition {partition} is not owned by this broker: {reason}")]
     NotHeld { partition: i16, reason: &'static str },
-    /// Ids up to there must be reserved first: [`QueueStore::ready`](super::QueueStore::ready) does it.
+    /// Ids up to there must be reserved first: [`QueueStore::ready`](crate::store::QueueStore::ready) does it.
     #[error("no ids are reserved for partition {partition} yet")]
     NoIds { partition: i16 },
 }

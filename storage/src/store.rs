@@ -15,70 +15,26 @@
 //!   [`release`](QueueStore::release). A former owner may not know that it was replaced, and must be unable to overwrite or delete a
 //!   message that a later owner has acknowledged.
 
-mod error;
-
 use std::fmt::Debug;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::stored::{PutBatch, StoredSlice, TopicTable};
+use hqueue_protocol::stored::PutBatch;
 use uuid::Uuid;
 
-pub use self::error::StoreError;
 use crate::clock::{Clock, SystemClock};
 use crate::dedup::{Tag, TaggedAppend};
 use crate::delayed::DelayTable;
 use crate::expiry::{GuardedClock, GuardedTime};
 use crate::live_spec::FormerTtl;
-
-/// What a store has to know of a queue.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct QueueSpec {
-    /// The queue's name, for folders and messages to people.
-    pub name: String,
-    /// Made when the queue was created; a later queue of the same name has another.
-    pub uid: Uuid,
-    /// 1 to 32,767.
-    pub partitions: i16,
-    /// A message older than this is never returned. Milliseconds.
-    pub ttl_ms: i64,
-    /// How large the queue may become. `None`: as large as the disk.
-    pub limit: Option<SizeLimit>,
-}
-
-/// How large a queue may become, and what happens then.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SizeLimit {
-    /// Of the messages of all partitions, in stored form. A store that has only some of the partitions takes its share of it,
-    /// [`QueueStore::set_share`].
-    pub max_bytes: u64,
-    pub when_full: WhenFull,
-    /// With `DropOldest`: what [`QueueStore::keep_from`] says is still needed is not dropped before its TTL; appends are refused instead.
-    pub keep_unread: bool,
-}
-
-impl SizeLimit {
-    /// Of a queue with so many partitions the part that falls to `here` of them. Bytes.
-    #[must_use]
-    pub fn share(&self, here: i16, partitions: i16) -> u64 {
-        let all = partitions.max(1).unsigned_abs();
-        let bytes = u128::from(self.max_bytes) * u128::from(here.max(0).unsigned_abs().min(all)) / u128::from(all);
-        u64::try_from(bytes).unwrap_or(u64::MAX)
-    }
-}
-
-/// What an append does that would make the queue too large.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum WhenFull {
-    /// It fails, until messages expire or are truncated.
-    #[default]
-    Reject,
-    /// The oldest messages of the queue go, in whole blocks and up to 1/64 of the limit more than it takes, so that this is not done with
-    /// every append.
-    DropOldest,
-}
+pub use crate::model::append::{Append, IdRun, IdRuns};
+pub use crate::model::error::StoreError;
+pub use crate::model::read::{
+    Block, Committed, Count, Cursor, Missing, MissingReason, PartitionStatistics, PlaceHint, ReadBatch, TailRead,
+};
+pub use crate::model::spec::{QueueSpec, SizeLimit, WhenFull};
 
 /// All the queues of one broker.
 pub trait MessageStore: Debug + Send + Sync + 'static {
@@ -324,148 +280,6 @@ impl Backlog {
 /// Notified when a partition's committed position advances.
 pub trait CommitListener: Debug + Send + Sync + 'static {
     fn committed(&self, partition: i16);
-}
-
-/// An append under way; resolves when it is durable.
-#[derive(Debug)]
-pub struct Append {
-    /// The ids of the batch, in the order of its messages.
-    pub ids: IdRuns,
-    /// Resolves when the batch is durable and visible, or has failed.
-    pub done: tokio::sync::oneshot::Receiver<Result<(), StoreError>>,
-}
-
-/// Ids that follow one another, as runs within one millisecond: a batch of a thousand is mostly one run.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct IdRuns(pub Vec<IdRun>);
-
-/// `count` ids from `first` on, of one millisecond.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct IdRun {
-    pub first: MessageId,
-    pub count: u16,
-}
-
-impl IdRuns {
-    /// Every id, in order.
-    pub fn iter(&self) -> impl Iterator<Item = MessageId> + '_ {
-        self.0.iter().flat_map(|run| {
-            (0..run.count).map(|n| MessageId::new(run.first.timestamp, run.first.sequence.saturating_add_unsigned(n)))
-        })
-    }
-}
-
-/// What readers of a partition may see.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Committed {
-    /// The highest id that is visible or was; `None` when there never was a message.
-    pub last: Option<MessageId>,
-    /// The running number of the next message.
-    pub next_number: u64,
-}
-
-/// What one partition contributed to one commit: some messages in their stored form.
-#[derive(Debug)]
-pub struct Block {
-    pub partition: i16,
-    /// The running number of the first message.
-    pub number: u64,
-    /// When the broker took it, by the guarded clock; expiry goes by it. Milliseconds.
-    pub arrival_ms: i64,
-    pub first: MessageId,
-    pub last: MessageId,
-    /// Messages in all of `parts`.
-    pub count: u32,
-    /// The topics and how many messages have each, if they are few enough to have been noted.
-    pub topics: TopicTable,
-    /// The messages; parts follow one another.
-    pub parts: Vec<StoredSlice>,
-}
-
-impl Block {
-    /// Bytes of the messages.
-    #[must_use]
-    pub fn byte_len(&self) -> usize {
-        self.parts.iter().map(|part| part.bytes.len()).sum()
-    }
-}
-
-/// What `read_tail` found.
-#[derive(Debug)]
-pub enum TailRead {
-    Blocks(Vec<Arc<Block>>),
-    /// Nothing is committed at or above the position.
-    End,
-    /// The position lies below what memory holds: use `read`.
-    Cold,
-}
-
-/// Where a reader continues. `hint` saves a search, and the store must verify it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Cursor {
-    /// The next message is the first at or above this id.
-    pub from: MessageId,
-    /// A place in the store, private to it.
-    pub hint: Option<PlaceHint>,
-}
-
-impl Cursor {
-    #[must_use]
-    pub const fn at(from: MessageId) -> Self {
-        Self { from, hint: None }
-    }
-}
-
-/// A place in a store: which file (by its epoch) and where.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PlaceHint {
-    pub epoch: u64,
-    pub offset: u64,
-}
-
-/// What `read` found.
-#[derive(Debug)]
-pub struct ReadBatch {
-    pub blocks: Vec<Arc<Block>>,
-    pub next: Cursor,
-    /// Nothing is committed at or above `next`.
-    pub at_end: bool,
-    /// Messages that were there once and are not any more, found on the way.
-    pub missing: Vec<Missing>,
-}
-
-/// Messages that a reader passed over.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Missing {
-    pub why: MissingReason,
-    pub messages: u64,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MissingReason {
-    /// Older than the TTL.
-    Expired,
-    /// Removed by a truncation.
-    Truncated,
-    /// Removed to make room for newer ones, [`WhenFull::DropOldest`].
-    Dropped,
-    /// Their bytes on the disk are damaged.
-    Damaged,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Count {
-    pub messages: u64,
-    pub exact: bool,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PartitionStatistics {
-    pub first: Option<MessageId>,
-    pub last: Option<MessageId>,
-    pub messages: u64,
-    /// Of the messages in stored form.
-    pub bytes: u64,
 }
 
 /// What a store has done since it was opened.
