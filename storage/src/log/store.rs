@@ -155,7 +155,7 @@ impl Core {
                 }
             }
         }
-        self.shared.lane.sweep();
+        self.shared.shared_sync.sweep();
         if has_queues {
             self.shared.reserve.refill();
         }

@@ -14,13 +14,13 @@ use tokio::sync::oneshot;
 type Job = Box<dyn FnOnce() + Send>;
 
 /// Some threads. What they are given must bound itself: each queue has at most one commit under way, each reader one read.
-pub(super) struct Pool {
-    shared: Arc<Shared>,
+pub(super) struct ThreadPool {
+    queue: Arc<JobQueue>,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
 #[derive(Default)]
-struct Shared {
+struct JobQueue {
     state: Mutex<State>,
     wake: Condvar,
 }
@@ -40,20 +40,20 @@ struct Timed {
     job: Job,
 }
 
-impl fmt::Debug for Pool {
+impl fmt::Debug for ThreadPool {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Pool").field("waiting", &self.shared.lock().jobs.len()).finish_non_exhaustive()
+        f.debug_struct("ThreadPool").field("waiting", &self.queue.lock().jobs.len()).finish_non_exhaustive()
     }
 }
 
-impl Pool {
+impl ThreadPool {
     /// Starts `threads` threads called `name`.
     pub(super) fn start(name: &'static str, threads: usize) -> io::Result<Self> {
-        let shared = Arc::new(Shared::default());
-        let pool = Self { shared: Arc::clone(&shared), threads: Mutex::default() };
+        let queue = Arc::new(JobQueue::default());
+        let pool = Self { queue: Arc::clone(&queue), threads: Mutex::default() };
         for n in 0..threads {
-            let shared = Arc::clone(&shared);
-            let thread = thread::Builder::new().name(format!("{name}-{n}")).spawn(move || shared.work())?;
+            let queue = Arc::clone(&queue);
+            let thread = thread::Builder::new().name(format!("{name}-{n}")).spawn(move || queue.work())?;
             pool.lock_threads().push(thread);
         }
         Ok(pool)
@@ -61,25 +61,25 @@ impl Pool {
 
     /// Gives the threads something to do. False if they are stopping: it is not done then.
     pub(super) fn submit(&self, job: impl FnOnce() + Send + 'static) -> bool {
-        let mut state = self.shared.lock();
+        let mut state = self.queue.lock();
         if state.stopping {
             return false;
         }
         state.jobs.push_back(Box::new(job));
         // Otherwise the woken thread may preempt this one only to wait for the lock.
         drop(state);
-        self.shared.wake.notify_one();
+        self.queue.wake.notify_one();
         true
     }
 
     /// The same, not before a moment. What is not due when the threads stop is not done.
     pub(super) fn submit_at(&self, at: Instant, job: impl FnOnce() + Send + 'static) -> bool {
-        let mut state = self.shared.lock();
+        let mut state = self.queue.lock();
         if !state.stopping {
             state.given += 1;
             let number = state.given;
             state.timed.push(Reverse(Timed { at, number, job: Box::new(job) }));
-            self.shared.wake.notify_one();
+            self.queue.wake.notify_one();
         }
         !state.stopping
     }
@@ -96,12 +96,12 @@ impl Pool {
 
     /// Is there more to do than the threads have in hand?
     pub(super) fn has_waiting(&self) -> bool {
-        !self.shared.lock().jobs.is_empty()
+        !self.queue.lock().jobs.is_empty()
     }
 
     /// Has what was given done, takes nothing new, and returns when the threads have ended.
     pub(super) fn stop(&self) {
-        self.shared.begin_stop();
+        self.queue.begin_stop();
         let threads = std::mem::take(&mut *self.lock_threads());
         for thread in threads {
             // A thread that drops the last handle does not wait for itself.
@@ -116,13 +116,13 @@ impl Pool {
     }
 }
 
-impl Drop for Pool {
+impl Drop for ThreadPool {
     fn drop(&mut self) {
-        self.shared.begin_stop();
+        self.queue.begin_stop();
     }
 }
 
-impl Shared {
+impl JobQueue {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn timed_work_is_done_when_it_is_due_in_the_order_of_moments() {
-        let pool = Pool::start("test", 1).unwrap();
+        let pool = ThreadPool::start("test", 1).unwrap();
         let (sender, done) = mpsc::channel();
         let given = Instant::now();
         for after_ms in [30, 20] {
@@ -214,7 +214,7 @@ mod tests {
 
     #[test]
     fn a_stop_has_everything_done_that_was_given_and_takes_nothing_new() {
-        let pool = Pool::start("test", 2).unwrap();
+        let pool = ThreadPool::start("test", 2).unwrap();
         let (sender, done) = mpsc::channel();
         for n in 0..100 {
             let sender = sender.clone();
@@ -229,7 +229,7 @@ mod tests {
 
     #[test]
     fn a_thread_survives_a_bug() {
-        let pool = Pool::start("test", 1).unwrap();
+        let pool = ThreadPool::start("test", 1).unwrap();
         assert!(pool.run(|| panic!("on purpose")).blocking_recv().is_err());
         assert_eq!(pool.run(|| 7).blocking_recv(), Ok(7));
     }

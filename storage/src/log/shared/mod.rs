@@ -17,9 +17,9 @@ use super::layout::downgrade::DowngradeGuard;
 use super::layout::folder;
 use super::layout::manifest::Manifest;
 use super::options::StoreOptions;
-use super::shared_sync::Lane;
-use super::shared_sync::journal::Journal;
-use super::thread_pool::Pool;
+use super::shared_sync::SharedSync;
+use super::shared_sync::journal::SyncJournal;
+use super::thread_pool::ThreadPool;
 use crate::clock::Clock;
 use crate::disk::{Disk, Reserve, is_no_space};
 use crate::expiry::{GuardedClock, GuardedTime};
@@ -35,19 +35,19 @@ pub(super) struct Shared {
     pub(super) disk: Arc<dyn Disk>,
     pub(super) clock: Arc<GuardedClock>,
     /// Writes and syncs.
-    pub(super) io: Pool,
+    pub(super) io: ThreadPool,
     /// How many queues are being committed by `io`, or wait for it.
     pub(super) committing_alone: AtomicUsize,
-    /// The background syncs of `Durability::Async`, or else the work of `lane`.
-    pub(super) syncs: Arc<Pool>,
-    pub(super) lane: Arc<Lane>,
-    pub(super) journal: Arc<Journal>,
+    /// The background syncs of `Durability::Async`, or else the work of `shared_sync`.
+    pub(super) syncs: Arc<ThreadPool>,
+    pub(super) shared_sync: Arc<SharedSync>,
+    pub(super) journal: Arc<SyncJournal>,
     /// Reads of what memory does not hold, and opening queues.
-    pub(super) readers: Pool,
+    pub(super) readers: ThreadPool,
     /// The sweep and the index.
-    pub(super) upkeep: Pool,
+    pub(super) upkeep: ThreadPool,
     /// Compacts the delayed messages of all queues. Its size bounds the memory of their buffers.
-    pub(super) merges: Pool,
+    pub(super) merges: ThreadPool,
     pub(super) tails: Tails<dyn LogTail>,
     pub(super) cache: ReadCache,
     pub(super) delayed: TableMemory,
@@ -75,18 +75,18 @@ impl Shared {
         manifest.seed(index.queues())?;
         let reserve_bytes = (options.segment_bytes / 64).clamp(4 * PAGE, MAX_LEN);
         let downgrade = Arc::new(DowngradeGuard::new(Arc::clone(&disk), &options.data)?);
-        let journal = Arc::new(Journal::open(Arc::clone(&disk), &options, &manifest, Arc::clone(&downgrade))?);
-        let syncs = Arc::new(Pool::start("hqueue-sync", 2)?);
+        let journal = Arc::new(SyncJournal::open(Arc::clone(&disk), &options, &manifest, Arc::clone(&downgrade))?);
+        let syncs = Arc::new(ThreadPool::start("hqueue-sync", 2)?);
         Ok(Self {
             clock: GuardedClock::start(clock),
-            io: Pool::start("hqueue-io", options.io_threads)?,
+            io: ThreadPool::start("hqueue-io", options.io_threads)?,
             committing_alone: AtomicUsize::new(0),
-            lane: Arc::new(Lane::new(Arc::clone(&journal), Arc::clone(&syncs), Arc::clone(&counters))),
+            shared_sync: Arc::new(SharedSync::new(Arc::clone(&journal), Arc::clone(&syncs), Arc::clone(&counters))),
             syncs,
             journal,
-            readers: Pool::start("hqueue-read", options.read_threads)?,
-            upkeep: Pool::start("hqueue-upkeep", 1)?,
-            merges: Pool::start("hqueue-merge", 3)?,
+            readers: ThreadPool::start("hqueue-read", options.read_threads)?,
+            upkeep: ThreadPool::start("hqueue-upkeep", 1)?,
+            merges: ThreadPool::start("hqueue-merge", 3)?,
             tails: Tails::new(options.tail_cache_bytes),
             cache: ReadCache::new(options.window_cache_bytes, Arc::clone(&counters)),
             delayed: TableMemory::new(options.window_cache_bytes / 2),

@@ -1,7 +1,7 @@
 //! Commits the small groups of many queues together, with one sync of the journal.
 //!
 //! One thread runs rounds: it writes the group of each waiting queue, commits the journal, and answers. Queues that become ready
-//! meanwhile form the next round. The lane is used only while several queues commit at once, because it writes every byte twice.
+//! meanwhile form the next round. The shared sync is used only while several queues commit at once, because it writes every byte twice.
 
 pub(super) mod journal;
 
@@ -13,14 +13,14 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use self::journal::{Journal, Round};
+use self::journal::{Round, SyncJournal};
 use super::counters::Counters;
-use super::thread_pool::Pool;
+use super::thread_pool::ThreadPool;
 
 /// A larger group is worth a sync of its own.
 pub(super) const MAX_GROUP_BYTES: usize = 64 << 10;
 
-/// This many concurrent commits, or queues in a round, keep the lane in use for `BUSY_FOR`.
+/// This many concurrent commits, or queues in a round, keep the shared sync in use for `BUSY_FOR`.
 const CROWD: usize = 4;
 const BUSY_FOR: Duration = Duration::from_secs(1);
 
@@ -43,10 +43,10 @@ pub(super) trait Participant: Debug + Send + Sync {
 }
 
 #[derive(Debug)]
-pub(super) struct Lane {
-    journal: Arc<Journal>,
+pub(super) struct SharedSync {
+    journal: Arc<SyncJournal>,
     /// One thread for the rounds and one for the journal's upkeep.
-    threads: Arc<Pool>,
+    threads: Arc<ThreadPool>,
     counters: Arc<Counters>,
     state: Mutex<State>,
     has_upkeep: AtomicBool,
@@ -63,8 +63,8 @@ struct State {
     crowded_commits: u32,
 }
 
-impl Lane {
-    pub(super) fn new(journal: Arc<Journal>, threads: Arc<Pool>, counters: Arc<Counters>) -> Self {
+impl SharedSync {
+    pub(super) fn new(journal: Arc<SyncJournal>, threads: Arc<ThreadPool>, counters: Arc<Counters>) -> Self {
         Self { journal, threads, counters, state: Mutex::default(), has_upkeep: AtomicBool::new(false) }
     }
 
@@ -82,15 +82,15 @@ impl Lane {
             if !self.journal.has_room() {
                 if state.crowded_commits >= CROWDED_COMMITS {
                     state.crowded_commits = 0;
-                    self.start_upkeep(Journal::prepare);
+                    self.start_upkeep(SyncJournal::prepare);
                 }
                 return false;
             }
             state.is_running = true;
             state.waiting.push_back(queue);
             drop(state);
-            let lane = Arc::clone(self);
-            if !self.threads.submit(move || lane.run()) {
+            let shared_sync = Arc::clone(self);
+            if !self.threads.submit(move || shared_sync.run()) {
                 self.disperse();
             }
             return true;
@@ -102,7 +102,7 @@ impl Lane {
     pub(super) fn sweep(self: &Arc<Self>) {
         let mut state = self.state.lock();
         (state.crowded_commits, state.round) = (0, None);
-        self.start_upkeep(Journal::sweep);
+        self.start_upkeep(SyncJournal::sweep);
     }
 
     fn run(self: &Arc<Self>) {
@@ -123,7 +123,7 @@ impl Lane {
             if !self.journal.has_room() {
                 state.waiting = queues;
                 drop(state);
-                self.start_upkeep(Journal::prepare);
+                self.start_upkeep(SyncJournal::prepare);
                 return self.disperse();
             }
             drop(state);
@@ -156,7 +156,7 @@ impl Lane {
         let Some(began_file) = self.journal.commit(round) else { return false };
         self.counters.synced(began.elapsed());
         if began_file {
-            self.start_upkeep(Journal::prepare);
+            self.start_upkeep(SyncJournal::prepare);
         }
         true
     }
@@ -171,19 +171,19 @@ impl Lane {
     }
 
     /// Runs one job at a time, so that the other thread stays free for rounds. A job that is left out is requested again later.
-    fn start_upkeep(self: &Arc<Self>, job: fn(&Journal)) {
+    fn start_upkeep(self: &Arc<Self>, job: fn(&SyncJournal)) {
         if !self.has_upkeep.swap(true, Relaxed) {
-            let lane = Arc::clone(self);
+            let shared_sync = Arc::clone(self);
             self.threads.submit(move || {
-                job(&lane.journal);
-                lane.has_upkeep.store(false, Relaxed);
+                job(&shared_sync.journal);
+                shared_sync.has_upkeep.store(false, Relaxed);
             });
         }
     }
 }
 
 /// Keeps a panic in one round from blocking the queues of later ones.
-struct PanicGuard<'a>(&'a Lane);
+struct PanicGuard<'a>(&'a SharedSync);
 
 impl Drop for PanicGuard<'_> {
     fn drop(&mut self) {

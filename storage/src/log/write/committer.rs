@@ -42,7 +42,7 @@ pub(crate) struct Committer {
     /// How many of the queue's partitions are in this store, and out of how many.
     share: Mutex<(i16, i16)>,
     recycled: Recycled,
-    /// Whether small groups may go through the lane. A queue on a volume of its own could stall the others.
+    /// Whether small groups may go through the shared sync. A queue on a volume of its own could stall the others.
     may_share: bool,
 }
 
@@ -224,17 +224,17 @@ impl Committer {
         self.finish_if_empty(&mut intake)
     }
 
-    /// Hands the queued work to the lane or to an I/O thread. The caller has set `committing`.
+    /// Hands the queued work to the shared sync or to an I/O thread. The caller has set `committing`.
     fn schedule(self: &Arc<Self>) {
-        if !self.join_lane() {
+        if !self.join_shared_sync() {
             Arc::clone(self).commit_alone();
         }
     }
 
-    fn join_lane(self: &Arc<Self>) -> bool {
+    fn join_shared_sync(self: &Arc<Self>) -> bool {
         let shared = &self.log.shared;
         let is_eligible = self.may_share && is_small(&self.intake.lock());
-        is_eligible && shared.lane.offer(Arc::clone(self) as _, shared.committing_alone.load(Relaxed))
+        is_eligible && shared.shared_sync.offer(Arc::clone(self) as _, shared.committing_alone.load(Relaxed))
     }
 
     fn run(self: Arc<Self>) {
@@ -244,7 +244,7 @@ impl Committer {
             self.commit(waiting);
             shared.committing_alone.fetch_sub(1, Relaxed);
             let is_finished = self.finish_if_empty(&mut self.intake.lock());
-            if is_finished || self.join_lane() {
+            if is_finished || self.join_shared_sync() {
                 return;
             }
             if shared.io.has_waiting() {

@@ -33,7 +33,7 @@ use crate::log::layout::manifest::Manifest;
 use crate::log::options::StoreOptions;
 
 #[derive(Debug)]
-pub(crate) struct Journal {
+pub(crate) struct SyncJournal {
     disk: Arc<dyn Disk>,
     data: PathBuf,
     tag: u64,
@@ -49,7 +49,7 @@ pub(crate) struct Journal {
     max_logs: u64,
 }
 
-impl Journal {
+impl SyncJournal {
     /// Completes the segments from the files of earlier runs. A file stays for as long as a queue of it cannot be completed.
     pub(crate) fn open(
         disk: Arc<dyn Disk>,
