@@ -43,17 +43,17 @@ struct QueueLog {
 
 impl QueueLog {
     fn recover(shared: &Arc<Shared>, spec: Arc<LiveSpec>, listener: Arc<dyn CommitListener>, ending: Ending) -> io::Result<Self> {
-        let dirs = QueueDirs::new(&*shared.disk, &shared.options.data);
-        let (dir, expected) = (dirs.path(&spec.name), shared.manifest.get(&spec.name, spec.uid));
+        let dirs = QueueDirs::new(&*shared.data.disk, &shared.options.data);
+        let (dir, expected) = (dirs.path(&spec.name), shared.data.manifest.get(&spec.name, spec.uid));
         dirs.claim(&spec.name, spec.uid, expected)?;
-        shared.journal.redo(spec.uid, &spec.name)?;
-        let scan = Scan::read(&*shared.disk, &dir, spec.uid, spec.partitions(), ending)?;
+        shared.data.journal.redo(spec.uid, &spec.name)?;
+        let scan = Scan::read(&*shared.data.disk, &dir, spec.uid, spec.partitions(), ending)?;
         scan.check_complete(expected.unwrap_or_default(), spec.cutoff_ms(&shared.now()))?;
         let recovered = scan.recover(&spec.snapshot())?;
-        shared.journal.release(spec.uid);
+        shared.data.journal.release(spec.uid);
         // Before the manifest is updated, which removes the evidence.
-        if shared.downgrade.suspects_truncation(expected, recovered.floor_epoch) {
-            receipts::delete_below(&*shared.disk, &dir, recovered.floor_epoch)?;
+        if shared.data.downgrade.suspects_truncation(expected, recovered.floor_epoch) {
+            receipts::delete_below(&*shared.data.disk, &dir, recovered.floor_epoch)?;
             let delayed = LocalTable::new(Arc::clone(shared), dir.clone(), spec.uid);
             // A damaged table or a full disk must not take the whole queue offline.
             if let Err(error) = delayed.forget_keys() {
@@ -61,9 +61,10 @@ impl QueueLog {
             }
             delayed.close();
         }
-        shared.manifest.record(&spec.name, spec.uid, Expected { newest: recovered.newest_epoch, ..Expected::default() });
-        shared.index.opened(spec.uid);
-        let state = Arc::new(LogState::new(spec, shared.logs_opened.fetch_add(1, Relaxed), dir, Arc::clone(shared), &recovered));
+        shared.data.manifest.record(&spec.name, spec.uid, Expected { newest: recovered.newest_epoch, ..Expected::default() });
+        shared.data.index.opened(spec.uid);
+        let state =
+            Arc::new(LogState::new(spec, shared.caches.logs_opened.fetch_add(1, Relaxed), dir, Arc::clone(shared), &recovered));
         let receipts = Receipts::recover(Arc::clone(&state), &recovered)?;
         indexing::index_sealed(&state);
         Ok(Self {
@@ -77,8 +78,8 @@ impl QueueLog {
     /// Runs a blocking read on the read pool.
     async fn read<T: Send + 'static>(self, read: impl FnOnce(&Self) -> io::Result<T> + Send + 'static) -> Result<T, StoreError> {
         let state = Arc::clone(&self.state);
-        let result = state.shared.readers.run(move || read(&self)).await.map_err(|_| StoreError::Closed)?;
-        result.map_err(|error| state.shared.error("read", &state.dir, &error))
+        let result = state.shared.threads.readers.run(move || read(&self)).await.map_err(|_| StoreError::Closed)?;
+        result.map_err(|error| state.shared.data.error("read", &state.dir, &error))
     }
 }
 
@@ -118,7 +119,7 @@ impl QueueHandle {
         if health.failure().is_none() || self.closed.load(Acquire) {
             return Ok(());
         }
-        health::probe(&*shared.disk, dir)?;
+        health::probe(&*shared.data.disk, dir)?;
         health.clear_rejection();
         if !health.is_poisoned() {
             return Ok(());
@@ -150,8 +151,8 @@ impl QueueHandle {
         let log = self.state();
         log.close_files();
         if is_durable && let Some(newest) = log.segments.newest() {
-            log.shared.journal.release(log.spec.uid);
-            log.shared.manifest.record(
+            log.shared.data.journal.release(log.spec.uid);
+            log.shared.data.manifest.record(
                 &log.spec.name,
                 log.spec.uid,
                 Expected { newest: newest.epoch, end: newest.end(), floor: 0 },

@@ -15,7 +15,7 @@ use super::options::StoreOptions;
 use super::queue::QueueHandle;
 use super::recover::queue_dirs::{QueueDir, QueueDirs};
 use super::recover::restore_guard::RestoreGuard;
-use super::shared::Shared;
+use super::shared::{DataDir, Shared};
 use super::write::indexing;
 use super::write::intake::Command;
 use crate::admin::StoreAdmin;
@@ -74,12 +74,12 @@ impl SegmentStore {
 
     #[cfg(test)]
     pub(super) fn index(&self) -> &super::index::Index {
-        &self.core.shared.index
+        &self.core.shared.data.index
     }
 
     #[cfg(test)]
     pub(super) fn indexed_epoch(&self, uid: Uuid) -> u64 {
-        self.core.shared.index.indexed_epoch(uid)
+        self.core.shared.data.index.indexed_epoch(uid)
     }
 
     /// Looks for expired messages now, as happens every `options.sweep`, and gives back their files. Also reopens failed logs.
@@ -92,7 +92,7 @@ impl SegmentStore {
         job: impl FnOnce(&Core) -> Result<T, StoreError> + Send + 'static,
     ) -> BoxFuture<'_, Result<T, StoreError>> {
         let core = Arc::clone(&self.core);
-        Box::pin(async move { self.core.shared.readers.run(move || job(&core)).await.unwrap_or(Err(StoreError::Closed)) })
+        Box::pin(async move { self.core.shared.threads.readers.run(move || job(&core)).await.unwrap_or(Err(StoreError::Closed)) })
     }
 }
 
@@ -100,7 +100,7 @@ impl StoreAdmin for SegmentStore {
     fn expect_queue(&self, name: &str, uid: Uuid) -> BoxFuture<'_, Result<(), StoreError>> {
         let name = name.to_owned();
         self.run_blocking(move |core| {
-            core.shared.manifest.record(&name, uid, Expected::default());
+            core.shared.data.manifest.record(&name, uid, Expected::default());
             Ok(())
         })
     }
@@ -115,8 +115,8 @@ impl Drop for SegmentStore {
     /// What waits is still committed; what was not closed is found by the next start.
     fn drop(&mut self) {
         if !self.core.closed.swap(true, SeqCst) {
-            self.core.shared.stop();
-            self.core.shared.index.abandon();
+            self.core.shared.threads.stop();
+            self.core.shared.data.index.abandon();
         }
     }
 }
@@ -131,7 +131,7 @@ impl Core {
     }
 
     fn dirs(&self) -> QueueDirs<'_> {
-        QueueDirs::new(&*self.shared.disk, &self.shared.options.data)
+        QueueDirs::new(&*self.shared.data.disk, &self.shared.options.data)
     }
 
     fn check_open(&self) -> Result<(), StoreError> {
@@ -139,7 +139,7 @@ impl Core {
     }
 
     fn sweep(&self) {
-        let index_is_new = self.shared.index.renew();
+        let index_is_new = self.shared.data.index.renew();
         let mut has_queues = false;
         for slot in self.slots() {
             // A queue that is being opened has just been checked.
@@ -157,13 +157,13 @@ impl Core {
         }
         self.shared.shared_sync.sweep();
         if has_queues {
-            self.shared.reserve.refill();
+            self.shared.data.reserve.refill();
         }
     }
 
     fn sweep_later(self: &Arc<Self>) {
         let core: Weak<Self> = Arc::downgrade(self);
-        self.shared.upkeep.submit_at(Instant::now() + self.shared.options.sweep, move || {
+        self.shared.threads.upkeep.submit_at(Instant::now() + self.shared.options.sweep, move || {
             if let Some(core) = core.upgrade() {
                 core.sweep();
                 core.sweep_later();
@@ -182,7 +182,7 @@ impl Core {
         let mut slot = slot.lock();
         // A close that began meanwhile does not see this queue.
         self.check_open()?;
-        let mut ending = self.shared.index.ending_of(spec.uid);
+        let mut ending = self.shared.data.index.ending_of(spec.uid);
         if let Some(queue) = slot.remove(&spec.name) {
             let state = queue.state();
             if state.spec.snapshot() == spec && !state.health.is_poisoned() {
@@ -198,9 +198,9 @@ impl Core {
         let name = spec.name.clone();
         let dir = queues.join(&name);
         let opened = self.restores.open(&self.shared, &dir, || QueueHandle::open(&self.shared, spec, listener, ending));
-        let queue = Arc::new(opened.map_err(|error| self.shared.error("open", &dir, &error))?);
+        let queue = Arc::new(opened.map_err(|error| self.shared.data.error("open", &dir, &error))?);
         // Not earlier, because nothing is written to what may be the mount point of a missing volume.
-        self.shared.reserve.refill();
+        self.shared.data.reserve.refill();
         slot.insert(name, Arc::clone(&queue));
         Ok(queue)
     }
@@ -210,7 +210,7 @@ impl Core {
     }
 
     fn describe_all(&self, dirs: std::io::Result<Vec<QueueDir>>) -> Result<Vec<StoredQueue>, StoreError> {
-        let dirs = dirs.map_err(|error| self.shared.error("list", &self.shared.options.data, &error))?;
+        let dirs = dirs.map_err(|error| self.shared.data.error("list", &self.shared.options.data, &error))?;
         Ok(dirs.into_iter().filter_map(|dir| self.describe(dir)).collect())
     }
 
@@ -238,12 +238,12 @@ impl Core {
         let (slot, dirs) = (self.slot(name), self.dirs());
         let _slot = slot.lock();
         let leftover = self.complete_copy(name).and_then(|()| dirs.leftover(name));
-        leftover.map_err(|error| self.shared.error("read", &dirs.path(name), &error))
+        leftover.map_err(|error| self.shared.data.error("read", &dirs.path(name), &error))
     }
 
     /// A directory that was copied from another broker may have its last messages only in the journal that came with it.
     fn complete_copy(&self, name: &str) -> std::io::Result<()> {
-        let Shared { disk, manifest, journal, .. } = &*self.shared;
+        let DataDir { disk, manifest, journal, .. } = &self.shared.data;
         let owner = folder::contents(&**disk, &self.dirs().path(name)).ok().flatten().and_then(|contents| contents.owner());
         let unknown = owner.filter(|owner| manifest.entries().iter().all(|((uid, _), _)| uid != owner));
         unknown.map_or(Ok(()), |uid| journal.redo(uid, name))
@@ -263,11 +263,11 @@ impl Core {
             queue.close();
         }
         let shared = Arc::clone(&self.shared);
-        self.shared.upkeep.submit(move || shared.index.remove_queue(uid));
+        self.shared.threads.upkeep.submit(move || shared.data.index.remove_queue(uid));
         let dirs = self.dirs();
-        let removed = self.shared.manifest.remove(name, uid).and_then(|()| dirs.delete(name, uid));
-        let removed = removed.map(|()| self.shared.journal.release(uid));
-        removed.map_err(|error| self.shared.error("remove", &dirs.path(name), &error))
+        let removed = self.shared.data.manifest.remove(name, uid).and_then(|()| dirs.delete(name, uid));
+        let removed = removed.map(|()| self.shared.data.journal.release(uid));
+        removed.map_err(|error| self.shared.data.error("remove", &dirs.path(name), &error))
     }
 
     /// Has everything committed and ends the threads. Blocks.
@@ -282,9 +282,9 @@ impl Core {
                 }
             }
         }
-        self.shared.stop();
-        self.shared.journal.close();
-        self.shared.index.close(&closed);
+        self.shared.threads.stop();
+        self.shared.data.journal.close();
+        self.shared.data.index.close(&closed);
     }
 }
 
@@ -337,11 +337,11 @@ impl MessageStore for SegmentStore {
     }
 
     fn scale_caches(&self, percent: u8) {
-        self.core.shared.tails.scale(percent);
-        self.core.shared.cache.scale(percent);
+        self.core.shared.caches.tails.scale(percent);
+        self.core.shared.caches.reads.scale(percent);
     }
 
     fn counters(&self) -> StoreCounters {
-        self.core.shared.counters.snapshot(self.core.shared.tails.bytes())
+        self.core.shared.counters.snapshot(self.core.shared.caches.tails.bytes())
     }
 }

@@ -92,20 +92,20 @@ impl LocalTable {
             }
             let mut state = self.state.write();
             if matches!(*state, State::Unopened) {
-                let opened = folder::delete_removed(&*self.shared.disk, &self.queue_dir)
+                let opened = folder::delete_removed(&*self.shared.data.disk, &self.queue_dir)
                     .and_then(|()| Tree::open(&self.shared, self.dir(), self.uid, create));
                 let Some(tree) = opened.map_err(|error| self.error(&error))? else { return Ok(T::default()) };
                 *state = State::Open(tree);
                 drop(state);
-                self.shared.delayed.enforce();
+                self.shared.caches.delayed.enforce();
             }
         }
     }
 
     fn error(&self, error: &io::Error) -> StoreError {
-        match self.shared.error("access", &self.dir(), error) {
+        match self.shared.data.error("access", &self.dir(), error) {
             StoreError::Damaged { path, reason } => {
-                let marker = self.shared.manifest.delayed_path(self.uid);
+                let marker = self.shared.data.manifest.delayed_path(self.uid);
                 let remedy =
                     "Restore the directory. To give up the delayed messages, stop the broker and delete the directory and";
                 StoreError::Damaged { path, reason: format!("{reason}. {remedy} {}", marker.display()) }
@@ -120,12 +120,12 @@ impl LocalTable {
     ) -> BoxFuture<'_, Result<T, StoreError>> {
         Box::pin(async move {
             let table = self.this.upgrade().ok_or(StoreError::Closed)?;
-            self.shared.readers.run(move || job(&table)).await.unwrap_or(Err(StoreError::Closed))
+            self.shared.threads.readers.run(move || job(&table)).await.unwrap_or(Err(StoreError::Closed))
         })
     }
 
     fn schedule_commit(&self) {
-        if !self.this.upgrade().is_some_and(|table| self.shared.io.submit(move || table.commit())) {
+        if !self.this.upgrade().is_some_and(|table| self.shared.threads.io.submit(move || table.commit())) {
             *self.waiting.lock() = None;
         }
     }
@@ -141,9 +141,9 @@ impl LocalTable {
                 replies.push(write.done);
             }
         }
-        let result = self.with_tree(true, |tree| self.shared.downgrade.close().and_then(|()| tree.write(changes)));
+        let result = self.with_tree(true, |tree| self.shared.data.downgrade.close().and_then(|()| tree.write(changes)));
         replies.into_iter().for_each(|done| drop(done.send(result.clone())));
-        self.shared.delayed.enforce();
+        self.shared.caches.delayed.enforce();
         if self.waiting.lock().take_if(|waiting| waiting.is_empty()).is_none() {
             self.schedule_commit();
         }
@@ -155,15 +155,15 @@ impl LocalTable {
         match &*state {
             State::Open(tree) => {
                 tree.close();
-                tree.view().runs().iter().for_each(|run| self.shared.index.remove_run_index(self.uid, run.info().id));
+                tree.view().runs().iter().for_each(|run| self.shared.data.index.remove_run_index(self.uid, run.info().id));
             }
             State::Closed => return Err(StoreError::Closed),
             State::Unopened => {}
         }
         *state = State::Unopened;
-        let (disk, dir) = (&*self.shared.disk, self.dir());
+        let (disk, dir) = (&*self.shared.data.disk, self.dir());
         let remove = |()| if disk.exists(&dir)? { folder::remove(disk, &dir) } else { Ok(()) };
-        self.shared.manifest.remove_delayed(self.uid).and_then(remove).map_err(|error| self.error(&error))
+        self.shared.data.manifest.remove_delayed(self.uid).and_then(remove).map_err(|error| self.error(&error))
     }
 }
 

@@ -43,7 +43,7 @@ pub(super) struct Tree {
     view: RwLock<View>,
     /// The partitions that have rows. `None` until the runs have been searched. Locked after `writer` and before `view`.
     partitions: Mutex<Option<BTreeSet<i16>>>,
-    /// This tree's share of `Shared::delayed`.
+    /// This tree's share of `Caches::delayed`.
     memory: AtomicUsize,
     is_closed: AtomicBool,
     /// Held while a merge runs. Locked before `writer`.
@@ -62,22 +62,22 @@ struct Writer {
 impl Tree {
     /// Returns `None` if the queue never had a table, unless `create` is set.
     pub(super) fn open(shared: &Arc<Shared>, dir: PathBuf, uid: Uuid, create: bool) -> io::Result<Option<Arc<Self>>> {
-        let disk = &*shared.disk;
+        let disk = &*shared.data.disk;
         let names = list_if_exists(disk, &dir)?;
         let mut run_files: Vec<_> = names.iter().filter(|name| name.ends_with(EXTENSION)).map(|name| dir.join(name)).collect();
-        let is_expected = !run_files.is_empty() || shared.manifest.has_delayed(uid)?;
+        let is_expected = !run_files.is_empty() || shared.data.manifest.has_delayed(uid)?;
         if !names.iter().any(|name| name == JOURNAL) && (is_expected || !create) {
             return if is_expected { Err(missing_journal()) } else { Ok(None) };
         }
         let mut replay = Replay::default();
         let mut journal =
-            Journal::open(Arc::clone(&shared.disk), &dir, JOURNAL, &mut |record| replay.push(uid, record)).map_err(to_io)?;
+            Journal::open(Arc::clone(&shared.data.disk), &dir, JOURNAL, &mut |record| replay.push(uid, record)).map_err(to_io)?;
         let view = if replay.is_empty() && !is_expected {
             journal.rewrite(&mut |snapshot| View::default().snapshot(uid, snapshot)).map_err(to_io)?;
             View::default()
         } else {
             replay.finish(|info| {
-                let index = shared.index.run_index(uid, info.id);
+                let index = shared.data.index.run_index(uid, info.id);
                 let run = Run::open(disk, &dir, info, index.clone())?;
                 if index.as_ref() != Some(run.index()) {
                     save_index(shared, uid, &run);
@@ -85,8 +85,8 @@ impl Tree {
                 Ok(run)
             })?
         };
-        shared.manifest.record_delayed(uid)?;
-        shared.downgrade.close_if_possible();
+        shared.data.manifest.record_delayed(uid)?;
+        shared.data.downgrade.close_if_possible();
         // Left by an interrupted flush or merge.
         run_files.retain(|path| view.runs().iter().all(|run| run.info().path(&dir) != *path));
         run_files.iter().try_for_each(|path| disk.remove_file(path))?;
@@ -103,7 +103,7 @@ impl Tree {
             is_closed: false.into(),
             merging: Mutex::default(),
         });
-        shared.delayed.register(&tree);
+        shared.caches.delayed.register(&tree);
         tree.count_memory(&tree.writer.lock().journal);
         tree.start_merging(&mut tree.writer.lock());
         Ok(Some(tree))
@@ -115,13 +115,13 @@ impl Tree {
     }
 
     pub(super) fn scan(&self, keys: &Range<Bytes>, limit: usize) -> io::Result<Vec<Row>> {
-        self.view().scan(&*self.shared.disk, Some(&self.shared.cache), keys, limit)
+        self.view().scan(&*self.shared.data.disk, Some(&self.shared.caches.reads), keys, limit)
     }
 
     pub(super) fn partitions(&self) -> io::Result<Vec<i16>> {
         let mut known = self.partitions.lock();
         if known.is_none() {
-            *known = Some(self.view().partitions(&*self.shared.disk)?.into_iter().collect());
+            *known = Some(self.view().partitions(&*self.shared.data.disk)?.into_iter().collect());
         }
         Ok(known.iter().flatten().copied().collect())
     }
@@ -170,7 +170,7 @@ impl Tree {
     fn count_memory(&self, journal: &Journal) {
         let rows = self.view().recent_rows();
         let bytes = if rows == 0 { 0 } else { journal.byte_len() as usize + rows * ROW_BYTES };
-        self.shared.delayed.resize(&self.memory, bytes);
+        self.shared.caches.delayed.resize(&self.memory, bytes);
     }
 
     fn back_off(&self, writer: &mut Writer, error: &io::Error) {
@@ -190,7 +190,7 @@ impl Tree {
     /// Deletions are dropped from the oldest run.
     fn write_run(&self, changes: impl Iterator<Item = io::Result<Change>>, is_oldest: bool) -> io::Result<Arc<Run>> {
         let kept = changes.filter(|change| !(is_oldest && matches!(change, Ok(Change { value: Value::Deleted { .. }, .. }))));
-        Run::write(&*self.shared.disk, &self.dir, kept).map(Arc::new)
+        Run::write(&*self.shared.data.disk, &self.dir, kept).map(Arc::new)
     }
 
     /// Durably switches to a view with the same rows and one new run.
@@ -210,8 +210,8 @@ impl Tree {
 
     fn delete(&self, run: RunInfo) {
         let (shared, uid, path) = (Arc::clone(&self.shared), self.uid, run.path(&self.dir));
-        self.shared.upkeep.submit(move || shared.index.remove_run_index(uid, run.id));
-        if let Err(error) = self.shared.disk.remove_file(&path) {
+        self.shared.threads.upkeep.submit(move || shared.data.index.remove_run_index(uid, run.id));
+        if let Err(error) = self.shared.data.disk.remove_file(&path) {
             tracing::warn!(path = %path.display(), %error, "an unused file is left until the next start");
         }
     }
@@ -235,7 +235,7 @@ impl Tree {
     fn submit_merge(self: &Arc<Self>, writer: &mut Writer, delay: Duration) {
         let tree = Arc::downgrade(self);
         let merge = move || tree.upgrade().iter().for_each(Self::merge_once);
-        writer.has_merge = self.shared.merges.submit_at(Instant::now() + delay, merge);
+        writer.has_merge = self.shared.threads.merges.submit_at(Instant::now() + delay, merge);
     }
 
     /// A further merge waits for its turn again, behind those of other queues.
@@ -262,15 +262,15 @@ impl Tree {
     /// Fails with `WouldBlock` if the runs have large rows, and those of another queue are being merged.
     fn merge_from(&self, first: usize) -> io::Result<()> {
         let inputs: Vec<_> = self.view().runs().iter().skip(first).cloned().collect();
-        let turn = || self.shared.delayed.large_merge.try_lock().ok_or(io::ErrorKind::WouldBlock);
+        let turn = || self.shared.caches.delayed.large_merge.try_lock().ok_or(io::ErrorKind::WouldBlock);
         let _turn = inputs.iter().any(|run| run.has_large_rows()).then(turn).transpose()?;
         let garbage: u64 = inputs.iter().filter(|_| first == 0).map(|run| run.info().garbage).sum();
         let needed = inputs.iter().map(|run| run.info().bytes).sum::<u64>().saturating_sub(garbage);
         // An attempt that fills the disk would make puts fail.
-        if self.shared.disk.free_bytes(&self.dir).is_ok_and(|free| free < needed) {
+        if self.shared.data.disk.free_bytes(&self.dir).is_ok_and(|free| free < needed) {
             return Err(io::Error::new(io::ErrorKind::StorageFull, format!("it needs {needed} bytes of free space")));
         }
-        let sources = inputs.iter().map(|run| Box::new(run.scan(&*self.shared.disk, None, &ALL_KEYS)) as Source<'_>);
+        let sources = inputs.iter().map(|run| Box::new(run.scan(&*self.shared.data.disk, None, &ALL_KEYS)) as Source<'_>);
         let changes =
             merge(sources).map(|change| if self.is_stopping() { Err(io::ErrorKind::Interrupted.into()) } else { change });
         let run = self.write_run(changes, first == 0)?;
@@ -285,7 +285,7 @@ impl Tree {
     }
 
     fn is_stopping(&self) -> bool {
-        self.is_closed.load(SeqCst) || self.shared.stopping.load(SeqCst)
+        self.is_closed.load(SeqCst) || self.shared.threads.stopping.load(SeqCst)
     }
 }
 
@@ -308,13 +308,13 @@ impl MemoryUser for Tree {
 
 impl Drop for Tree {
     fn drop(&mut self) {
-        self.shared.delayed.resize(&self.memory, 0);
+        self.shared.caches.delayed.resize(&self.memory, 0);
     }
 }
 
 fn save_index(shared: &Arc<Shared>, uid: Uuid, run: &Run) {
     let (owned, id, index) = (Arc::clone(shared), run.info().id, run.index().clone());
-    shared.upkeep.submit(move || owned.index.save_run_index(uid, id, &index));
+    shared.threads.upkeep.submit(move || owned.data.index.save_run_index(uid, id, &index));
 }
 
 pub(super) fn to_io(error: JournalError) -> io::Error {

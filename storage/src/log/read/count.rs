@@ -128,7 +128,7 @@ impl Counter {
     fn count_on_disk(&self, query: &Query, budget: u64) -> io::Result<Backlog> {
         let mut tally = Tally::new(budget);
         // Beyond this, the count of each partition would evict the directories that the next one needs.
-        let max_directory_bytes = self.log.shared.cache.directory_limit() / 4 * 3;
+        let max_directory_bytes = self.log.shared.caches.reads.directory_limit() / 4 * 3;
         self.visit_live(query.partition, query.from, |walk, mark, header, at| {
             self.count_block(&mut tally, walk, header, at, query)?;
             let (next, is_rest_live) = (header.last.successor(), at >= self.log.last_step());

@@ -38,7 +38,7 @@ pub(super) fn load(
     access: Access,
     block_len: u64,
 ) -> io::Result<Option<Arc<Directory>>> {
-    let (cache, file, number) = (&log.shared.cache, log.file_key(segment.epoch), offset / WINDOW);
+    let (cache, file, number) = (&log.shared.caches.reads, log.file_key(segment.epoch), offset / WINDOW);
     let covers = |directory: &Arc<Directory>| directory.range().contains(&offset);
     let mut found = cache.directory(file, number);
     if !found.as_ref().is_some_and(covers) {

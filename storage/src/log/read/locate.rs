@@ -68,7 +68,7 @@ impl<'a> Locator<'a> {
         let is_it =
             block.is_some_and(|block| (block.partition, block.number, block.first) == (partition, entry.number, entry.first));
         if !is_it && origin == Origin::Index {
-            self.log.shared.index.drop_wrong("an index entry points to a missing block");
+            self.log.shared.data.index.drop_wrong("an index entry points to a missing block");
         }
         Ok(is_it)
     }
@@ -92,13 +92,14 @@ impl<'a> Locator<'a> {
     /// The last entry at or below `from`, of the segments that have theirs in memory or of the index.
     fn floor_entry(&self, partition: i16, from: MessageId) -> Option<(IndexEntry, Origin)> {
         let of_segments = self.log.segments.floor(partition, from);
-        let of_index = || self.log.shared.index.floor(self.log.spec.uid, partition, from).map(|entry| (entry, Origin::Index));
+        let of_index =
+            || self.log.shared.data.index.floor(self.log.spec.uid, partition, from).map(|entry| (entry, Origin::Index));
         of_segments.map(|entry| (entry, Origin::Memory)).or_else(of_index)
     }
 
     /// The place of the block that begins at or above `id`, if it is the one of that running number and an entry names it.
     pub(super) fn entry_of(&self, partition: i16, id: MessageId, number: u64) -> io::Result<Option<IndexEntry>> {
-        let of_index = self.log.shared.index.next(self.log.spec.uid, partition, id).map(|entry| (entry, Origin::Index));
+        let of_index = self.log.shared.data.index.next(self.log.spec.uid, partition, id).map(|entry| (entry, Origin::Index));
         let of_segments = || self.log.segments.next(partition, id).map(|entry| (entry, Origin::Memory));
         let Some((entry, origin)) = of_index.or_else(of_segments).filter(|(entry, _)| entry.number == number) else {
             return Ok(None);

@@ -289,7 +289,7 @@ impl LogReader {
         let log = &*self.log;
         let mut walk = loop {
             let Some(start) = Locator::new(log).locate(partition, from, None)?.filter(|start| !start.is_below_oldest) else {
-                return Ok(log.shared.index.floor(log.spec.uid, partition, from).map_or(0, |entry| entry.number));
+                return Ok(log.shared.data.index.floor(log.spec.uid, partition, from).map_or(0, |entry| entry.number));
             };
             if let Some(walk) = Walk::begin_at(log, partition, from, start, *mark, Access::Headers)? {
                 break walk;

@@ -342,7 +342,7 @@ impl<'a> Walk<'a> {
     pub(super) fn body(&mut self, header: &BlockHeader, at: LogPosition) -> io::Result<Option<StoredSlice>> {
         let (offset, len) = (at.offset + header.header_len as u64, header.body_len as usize);
         let slice = |bytes| Some(StoredSlice { bytes, count: header.count, first: header.first, last: header.last });
-        let (cache, file) = (&self.log.shared.cache, self.log.file_key(at.epoch));
+        let (cache, file) = (&self.log.shared.caches.reads, self.log.file_key(at.epoch));
         let spans_windows = offset % WINDOW + len as u64 > WINDOW;
         let is_in_window = (len < COPIED || !spans_windows) && self.source.is_cached(offset, len);
         if !is_in_window && let Some(body) = cache.block(file, offset) {

@@ -35,11 +35,11 @@ struct Observed {
 impl RestoreGuard {
     /// Calls `open`, unless an earlier call rejected the contents of `dir` or of the journal and they have just changed.
     pub(crate) fn open<T>(&self, shared: &Shared, dir: &Path, open: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        let disk = &*shared.disk;
+        let disk = &*shared.data.disk;
         self.guard(shared, dir, segment_lengths(disk, dir), || {
             if !self.has_journal.load(Relaxed) {
                 let dir = folder::journal_dir(&shared.options.data);
-                self.guard(shared, &dir, journal_lengths(disk, &dir), || shared.journal.check_present())?;
+                self.guard(shared, &dir, journal_lengths(disk, &dir), || shared.data.journal.check_present())?;
                 self.has_journal.store(true, Relaxed);
             }
             open()

@@ -169,16 +169,16 @@ impl LogState {
     }
 
     pub(super) fn open_segment(&self, segment: &Segment) -> io::Result<Arc<dyn DiskFile>> {
-        self.shared.files.open(&*self.shared.disk, self.file_key(segment.epoch), &segment.path)
+        self.shared.caches.files.open(&*self.shared.data.disk, self.file_key(segment.epoch), &segment.path)
     }
 
     pub(super) fn close_files(&self) {
-        self.shared.files.forget_log(self.number);
+        self.shared.caches.files.forget_log(self.number);
     }
 
     /// The committed bytes of a segment, read through the cache.
     pub(super) fn source(&self, segment: &Segment) -> io::Result<Source<'_>> {
-        Ok(Source::cached(self.open_segment(segment)?, segment.end(), &self.shared.cache, self.file_key(segment.epoch)))
+        Ok(Source::cached(self.open_segment(segment)?, segment.end(), &self.shared.caches.reads, self.file_key(segment.epoch)))
     }
 
     /// Counts and logs a damaged position once.
@@ -193,7 +193,7 @@ impl LogState {
 
     /// An I/O error that left the log unchanged.
     pub(super) fn rejected(&self, what: &'static str, path: &Path, error: &io::Error) -> Failure {
-        Failure::Rejected(self.shared.error(what, path, error))
+        Failure::Rejected(self.shared.data.error(what, path, error))
     }
 }
 

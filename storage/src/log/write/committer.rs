@@ -64,7 +64,7 @@ impl Committer {
             share: Mutex::new((1, 1)),
             recycled,
             may_share: shared.options.durability == Durability::Sync
-                && shared.disk.is_same_volume(&log.dir, &folder::queues_dir(&shared.options.data)),
+                && shared.data.disk.is_same_volume(&log.dir, &folder::queues_dir(&shared.options.data)),
             log,
         }
     }
@@ -136,7 +136,7 @@ impl Committer {
             let flush = self.pipeline.lock().writer.flusher();
             flush().map_err(|failure| self.log.health.record(failure))
         };
-        shared.syncs.run(sync).await.unwrap_or(Err(StoreError::Closed))
+        shared.threads.syncs.run(sync).await.unwrap_or(Err(StoreError::Closed))
     }
 
     /// Starts the retention work that is due. If it fails, the next sweep retries.
@@ -207,9 +207,9 @@ impl Committer {
     fn commit_inline(&self) -> bool {
         let shared = &self.log.shared;
         let is_allowed =
-            shared.options.durability == Durability::Async && shared.commits_at_once && self.log.spec.limit().is_none();
+            shared.options.durability == Durability::Async && shared.threads.commits_at_once && self.log.spec.limit().is_none();
         let has_space = || self.pipeline.try_lock().is_some_and(|pipeline| pipeline.writer.has_allocated(INLINE_DISK_BYTES));
-        if !is_allowed || !has_space() || shared.is_committing_at_once.swap(true, AcqRel) {
+        if !is_allowed || !has_space() || shared.threads.is_committing_at_once.swap(true, AcqRel) {
             return false;
         }
         let (mut intake, now) = (self.intake.lock(), Instant::now());
@@ -220,7 +220,7 @@ impl Committer {
             self.commit(Waiting { parts, commands: Vec::new() });
             intake = self.intake.lock();
         }
-        shared.is_committing_at_once.store(false, Release);
+        shared.threads.is_committing_at_once.store(false, Release);
         self.finish_if_empty(&mut intake)
     }
 
@@ -234,7 +234,7 @@ impl Committer {
     fn join_shared_sync(self: &Arc<Self>) -> bool {
         let shared = &self.log.shared;
         let is_eligible = self.may_share && is_small(&self.intake.lock());
-        is_eligible && shared.shared_sync.offer(Arc::clone(self) as _, shared.committing_alone.load(Relaxed))
+        is_eligible && shared.shared_sync.offer(Arc::clone(self) as _, shared.threads.committing_alone.load(Relaxed))
     }
 
     fn run(self: Arc<Self>) {
@@ -242,16 +242,16 @@ impl Committer {
         loop {
             let waiting = std::mem::take(&mut self.intake.lock().waiting);
             self.commit(waiting);
-            shared.committing_alone.fetch_sub(1, Relaxed);
+            shared.threads.committing_alone.fetch_sub(1, Relaxed);
             let is_finished = self.finish_if_empty(&mut self.intake.lock());
             if is_finished || self.join_shared_sync() {
                 return;
             }
-            if shared.io.has_waiting() {
+            if shared.threads.io.has_waiting() {
                 // Yield to other queues.
                 return self.commit_alone();
             }
-            shared.committing_alone.fetch_add(1, Relaxed);
+            shared.threads.committing_alone.fetch_add(1, Relaxed);
         }
     }
 
@@ -293,8 +293,8 @@ impl Participant for Committer {
 
     fn commit_alone(self: Arc<Self>) {
         let (shared, committer) = (&self.log.shared, Arc::clone(&self));
-        shared.committing_alone.fetch_add(1, Relaxed);
-        if !shared.io.submit(move || committer.run()) {
+        shared.threads.committing_alone.fetch_add(1, Relaxed);
+        if !shared.threads.io.submit(move || committer.run()) {
             let unanswered = self.intake.lock().unanswered.clone();
             while let Some(Waiting { parts, commands }) = self.next_group() {
                 unanswered.reject(parts, |_| StoreError::Closed);

@@ -14,7 +14,7 @@ use crate::log::state::LogState;
 
 /// Has every sealed segment put into the index that is not in it.
 pub(crate) fn index_sealed(log: &Arc<LogState>) {
-    let indexed = log.shared.index.indexed_epoch(log.spec.uid);
+    let indexed = log.shared.data.index.indexed_epoch(log.spec.uid);
     let newest = log.segments.newest().map_or(0, |newest| newest.epoch);
     let missing = log.segments.above(indexed).into_iter().filter(|segment| segment.epoch < newest);
     missing.for_each(|segment| index_later(log, segment.epoch));
@@ -22,9 +22,9 @@ pub(crate) fn index_sealed(log: &Arc<LogState>) {
 
 /// Has a sealed segment put into the index.
 pub(crate) fn index_later(log: &Arc<LogState>, epoch: u64) {
-    let (upkeep, log) = (&log.shared.upkeep, Arc::clone(log));
+    let (upkeep, log) = (&log.shared.threads.upkeep, Arc::clone(log));
     upkeep.submit(move || {
-        let segment = log.segments.get(epoch).filter(|_| !log.shared.stopping.load(Relaxed));
+        let segment = log.segments.get(epoch).filter(|_| !log.shared.threads.stopping.load(Relaxed));
         segment.inspect(|segment| index_segment(&log, segment));
     });
 }
@@ -40,7 +40,7 @@ fn index_segment(log: &LogState, segment: &Segment) {
             return;
         }
     };
-    log.shared.index.save(log.spec.uid, segment.epoch, entries.into_iter());
+    log.shared.data.index.save(log.spec.uid, segment.epoch, entries.into_iter());
     log.segments.saved(segment);
 }
 
@@ -59,7 +59,7 @@ fn entries_of(log: &LogState, segment: &Segment) -> io::Result<Vec<(i16, IndexEn
 
 /// Segments of a lower epoch are gone: so are their entries.
 pub(crate) fn remove_entries_below(log: &LogState, epoch: u64) {
-    if !log.shared.stopping.load(Relaxed) {
-        log.shared.index.remove_below(log.spec.uid, log.spec.partitions(), epoch);
+    if !log.shared.threads.stopping.load(Relaxed) {
+        log.shared.data.index.remove_below(log.spec.uid, log.spec.partitions(), epoch);
     }
 }

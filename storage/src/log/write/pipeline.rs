@@ -138,7 +138,7 @@ impl Pipeline {
     fn admit(&mut self, parts: Vec<WaitingPart>, limit: &SizeLimit) -> (Vec<WaitingPart>, Option<Eviction>) {
         let (log, table) = (&self.log, self.writer.receipts().table());
         let sizes: Vec<_> = parts.iter().map(size).collect();
-        let admit = |()| self.retention.admit(&sizes, limit).map_err(|error| log.shared.error("read", &log.dir, &error));
+        let admit = |()| self.retention.admit(&sizes, limit).map_err(|error| log.shared.data.error("read", &log.dir, &error));
         let Admission { fits, eviction, keeps_unread } = match log.health.check().and_then(admit) {
             Ok(admission) => admission,
             Err(error) => {
@@ -171,8 +171,8 @@ impl Pipeline {
         let (blocks, answers) = contributions(parts);
         let written = log.health.check().and_then(|()| {
             if receipts.iter().any(|receipt| matches!(receipt.identity, Identity::Key { .. })) {
-                let Shared { downgrade, options, .. } = &*log.shared;
-                downgrade.close().map_err(|error| log.health.record(log.rejected("write to", &options.data, &error)))?;
+                let Shared { data, options, .. } = &*log.shared;
+                data.downgrade.close().map_err(|error| log.health.record(log.rejected("write to", &options.data, &error)))?;
             }
             let control = eviction.as_ref().map(|eviction| eviction.control(writer.floor_epoch()));
             writer.write(control.as_ref(), blocks, round).map_err(|failure| log.health.record(failure))

@@ -64,13 +64,13 @@ impl Grace {
 impl Receipts {
     pub(crate) fn recover(log: Arc<LogState>, recovered: &Recovered) -> io::Result<Self> {
         delete_truncated(&log, recovered.floor_epoch)?;
-        let files: BTreeSet<_> = folder::list(&*log.shared.disk, &log.dir)?.receipts.into_iter().collect();
+        let files: BTreeSet<_> = folder::list(&*log.shared.data.disk, &log.dir)?.receipts.into_iter().collect();
         let epochs = files.iter().chain(recovered.receipts.keys()).copied().collect();
         let now = log.shared.now();
         let grace = Grace { epochs, replayed: recovered.receipts.clone(), swept_ms: now.earliest_ms };
         let table = grace.load(&log, &now)?;
         if table.iter().any(|receipt| matches!(receipt.identity, Identity::Key { .. })) {
-            log.shared.downgrade.close_if_possible();
+            log.shared.data.downgrade.close_if_possible();
         }
         Ok(Self { log, table, files, grace: Some(grace) })
     }
@@ -118,7 +118,7 @@ impl Receipts {
             return Ok(());
         }
         bytes.extend(crc32c::crc32c(&bytes).to_be_bytes());
-        let (disk, path) = (&self.log.shared.disk, receipts_path(&self.log.dir, epoch));
+        let (disk, path) = (&self.log.shared.data.disk, receipts_path(&self.log.dir, epoch));
         self.files.insert(epoch);
         // Freeing space needs a new segment, so a full disk must not prevent one, and a partial file must not take its space.
         let write =
@@ -137,12 +137,12 @@ impl Receipts {
             return Ok(());
         }
         self.delete(self.files.clone())?;
-        self.log.shared.disk.sync_dir(&self.log.dir)
+        self.log.shared.data.disk.sync_dir(&self.log.dir)
     }
 
     fn delete(&mut self, epochs: BTreeSet<u64>) -> io::Result<()> {
         for epoch in epochs {
-            match self.log.shared.disk.remove_file(&receipts_path(&self.log.dir, epoch)) {
+            match self.log.shared.data.disk.remove_file(&receipts_path(&self.log.dir, epoch)) {
                 Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
                 _ => self.files.remove(&epoch),
             };
@@ -164,12 +164,12 @@ fn delete_truncated(log: &LogState, floor_epoch: u64) -> io::Result<()> {
         let trim = log.mark(receipt.partition).trim;
         trim.why == MissingReason::Truncated && Some(receipt.first) <= trim.last
     };
-    let mut removed = folder::list(&*log.shared.disk, &log.dir)?.receipts;
+    let mut removed = folder::list(&*log.shared.data.disk, &log.dir)?.receipts;
     removed.retain(|epoch| *epoch < floor_epoch);
     removed.sort_unstable();
     for epoch in removed.into_iter().rev() {
         if decode(&read_sealed(log, epoch)?).any(is_truncated) {
-            return delete_below(&*log.shared.disk, &log.dir, epoch + 1);
+            return delete_below(&*log.shared.data.disk, &log.dir, epoch + 1);
         }
     }
     Ok(())
@@ -181,7 +181,7 @@ fn decode(bytes: &[u8]) -> impl Iterator<Item = Receipt> {
 
 /// The encoded receipts of a sealed segment.
 fn read_sealed(log: &LogState, epoch: u64) -> io::Result<Vec<u8>> {
-    let file = read_file(&*log.shared.disk, &receipts_path(&log.dir, epoch), MAX_FILE_BYTES).unwrap_or_default();
+    let file = read_file(&*log.shared.data.disk, &receipts_path(&log.dir, epoch), MAX_FILE_BYTES).unwrap_or_default();
     let intact = file.split_last_chunk().filter(|(body, crc)| crc32c::crc32c(body) == u32::from_be_bytes(**crc));
     if let Some(receipts) = intact.and_then(|(body, _)| body.strip_prefix(MAGIC)) {
         return Ok(receipts.to_vec());

@@ -113,7 +113,7 @@ impl Retention {
         }
         let mut marks = self.log.marks();
         marks.iter_mut().for_each(|(_, mark)| mark.trim = trim_all(mark, why));
-        let (reserve, header_bytes) = (&self.log.shared.reserve, (FIXED_LEN + marks.len() * ENTRY_LEN) as u64);
+        let (reserve, header_bytes) = (&self.log.shared.data.reserve, (FIXED_LEN + marks.len() * ENTRY_LEN) as u64);
         let rolled = reserve.lend(header_bytes, is_disk_full, || writer.roll(u64::MAX, &marks));
         let removed = rolled.map(|start| writer.retire_below(start.epoch));
         reserve.refill();
@@ -145,7 +145,7 @@ impl Retention {
     }
 
     fn record_in_manifest(&self, floor: u64) {
-        self.log.shared.manifest.record(&self.log.spec.name, self.log.spec.uid, Expected { newest: floor, end: 0, floor });
+        self.log.shared.data.manifest.record(&self.log.spec.name, self.log.spec.uid, Expected { newest: floor, end: 0, floor });
     }
 
     /// The trims that remove everything before the segment `epoch`. `None` if it is removed or its header is damaged.

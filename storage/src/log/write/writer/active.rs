@@ -42,7 +42,7 @@ impl ActiveSegment {
         mut header: SegmentHeader,
         marks: &[(i16, PartitionMark)],
     ) -> Result<Self, Failure> {
-        let (disk, epoch) = (&log.shared.disk, header.epoch);
+        let (disk, epoch) = (&log.shared.data.disk, header.epoch);
         let dir = disk.open_dir(&log.dir).map_err(|error| log.rejected("open", &log.dir, &error))?;
         let path = folder::segment_path(&log.dir, epoch);
         if disk.exists(&path).map_err(|error| log.rejected("begin", &path, &error))? {
@@ -58,8 +58,8 @@ impl ActiveSegment {
             return Err(log.rejected("begin", &path, &error));
         }
         dir.sync().map_err(|error| Failure::Uncertain(format!("sync of {}: {error}", log.dir.display())))?;
-        log.shared.manifest.record(&log.spec.name, log.spec.uid, Expected { newest: epoch, ..Expected::default() });
-        log.shared.files.keep(log.file_key(epoch), file);
+        log.shared.data.manifest.record(&log.spec.name, log.spec.uid, Expected { newest: epoch, ..Expected::default() });
+        log.shared.caches.files.keep(log.file_key(epoch), file);
         let segment = Segment::new(log.spec.uid, epoch, path, header.data_start, Some(SegmentIndex::new(log.spec.partitions())));
         segment.set_file_len(spare.len.max(header.data_start));
         Ok(Self { segment: Arc::new(segment), end: header.data_start, created_ms: header.created_ms })

@@ -164,7 +164,7 @@ impl LogWriter {
                 partition.publish(Arc::clone(block), at);
             }
         }
-        shared.tails.published(&(Arc::downgrade(&self.log) as _), group.blocks().map(|(block, _)| &**block));
+        shared.caches.tails.published(&(Arc::downgrade(&self.log) as _), group.blocks().map(|(block, _)| &**block));
         let mut notified = None;
         for (block, _) in group.blocks() {
             if notified.replace(block.partition) != Some(block.partition) {
@@ -211,7 +211,7 @@ impl LogWriter {
         self.floor_epoch = self.floor_epoch.max(epoch);
         self.recycler.retire(self.log.segments.take_below(epoch));
         let log = Arc::clone(&self.log);
-        self.log.shared.upkeep.submit(move || indexing::remove_entries_below(&log, epoch));
+        self.log.shared.threads.upkeep.submit(move || indexing::remove_entries_below(&log, epoch));
     }
 
     /// Syncs everything that was written.

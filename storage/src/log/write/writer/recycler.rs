@@ -30,7 +30,7 @@ pub(super) struct Spare {
 
 impl Recycler {
     pub(super) fn new(log: Arc<LogState>, paths: &[PathBuf]) -> Self {
-        let len = |path: &Path| log.shared.disk.open_read_only(path).and_then(|file| file.len()).unwrap_or(0);
+        let len = |path: &Path| log.shared.data.disk.open_read_only(path).and_then(|file| file.len()).unwrap_or(0);
         let spares = paths.iter().take(MAX_SPARES).map(|path| Spare { path: path.clone(), len: len(path) }).collect();
         let recycler = Self { log, spares, keeps_spares: true, retired: Vec::new() };
         paths.iter().skip(MAX_SPARES).for_each(|path| recycler.delete(path));
@@ -53,7 +53,7 @@ impl Recycler {
     /// Opens a spare file, or creates one, for the segment `epoch`.
     pub(super) fn take(&mut self, epoch: u64) -> Result<(Arc<dyn DiskFile>, Spare), Failure> {
         while let Some(spare) = self.spares.pop() {
-            match self.log.shared.disk.open(&spare.path).and_then(|file| Ok((file.len()?, file))) {
+            match self.log.shared.data.disk.open(&spare.path).and_then(|file| Ok((file.len()?, file))) {
                 Ok((len, file)) => return Ok((file, Spare { len, ..spare })),
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
                 Err(error) => {
@@ -64,13 +64,13 @@ impl Recycler {
             }
         }
         let path = folder::spare_path(&self.log.dir, epoch);
-        let file = self.log.shared.disk.create(&path).map_err(|error| self.log.rejected("create", &path, &error))?;
+        let file = self.log.shared.data.disk.create(&path).map_err(|error| self.log.rejected("create", &path, &error))?;
         Ok((file, Spare { path, len: 0 }))
     }
 
     /// Takes back a file that did not become a segment. One that cannot be deleted stays a spare, or its name would block every retry.
     pub(super) fn put_back(&mut self, spare: Spare) {
-        if spare.len > 0 || self.log.shared.disk.remove_file(&spare.path).is_err() {
+        if spare.len > 0 || self.log.shared.data.disk.remove_file(&spare.path).is_err() {
             self.spares.push(spare);
         }
     }
@@ -91,10 +91,13 @@ impl Recycler {
                 continue;
             }
             let shared = &self.log.shared;
-            shared.files.forget(self.log.file_key(segment.epoch));
+            shared.caches.files.forget(self.log.file_key(segment.epoch));
             let is_large = segment.end().saturating_mul(2) >= shared.options.segment_bytes;
             let path = folder::spare_path(&self.log.dir, segment.epoch);
-            if is_large && self.keeps_spares && self.spares.len() < MAX_SPARES && shared.disk.rename(&segment.path, &path).is_ok()
+            if is_large
+                && self.keeps_spares
+                && self.spares.len() < MAX_SPARES
+                && shared.data.disk.rename(&segment.path, &path).is_ok()
             {
                 self.spares.push(Spare { path, len: segment.file_len() });
             } else {
@@ -106,7 +109,7 @@ impl Recycler {
     /// Other queues and the metadata cannot use a spare, so a disk that is nearly full gets the space back.
     pub(crate) fn release_if_disk_is_low(&mut self) {
         let shared = &self.log.shared;
-        if shared.disk.free_bytes(&self.log.dir).is_ok_and(|free| free < shared.options.segment_bytes) {
+        if shared.data.disk.free_bytes(&self.log.dir).is_ok_and(|free| free < shared.options.segment_bytes) {
             self.keep_spares(false);
         }
     }
@@ -120,7 +123,7 @@ impl Recycler {
     }
 
     fn delete(&self, path: &Path) {
-        if let Err(error) = self.log.shared.disk.remove_file(path) {
+        if let Err(error) = self.log.shared.data.disk.remove_file(path) {
             tracing::warn!(path = %path.display(), %error, "cannot delete an unused file; the next start retries");
         }
     }

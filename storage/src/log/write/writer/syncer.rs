@@ -70,12 +70,12 @@ impl Syncer {
 
     /// Whether [`note_journaled`](Self::note_journaled) would stay within the limit of open files.
     pub(super) fn may_journal(&self) -> bool {
-        self.journaled.lock().is_some() || self.log.shared.journal.admits_log()
+        self.journaled.lock().is_some() || self.log.shared.data.journal.admits_log()
     }
 
     /// Leaves the sync of the active segment up to `end` to the next [`flush`](Self::flush).
     pub(super) fn note_journaled(&self, file: Arc<dyn DiskFile>, segment: &Arc<Segment>, end: u64) {
-        let counted = self.log.shared.journal.count_log();
+        let counted = self.log.shared.data.journal.count_log();
         *self.journaled.lock() = Some(InJournal { file, segment: Arc::clone(segment), end, _counted: counted });
     }
 
@@ -115,7 +115,7 @@ impl Syncer {
         let _syncing = self.syncing.lock();
         let Some(Unsynced { segment, range, .. }) = &*self.unsynced.lock() else { return Ok(()) };
         // The volume may have been mounted again, so the old descriptor is not used.
-        let file = self.log.shared.disk.open(&segment.path)?;
+        let file = self.log.shared.data.disk.open(&segment.path)?;
         let end = range.end.min(file.len()?);
         for offset in (range.start..end).step_by(CHUNK) {
             let mut bytes = vec![0; usize::try_from(end - offset).unwrap_or(CHUNK).min(CHUNK)];
@@ -143,7 +143,7 @@ impl Syncer {
 
     fn schedule(self: &Arc<Self>, delay: Duration) {
         let syncer = Arc::downgrade(self);
-        self.log.shared.syncs.submit_at(Instant::now() + delay, move || {
+        self.log.shared.threads.syncs.submit_at(Instant::now() + delay, move || {
             if let Some(syncer) = syncer.upgrade() {
                 syncer.sync_in_background();
             }

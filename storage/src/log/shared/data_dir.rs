@@ -1,0 +1,51 @@
+//! The files of a data directory that belong to no single queue.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::disk::{Disk, Reserve, is_no_space};
+use crate::log::format::header::{MAX_LEN, PAGE};
+use crate::log::index::Index;
+use crate::log::layout::downgrade::DowngradeGuard;
+use crate::log::layout::folder;
+use crate::log::layout::manifest::Manifest;
+use crate::log::options::StoreOptions;
+use crate::log::shared_sync::journal::SyncJournal;
+use crate::store::StoreError;
+
+#[derive(Debug)]
+pub(crate) struct DataDir {
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) journal: Arc<SyncJournal>,
+    pub(crate) index: Index,
+    pub(crate) manifest: Manifest,
+    pub(crate) downgrade: Arc<DowngradeGuard>,
+    /// Space for the header of a new segment, so that a queue can be emptied on a full disk.
+    pub(crate) reserve: Reserve,
+}
+
+impl DataDir {
+    pub(super) fn open(disk: Arc<dyn Disk>, options: &StoreOptions) -> io::Result<Self> {
+        let index = Index::open(Arc::clone(&disk), &options.data, options.index_cache_bytes)?;
+        let manifest = Manifest::load(Arc::clone(&disk), &options.data)?;
+        manifest.seed(index.queues())?;
+        let downgrade = Arc::new(DowngradeGuard::new(Arc::clone(&disk), &options.data)?);
+        let journal = Arc::new(SyncJournal::open(Arc::clone(&disk), options, &manifest, Arc::clone(&downgrade))?);
+        let reserve_bytes = (options.segment_bytes / 64).clamp(4 * PAGE, MAX_LEN);
+        let reserve = Reserve::new(Arc::clone(&disk), folder::reserve_path(&options.data), reserve_bytes);
+        Ok(Self { disk, journal, index, manifest, downgrade, reserve })
+    }
+
+    /// Classifies an error of the file system.
+    pub(crate) fn error(&self, what: &'static str, path: &Path, error: &io::Error) -> StoreError {
+        if is_no_space(error) {
+            let free_bytes = self.disk.free_bytes(path.parent().unwrap_or(path)).unwrap_or(0);
+            return StoreError::NoSpace { path: path.to_owned(), free_bytes };
+        }
+        if error.kind() == io::ErrorKind::InvalidData {
+            return StoreError::Damaged { path: path.to_owned(), reason: error.to_string() };
+        }
+        StoreError::Io { what, path: path.to_owned(), reason: error.to_string() }
+    }
+}
