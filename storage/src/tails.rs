@@ -2,7 +2,9 @@
 
 use std::collections::VecDeque;
 use std::mem::size_of;
-use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::Weak;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::store::Block;
 
@@ -39,6 +41,10 @@ struct Entry<Q: ?Sized> {
     bytes: usize,
 }
 
+// These traits are part of the released API, and parking_lot's locks do not provide them.
+impl<Q: ?Sized> std::panic::UnwindSafe for Tails<Q> {}
+impl<Q: ?Sized> std::panic::RefUnwindSafe for Tails<Q> {}
+
 impl<Q: Tail + ?Sized> Tails<Q> {
     #[must_use]
     pub const fn new(limit_bytes: usize) -> Self {
@@ -47,14 +53,14 @@ impl<Q: Tail + ?Sized> Tails<Q> {
 
     /// Sets the limit to `percent` of the initial one, and evicts what exceeds it.
     pub(crate) fn scale(&self, percent: u8) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state.limit_bytes = percent_of(self.full_bytes, percent);
         Self::evict(state);
     }
 
     /// Counts blocks that became visible, and evicts as many of the oldest as that takes.
     pub fn published<'a>(&self, queue: &Weak<Q>, blocks: impl Iterator<Item = &'a Block>) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         for block in blocks {
             let bytes = memory_of(block) + size_of::<Entry<Q>>();
             state.bytes += bytes;
@@ -81,7 +87,7 @@ impl<Q: Tail + ?Sized> Tails<Q> {
 
     /// Bytes that all tails take.
     pub fn bytes(&self) -> u64 {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).bytes as u64
+        self.state.lock().bytes as u64
     }
 }
 

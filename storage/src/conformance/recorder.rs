@@ -1,8 +1,8 @@
 //! A listener that remembers what it was told.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::store::CommitListener;
@@ -14,15 +14,19 @@ pub struct Recorder {
     told: Notify,
 }
 
+// These traits are part of the released API, and parking_lot's locks do not provide them.
+impl std::panic::UnwindSafe for Recorder {}
+impl std::panic::RefUnwindSafe for Recorder {}
+
 impl Recorder {
     /// How often it was told of the partition.
     pub fn commits(&self, partition: i16) -> u64 {
-        self.commits.lock().unwrap_or_else(PoisonError::into_inner).get(&partition).copied().unwrap_or(0)
+        self.commits.lock().get(&partition).copied().unwrap_or(0)
     }
 
     /// How often it was told of any partition.
     pub fn all_commits(&self) -> u64 {
-        self.commits.lock().unwrap_or_else(PoisonError::into_inner).values().sum()
+        self.commits.lock().values().sum()
     }
 
     /// Waits until it was told of the partition more than `seen` times. Safe to drop at any time.
@@ -42,7 +46,7 @@ impl Recorder {
 
 impl CommitListener for Recorder {
     fn committed(&self, partition: i16) {
-        *self.commits.lock().unwrap_or_else(PoisonError::into_inner).entry(partition).or_default() += 1;
+        *self.commits.lock().entry(partition).or_default() += 1;
         self.told.notify_waiters();
     }
 }

@@ -10,8 +10,9 @@
 
 mod correction;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 pub use self::correction::{Correction, JUMP_MS};
@@ -160,6 +161,10 @@ pub struct SharedExpiryClock {
     started_monotonic_ms: i64,
 }
 
+// These traits are part of the released API, and parking_lot's locks do not provide them.
+impl std::panic::UnwindSafe for SharedExpiryClock {}
+impl std::panic::RefUnwindSafe for SharedExpiryClock {}
+
 impl SharedExpiryClock {
     /// Believes the wall clock as it is now.
     #[must_use]
@@ -177,7 +182,7 @@ impl SharedExpiryClock {
 
     /// Reads the guarded clock, and logs a jump.
     pub fn read(&self, clock: &dyn Clock) -> GuardedTime {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let (expiry, periods) = &mut *state;
         let (wall_ms, monotonic_ms) = (clock.now_ms(), clock.monotonic_ms());
         let (earliest_ms, report) = expiry.now(wall_ms, monotonic_ms);
@@ -227,7 +232,7 @@ impl GuardedClock {
 
     /// Applies the stored corrections, and returns the list that should be stored now.
     pub fn merge(&self, stored: Vec<Correction>) -> Vec<Correction> {
-        self.guard.state.lock().unwrap_or_else(PoisonError::into_inner).1.merge(stored)
+        self.guard.state.lock().1.merge(stored)
     }
 
     /// Waits until a reading has found a jump since the last call. Only one task may wait. This is cancel-safe.

@@ -1,6 +1,6 @@
 //! The thread that makes durable later what need not be durable at once. It sleeps while there is nothing to do.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
@@ -22,15 +22,15 @@ fn keep(shared: &Shared) {
     while !state.is_stopping {
         let due = due(shared, &state);
         let now = Instant::now();
-        state = match due {
+        match due {
             Some(at) if at <= now => {
                 drop(state);
                 make_durable(shared);
-                shared.state()
+                state = shared.state();
             }
-            Some(at) => shared.changed.wait_timeout(state, at - now).unwrap_or_else(PoisonError::into_inner).0,
-            None => shared.changed.wait(state).unwrap_or_else(PoisonError::into_inner),
-        };
+            Some(at) => _ = shared.changed.wait_for(&mut state, at - now),
+            None => shared.changed.wait(&mut state),
+        }
     }
 }
 

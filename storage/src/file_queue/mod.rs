@@ -71,9 +71,11 @@ mod shared;
 mod writer;
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 pub use error::FileQueueError;
 pub use options::{BadFileQueueOption, FileQueueOptions, SyncWhen};
@@ -210,7 +212,7 @@ impl Opened {
     fn finish(&self) -> Result<(), FileQueueError> {
         self.shared.state().is_stopping = true;
         self.shared.changed.notify_all();
-        if let Some(keeper) = self.keeper.lock().unwrap_or_else(PoisonError::into_inner).take() {
+        if let Some(keeper) = self.keeper.lock().take() {
             // It does not panic.
             let _ = keeper.join();
         }

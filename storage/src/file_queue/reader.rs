@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::Opened;
@@ -156,10 +156,10 @@ impl FileQueueReader {
             if state.is_writer_gone || left.is_some_and(|left| left.is_zero()) {
                 return false;
             }
-            state = match left {
-                Some(left) => shared.offered.wait_timeout(state, left).unwrap_or_else(PoisonError::into_inner).0,
-                None => shared.offered.wait(state).unwrap_or_else(PoisonError::into_inner),
-            };
+            match left {
+                Some(left) => _ = shared.offered.wait_for(&mut state, left),
+                None => shared.offered.wait(&mut state),
+            }
         }
         true
     }

@@ -5,8 +5,10 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::error::FileQueueError;
 use super::folder;
@@ -101,7 +103,7 @@ impl Shared {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     pub(super) fn failure(&self, what: &'static str, path: &Path, error: &io::Error) -> FileQueueError {
@@ -126,7 +128,7 @@ impl Shared {
 
     /// Syncs what is written.
     pub(super) fn sync_elements(&self) -> Result<(), FileQueueError> {
-        let _one = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one = self.syncing.lock();
         self.check_poison()?;
         let (file, written) = {
             let state = self.state();
@@ -147,7 +149,7 @@ impl Shared {
 
     /// Writes the seal of a file that is full, and syncs it.
     pub(super) fn seal(&self, file: &dyn DiskFile, write: impl FnOnce() -> io::Result<()>) -> Result<(), FileQueueError> {
-        let _one = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one = self.syncing.lock();
         self.check_poison()?;
         write().map_err(|error| self.poison("write", &error))?;
         self.sync_file(file)
@@ -170,7 +172,7 @@ impl Shared {
     /// Makes durable what was polled, and that the queue was closed. Files that have been read to their end are used again from then on.
     /// Once the queue is poisoned, polls of what was never synced are left out: they may come again, as it may be lost.
     pub(super) fn commit(&self, is_closed: bool) -> Result<(), FileQueueError> {
-        let mut index = self.index.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut index = self.index.lock();
         let mut read = self.state().read;
         // After a power cut the read position must not lie behind what there is: new elements would take the place of those that
         // were polled, and be passed.

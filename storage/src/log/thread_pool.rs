@@ -5,10 +5,11 @@ use std::collections::{BinaryHeap, VecDeque};
 use std::fmt;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Instant;
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 type Job = Box<dyn FnOnce() + Send>;
@@ -112,7 +113,7 @@ impl ThreadPool {
     }
 
     fn lock_threads(&self) -> MutexGuard<'_, Vec<JoinHandle<()>>> {
-        self.threads.lock().unwrap_or_else(PoisonError::into_inner)
+        self.threads.lock()
     }
 }
 
@@ -124,7 +125,7 @@ impl Drop for ThreadPool {
 
 impl JobQueue {
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn begin_stop(&self) {
@@ -150,13 +151,10 @@ impl JobQueue {
                 return None;
             }
             let due = state.timed.peek().map(|Reverse(timed)| timed.at);
-            state = match due {
-                None => self.wake.wait(state).unwrap_or_else(PoisonError::into_inner),
-                Some(at) => {
-                    let wait = at.saturating_duration_since(Instant::now());
-                    self.wake.wait_timeout(state, wait).unwrap_or_else(PoisonError::into_inner).0
-                }
-            };
+            match due {
+                None => self.wake.wait(&mut state),
+                Some(at) => _ = self.wake.wait_until(&mut state, at),
+            }
         }
     }
 }

@@ -10,10 +10,11 @@ mod queue;
 mod retention;
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 use self::queue::{MemoryQueue, QueueData};
@@ -93,7 +94,7 @@ impl MemoryStore {
         if self.shared.closed.load(Relaxed) {
             return Err(StoreError::Closed);
         }
-        let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.queues.lock();
         let data = match queues.get(&spec.name) {
             Some(known) if known.uid == spec.uid => Arc::clone(known),
             other_uid_or_none => {
@@ -124,7 +125,7 @@ impl MessageStore for MemoryStore {
             if self.shared.closed.load(Relaxed) {
                 return Err(StoreError::Closed);
             }
-            let mut queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut queues = self.queues.lock();
             if queues.get(&name).is_some_and(|known| known.uid == uid)
                 && let Some(data) = queues.remove(&name)
             {
@@ -140,7 +141,7 @@ impl MessageStore for MemoryStore {
 
     fn counters(&self) -> StoreCounters {
         let of_this = &self.shared.counters;
-        let queues = self.queues.lock().unwrap_or_else(PoisonError::into_inner);
+        let queues = self.queues.lock();
         StoreCounters {
             appended_messages: of_this.appended_messages.load(Relaxed),
             appended_bytes: of_this.appended_bytes.load(Relaxed),

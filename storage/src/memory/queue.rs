@@ -1,12 +1,13 @@
 //! One queue of the memory store.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI16, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::BoxFuture;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::PutBatch;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
@@ -45,7 +46,7 @@ impl QueueData {
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<BTreeMap<i16, Partition>>> {
-        self.partitions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.partitions.lock()
     }
 }
 
@@ -107,7 +108,7 @@ impl MemoryQueue {
         let expired = all.values_mut().map(|partition| partition.expire(now, self.spec.ttl_ms)).sum();
         self.shared.counters.expired_messages.fetch_add(expired, Relaxed);
         let limit_bytes = limit.share(self.share.load(Relaxed), self.spec.partitions);
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.kept.lock();
         let may_go = |partition: i16, last: MessageId| {
             limit.when_full == WhenFull::DropOldest
                 && (!limit.keep_unread || kept.get(&partition).is_some_and(|from| last < *from))
@@ -179,7 +180,7 @@ impl QueueStore for MemoryQueue {
 
     fn keep_from(&self, partition: i16, from: MessageId) -> Result<(), StoreError> {
         self.check(partition)?;
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner).insert(partition, from);
+        self.kept.lock().insert(partition, from);
         Ok(())
     }
 

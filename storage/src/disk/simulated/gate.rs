@@ -1,6 +1,6 @@
 //! Where syncs can be made to wait.
 
-use std::sync::{Condvar, Mutex, PoisonError};
+use parking_lot::{Condvar, Mutex};
 
 /// Open by default.
 #[derive(Debug, Default)]
@@ -11,13 +11,12 @@ pub(super) struct Gate {
 
 impl Gate {
     pub(super) fn set_closed(&self, closed: bool) {
-        *self.closed.lock().unwrap_or_else(PoisonError::into_inner) = closed;
+        *self.closed.lock() = closed;
         self.opened.notify_all();
     }
 
     /// Waits until it is open.
     pub(super) fn pass(&self) {
-        let closed = self.closed.lock().unwrap_or_else(PoisonError::into_inner);
-        drop(self.opened.wait_while(closed, |closed| *closed).unwrap_or_else(PoisonError::into_inner));
+        self.opened.wait_while(&mut self.closed.lock(), |closed| *closed);
     }
 }

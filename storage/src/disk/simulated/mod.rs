@@ -10,7 +10,9 @@ use std::ffi::OsString;
 use std::io::{self, ErrorKind, IoSlice};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use self::content::Content;
 use self::faults::Faults;
@@ -45,6 +47,10 @@ struct State {
     native_root: Option<PathBuf>,
     locks: HashSet<PathBuf>,
 }
+
+// These traits are part of the released API, and parking_lot's locks do not provide them.
+impl std::panic::UnwindSafe for SimulatedDisk {}
+impl std::panic::RefUnwindSafe for SimulatedDisk {}
 
 impl SimulatedDisk {
     /// An empty disk with power and endless space, folder `/` only.
@@ -127,7 +133,7 @@ impl SimulatedDisk {
     pub fn make_unreadable(&self, path: &Path, bytes: Range<u64>) -> io::Result<()> {
         match self.lock().names.find(path)? {
             Node::File(content) => {
-                content.lock().unwrap_or_else(PoisonError::into_inner).make_unreadable(bytes);
+                content.lock().make_unreadable(bytes);
                 Ok(())
             }
             Node::Dir(_) => Err(ErrorKind::IsADirectory.into()),
@@ -135,7 +141,7 @@ impl SimulatedDisk {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn open_file(&self, content: Arc<Mutex<Content>>) -> Arc<dyn DiskFile> {
@@ -259,7 +265,7 @@ impl DiskLock for SimulatedLock {}
 
 impl Drop for SimulatedLock {
     fn drop(&mut self) {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).locks.remove(&self.path);
+        self.state.lock().locks.remove(&self.path);
     }
 }
 
@@ -271,7 +277,7 @@ struct SimulatedDir {
 
 impl DiskDir for SimulatedDir {
     fn sync(&self) -> io::Result<()> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state.faults.power()?;
         state.faults.operation()?;
         state.names.sync_dir(self.number);
@@ -287,11 +293,11 @@ struct SimulatedFile {
 
 impl SimulatedFile {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     fn content(&self) -> MutexGuard<'_, Content> {
-        self.content.lock().unwrap_or_else(PoisonError::into_inner)
+        self.content.lock()
     }
 }
 

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, HashMap};
 use std::ffi::{OsStr, OsString};
 use std::io::{self, ErrorKind};
 use std::path::{Component, Path};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::PowerCut;
 use super::content::{Content, Random};
@@ -198,7 +200,7 @@ impl Names {
                 match node {
                     Node::Dir(below) => open.push(*below),
                     Node::File(content) => {
-                        let mut after = || content.lock().unwrap_or_else(PoisonError::into_inner).after(how, &mut random);
+                        let mut after = || content.lock().after(how, &mut random);
                         let after =
                             Arc::clone(files.entry(Arc::as_ptr(content)).or_insert_with(|| Arc::new(Mutex::new(after()))));
                         *content = after;
@@ -228,7 +230,7 @@ impl Dir {
 
 fn file_len(node: &Node) -> u64 {
     match node {
-        Node::File(content) => content.lock().unwrap_or_else(PoisonError::into_inner).len(),
+        Node::File(content) => content.lock().len(),
         Node::Dir(_) => 0,
     }
 }

@@ -1,7 +1,9 @@
 //! Memory that was read into and is free again. A megabyte of new memory costs several times what copying a megabyte into it does,
 //! since the kernel hands it out page by page, so what a reader has let go of is kept for the next one.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// Smaller buffers are left to the allocator, which keeps their memory anyway. Bytes.
 const SMALLEST: usize = 64 << 10;
@@ -57,7 +59,7 @@ impl Buffers {
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<Box<[u8]>>> {
-        self.free.lock().unwrap_or_else(PoisonError::into_inner)
+        self.free.lock()
     }
 }
 

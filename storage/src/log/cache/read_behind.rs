@@ -4,7 +4,9 @@
 
 use std::collections::VecDeque;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
 
 use crate::disk::DiskFile;
 
@@ -37,7 +39,7 @@ impl ReadBehind {
     }
 
     fn push(&self, file: &Arc<dyn DiskFile>, read: Range<u64>) -> Vec<(Weak<dyn DiskFile>, Range<u64>)> {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.0.lock();
         kept.bytes += read.end - read.start;
         kept.stretches.push_back((Arc::downgrade(file), read));
         let mut gone = Vec::new();

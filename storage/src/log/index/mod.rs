@@ -10,11 +10,12 @@ mod database;
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
 use bytes::Bytes;
 use hqueue_protocol::id::MessageId;
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use uuid::Uuid;
 
 use self::checkpoint::{Checkpoint, Left};
@@ -152,16 +153,16 @@ impl Index {
     }
 
     fn checkpoint(&self) -> MutexGuard<'_, Checkpoint> {
-        self.checkpoint.lock().unwrap_or_else(PoisonError::into_inner)
+        self.checkpoint.lock()
     }
 
     fn set_database(&self, database: Option<Database>) {
-        *self.database.write().unwrap_or_else(PoisonError::into_inner) = database;
+        *self.database.write() = database;
     }
 
     /// Asks the database; an error makes an end of it.
     fn ask<T>(&self, question: impl FnOnce(&Database) -> Result<T, Reason>) -> Option<T> {
-        let answer = question(self.database.read().unwrap_or_else(PoisonError::into_inner).as_ref()?);
+        let answer = question(self.database.read().as_ref()?);
         match answer {
             Ok(answer) => Some(answer),
             Err(reason) => {

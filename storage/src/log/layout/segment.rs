@@ -7,9 +7,9 @@ use std::sync::atomic::{
     AtomicI64, AtomicU64,
     Ordering::{Acquire, Relaxed, Release},
 };
-use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use hqueue_protocol::id::MessageId;
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use uuid::Uuid;
 
 use crate::log::cache::source::Source;
@@ -112,11 +112,11 @@ impl Segment {
     }
 
     pub(crate) fn index(&self) -> RwLockReadGuard<'_, Option<SegmentIndex>> {
-        self.index.read().unwrap_or_else(PoisonError::into_inner)
+        self.index.read()
     }
 
     pub(crate) fn index_mut(&self) -> RwLockWriteGuard<'_, Option<SegmentIndex>> {
-        self.index.write().unwrap_or_else(PoisonError::into_inner)
+        self.index.write()
     }
 
     /// The header of the file; `None` if it is damaged.

@@ -1,9 +1,10 @@
 //! The segments of a log.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
+use parking_lot::RwLock;
 
 use super::segment::{IndexEntry, Segment};
 
@@ -24,68 +25,58 @@ impl Segments {
 
     /// The oldest first.
     pub(crate) fn all(&self) -> Vec<Arc<Segment>> {
-        read(&self.all).values().cloned().collect()
+        self.all.read().values().cloned().collect()
     }
 
     /// Those above an epoch, the oldest first.
     pub(crate) fn above(&self, epoch: u64) -> Vec<Arc<Segment>> {
-        read(&self.all).range(epoch.saturating_add(1)..).map(|(_, segment)| Arc::clone(segment)).collect()
+        self.all.read().range(epoch.saturating_add(1)..).map(|(_, segment)| Arc::clone(segment)).collect()
     }
 
     /// The last one below an epoch.
     pub(crate) fn below(&self, epoch: u64) -> Option<Arc<Segment>> {
-        read(&self.all).range(..epoch).next_back().map(|(_, segment)| Arc::clone(segment))
+        self.all.read().range(..epoch).next_back().map(|(_, segment)| Arc::clone(segment))
     }
 
     pub(crate) fn get(&self, epoch: u64) -> Option<Arc<Segment>> {
-        read(&self.all).get(&epoch).cloned()
+        self.all.read().get(&epoch).cloned()
     }
 
     pub(crate) fn newest(&self) -> Option<Arc<Segment>> {
-        read(&self.all).last_key_value().map(|(_, segment)| Arc::clone(segment))
+        self.all.read().last_key_value().map(|(_, segment)| Arc::clone(segment))
     }
 
     /// The size of their files.
     pub(crate) fn file_bytes(&self) -> u64 {
-        read(&self.all).values().map(|segment| segment.file_len()).sum()
+        self.all.read().values().map(|segment| segment.file_len()).sum()
     }
 
     pub(crate) fn add(&self, segment: Arc<Segment>) {
-        write(&self.unsaved).insert(segment.epoch, Arc::clone(&segment));
-        write(&self.all).insert(segment.epoch, segment);
+        self.unsaved.write().insert(segment.epoch, Arc::clone(&segment));
+        self.all.write().insert(segment.epoch, segment);
     }
 
     /// Takes those below an epoch away from readers.
     pub(crate) fn take_below(&self, epoch: u64) -> Vec<Arc<Segment>> {
-        write(&self.unsaved).retain(|unsaved, _| *unsaved >= epoch);
-        let mut all = write(&self.all);
+        self.unsaved.write().retain(|unsaved, _| *unsaved >= epoch);
+        let mut all = self.all.write();
         let kept = all.split_off(&epoch);
         std::mem::replace(&mut *all, kept).into_values().collect()
     }
 
     /// The entries of a segment are in the index, or need not be kept.
     pub(crate) fn saved(&self, segment: &Segment) {
-        write(&self.unsaved).remove(&segment.epoch);
+        self.unsaved.write().remove(&segment.epoch);
         *segment.index_mut() = None;
     }
 
     /// The last entry in memory of a partition at or below an id.
     pub(crate) fn floor(&self, partition: i16, from: MessageId) -> Option<IndexEntry> {
-        read(&self.unsaved).values().rev().find_map(|segment| segment.index().as_ref()?.floor(partition, from))
+        self.unsaved.read().values().rev().find_map(|segment| segment.index().as_ref()?.floor(partition, from))
     }
 
     /// The first entry in memory of a partition at or above an id.
     pub(crate) fn next(&self, partition: i16, id: MessageId) -> Option<IndexEntry> {
-        read(&self.unsaved).values().find_map(|segment| segment.index().as_ref()?.next(partition, id))
+        self.unsaved.read().values().find_map(|segment| segment.index().as_ref()?.next(partition, id))
     }
-}
-
-type Map = BTreeMap<u64, Arc<Segment>>;
-
-fn read(map: &RwLock<Map>) -> RwLockReadGuard<'_, Map> {
-    map.read().unwrap_or_else(PoisonError::into_inner)
-}
-
-fn write(map: &RwLock<Map>) -> RwLockWriteGuard<'_, Map> {
-    map.write().unwrap_or_else(PoisonError::into_inner)
 }
