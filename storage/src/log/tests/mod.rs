@@ -8,6 +8,7 @@ mod downgrade;
 mod faults;
 mod inconsistent_headers;
 mod index;
+mod layering;
 mod missing_data;
 mod quarantine;
 mod read_cost;
