@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use hqueue_protocol::client::{ConnectionCheck, Handshake};
+use hqueue_protocol::client::{ClientError, ConnectionCheck, Handshake};
 use hqueue_protocol::rpc::{Identify, IdentifyArgs};
 use parking_lot::Mutex;
 
@@ -77,7 +77,10 @@ impl Trust {
 }
 
 impl ConnectionCheck for Trust {
-    fn check<'a>(&'a self, mut handshake: Handshake<'a>) -> BoxFuture<'a, Result<(), String>> {
-        Box::pin(async move { self.objection(&mut handshake).await.map_err(|error| error.to_string())?.map_or(Ok(()), Err) })
+    fn check<'a>(&'a self, mut handshake: Handshake<'a>) -> BoxFuture<'a, Result<(), ClientError>> {
+        Box::pin(async move {
+            let objection = self.objection(&mut handshake).await.unwrap_or_else(|error| Some(error.to_string()));
+            objection.map_or(Ok(()), |reason| Err(handshake.reject(reason)))
+        })
     }
 }

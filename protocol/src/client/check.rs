@@ -11,8 +11,8 @@ use crate::wire::Protocol;
 
 /// Runs on every new connection, after authentication. This is not a stable API.
 pub trait ConnectionCheck: Send + Sync {
-    /// Returns the reason if the connection must not be used. The caller then gets [`ClientError::Connect`].
-    fn check<'a>(&'a self, handshake: Handshake<'a>) -> BoxFuture<'a, Result<(), String>>;
+    /// Fails if the connection must not be used. The caller gets a refusal as it is, and any other error as [`ClientError::Connect`].
+    fn check<'a>(&'a self, handshake: Handshake<'a>) -> BoxFuture<'a, Result<(), ClientError>>;
 }
 
 /// Sends the encoded arguments of a method, and returns its encoded result.
@@ -30,6 +30,11 @@ pub struct Handshake<'a> {
 }
 
 impl Handshake<'_> {
+    /// The error for a peer that is not the expected one.
+    pub fn reject(&self, reason: impl fmt::Display) -> ClientError {
+        ClientError::Connect { address: self.address.to_owned(), reason: reason.to_string() }
+    }
+
     /// Makes a call on this connection. The timeout for connecting applies to the whole check.
     pub async fn call<M: Method>(&mut self, args: &M::Args) -> Result<M::Success, ClientError> {
         let body = self.connection.exchange(M::NAME, M::encode_args(Protocol::Binary, args).into()).await?;

@@ -32,6 +32,7 @@ const READ_ROOM: usize = 32 * 1024;
 const READ_ROOM_MAX: usize = 1024 * 1024;
 /// A longer reply needs one of the [`ReplyLimits::large`] permits.
 const LARGE_REPLY: usize = 64 * 1024;
+const IDLE_AFTER: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug)]
 pub(super) struct ReplyLimits {
@@ -66,6 +67,9 @@ pub(super) struct Connection {
     address: String,
     local: SocketAddr,
     opened: Instant,
+    /// When bytes last arrived.
+    received: Arc<parking_lot::Mutex<Instant>>,
+    pub(super) login_version: u64,
     lease: Lease,
     /// Set once it has carried the id of a scanner or a registration, which only this broker knows.
     is_pinned: AtomicBool,
@@ -85,12 +89,14 @@ impl Connection {
         timeout: Duration,
         limits: ReplyLimits,
     ) -> Result<Self, ClientError> {
-        let token = credentials.token();
+        let login = credentials.login().await;
+        let token = login.token.as_deref();
         if token.is_some() && !dialer.is_tls() {
             return Err(ClientError::unauthenticated("a token requires TLS and is never sent in plaintext".to_owned()));
         }
         let failed = |reason| ClientError::Connect { address: address.to_owned(), reason };
         let mut connection = Self::connect(address, dialer, timeout, limits).await.map_err(|error| failed(error.to_string()))?;
+        connection.login_version = login.version;
         let handshake = async {
             let mut handshake = Handshake { address, connection: &mut connection };
             if let Some(token) = token {
@@ -107,13 +113,16 @@ impl Connection {
         let local = stream.local_addr()?;
         let (requests, receiver) = mpsc::channel(MAX_OUTSTANDING);
         let given_up = Arc::new(Notify::new());
-        let task = Task { address: address.to_owned(), limits, outstanding: Mutex::default() };
+        let received = Arc::new(parking_lot::Mutex::new(Instant::now()));
+        let task = Task { address: address.to_owned(), limits, received: Arc::clone(&received), outstanding: Mutex::default() };
         let task = tokio::spawn(task.run(stream, receiver, Arc::clone(&given_up)));
         let permits = Arc::new(Semaphore::new(MAX_OUTSTANDING));
         Ok(Self {
             address: address.to_owned(),
             local,
             opened: Instant::now(),
+            received,
+            login_version: 0,
             lease,
             is_pinned: AtomicBool::new(false),
             requests,
@@ -145,6 +154,16 @@ impl Connection {
         self.permits.available_permits() == 0
     }
 
+    /// Whether it has been unused for so long that a load balancer or NAT may have forgotten it.
+    pub(super) fn is_idle(&self) -> bool {
+        self.permits.available_permits() == MAX_OUTSTANDING && self.received.lock().elapsed() > IDLE_AFTER
+    }
+
+    /// New calls use another connection. Those in flight still get their replies.
+    pub(super) fn retire(&self) {
+        self.is_given_up.store(true, Ordering::Relaxed);
+    }
+
     /// Whether to replace it now. Never with a call in flight, which a call on the new connection could overtake.
     pub(super) fn is_expired(&self) -> bool {
         self.permits.available_permits() == MAX_OUTSTANDING
@@ -153,7 +172,7 @@ impl Connection {
 
     /// Ends the connection, because a call had no reply in time: every call that waits on it fails. Returns that call's error.
     pub(super) fn timed_out(&self, after: Duration) -> ClientError {
-        self.is_given_up.store(true, Ordering::Relaxed);
+        self.retire();
         self.lease.report_failure();
         self.given_up.notify_one();
         ClientError::Timeout { address: self.address.clone(), after }
@@ -209,6 +228,7 @@ impl Drop for Connection {
 struct Task {
     address: String,
     limits: ReplyLimits,
+    received: Arc<parking_lot::Mutex<Instant>>,
     /// In the order in which they were written, which is the order of the replies. Never locked across an await.
     outstanding: Mutex<VecDeque<Outstanding>>,
 }
@@ -312,7 +332,7 @@ impl Task {
                     }
                     match reader.read_buf(&mut arrived).await {
                         Ok(0) => return End::Closed,
-                        Ok(_) => {}
+                        Ok(_) => *self.received.lock() = Instant::now(),
                         Err(error) => return End::Io(error),
                     }
                 }

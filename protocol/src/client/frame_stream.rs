@@ -51,14 +51,19 @@ impl FrameStream {
     /// Connects to a broker within `connect_timeout`, and then authenticates.
     pub async fn connect(address: &str, credentials: &Credentials, connect_timeout: Duration) -> Result<Self, ClientError> {
         let dialer = credentials.dialer(address, &DialOptions::default());
-        if credentials.token().is_some() && !dialer.is_tls() {
+        let token = credentials.login().await.token;
+        if token.is_some() && !dialer.is_tls() {
             return Err(ClientError::unauthenticated("a token requires TLS and is never sent in plaintext".to_owned()));
         }
-        let failed = |error: io::Error| ClientError::Connect { address: address.to_owned(), reason: error.to_string() };
+        let failed = |error: io::Error| {
+            let failed = ClientError::Connect { address: address.to_owned(), reason: error.to_string() };
+            // This kind comes only from a TLS handshake that one side does not accept.
+            if error.kind() == io::ErrorKind::InvalidData { ClientError::unauthenticated(failed.to_string()) } else { failed }
+        };
         let (socket, _) = dialer.connect_stream(connect_timeout).await.map_err(failed)?;
         let mut stream = Self::new(socket, address.to_owned());
-        if let Some(token) = credentials.token() {
-            stream.call::<Authenticate>(&AuthenticateArgs { token: token.to_owned() }).await?;
+        if let Some(token) = token {
+            stream.call::<Authenticate>(&AuthenticateArgs { token: token.to_string() }).await?;
         }
         credentials.check(Handshake { address, connection: &mut stream }, connect_timeout).await?;
         Ok(stream)

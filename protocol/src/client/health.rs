@@ -1,14 +1,15 @@
 //! Tells a frozen broker from a slow call, by pinging the broker on a separate connection.
 
 use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::ClientError;
-use super::connection::Connection;
+use super::connection::{Connection, ReplyReceiver};
 use crate::generated::{HQueueError, TErrorReason};
 use crate::rpc::{Method, Ping};
 use crate::wire::{Kind, Protocol};
@@ -17,12 +18,14 @@ use crate::wire::{Kind, Protocol};
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A broker that has failed is tried last for this long.
 const AVOID_FOR: Duration = Duration::from_secs(30);
+const IDLE_PING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a client and the clients derived from it know about their brokers.
 #[derive(Debug, Default)]
 pub(super) struct Health {
     /// How long a ping may go unanswered. Unset: brokers are not checked.
     pub(super) patience: OnceLock<Duration>,
+    pub(super) pings_idle: AtomicBool,
     brokers: Mutex<HashMap<String, Broker>>,
 }
 
@@ -72,7 +75,7 @@ impl Health {
         let probe = Arc::clone(&self.brokers().entry(connection.address().to_owned()).or_default().probe);
         let mut probe = probe.lock().await;
         if !self.has_given_up(connection) && probe.checked_at.is_none_or(|at| at.elapsed() >= CHECK_INTERVAL) {
-            let kept = probe.connection.take().filter(|kept| !kept.is_broken());
+            let kept = probe.connection.take().filter(|kept| !kept.is_broken() && !kept.is_idle());
             let pinged = async {
                 let connection = if let Some(kept) = kept { kept } else { open.await.ok()? };
                 ping(&connection).await;
@@ -91,6 +94,24 @@ impl Health {
     }
 }
 
+/// The ping on an idle connection, with its deadline. It outlives a caller that gives up, so that the next one waits for it too.
+#[derive(Debug, Default)]
+pub(super) struct IdlePing(Option<(ReplyReceiver, Instant)>);
+
+impl IdlePing {
+    /// Returns whether the connection can be used. Any reply proves that, including an error. Cancel-safe.
+    pub(super) async fn confirm(&mut self, connection: &Connection) -> bool {
+        if connection.is_idle() {
+            let Ok(reply) = connection.start(Ping::NAME, Bytes::from_static(&[0])).await else { return false };
+            self.0 = Some((reply, Instant::now() + IDLE_PING_TIMEOUT));
+        }
+        let Some((reply, deadline)) = &mut self.0 else { return true };
+        let reply = timeout_at(*deadline, reply).await;
+        self.0 = None;
+        matches!(reply, Ok(Ok(Ok(_) | Err(ClientError::Exception { .. }))))
+    }
+}
+
 /// Returns whether the broker is fit for calls. One that is too old for `ping` is.
 pub(super) async fn ping(connection: &Connection) -> bool {
     let reply = async { connection.reply(connection.start(Ping::NAME, Bytes::from_static(&[0])).await?).await };
@@ -102,9 +123,13 @@ pub(super) async fn ping(connection: &Connection) -> bool {
 
 /// The refusal in the result of any method, if its reason is `NO_SESSION`.
 pub(super) fn lost_session(result: &[u8]) -> Option<HQueueError> {
+    refusal(result).filter(|error| error.typed_reason() == Some(TErrorReason::NO_SESSION))
+}
+
+/// The refusal in the result of any method.
+pub(super) fn refusal(result: &[u8]) -> Option<HQueueError> {
     if !result.starts_with(&[Kind::Struct.binary_code(), 0, 1]) {
         return None;
     }
-    let error = Ping::decode_result(Protocol::Binary, result).ok()?.err()?;
-    (error.typed_reason() == Some(TErrorReason::NO_SESSION)).then_some(error)
+    Ping::decode_result(Protocol::Binary, result).ok()?.err()
 }

@@ -19,6 +19,7 @@ mod frame;
 mod frame_stream;
 mod health;
 mod legacy;
+mod reload;
 mod rpc_client;
 #[cfg(test)]
 mod tests;

@@ -380,3 +380,17 @@ async fn large_replies_arrive_one_at_a_time_and_small_ones_pass() {
     assert!(waiting.await.unwrap().unwrap() == body(200_000));
     answer.await.unwrap();
 }
+
+#[tokio::test]
+async fn a_forgotten_connection_is_replaced_even_if_the_first_caller_gives_up() {
+    let (listener, address) = listen().await;
+    let client = client(&[&address]);
+    client.ping_idle_connections();
+    let first = client.local_address().await.unwrap();
+    let _silent = Server::accept(&listener).await;
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(3)).await;
+    assert!(tokio::time::timeout(Duration::from_millis(1900), client.local_address()).await.is_err());
+    tokio::time::resume();
+    assert_ne!(client.local_address().await.unwrap(), first);
+}

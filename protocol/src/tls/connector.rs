@@ -8,7 +8,7 @@ use std::{fmt, io};
 use parking_lot::RwLock;
 use rustls::ClientConfig;
 use rustls::client::Resumption;
-use rustls::pki_types::ServerName;
+use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::net::TcpStream;
 
 use super::error::{Rejection, TlsError, explain};
@@ -30,6 +30,7 @@ pub struct TlsConnector(Arc<RwLock<Settings>>);
 #[derive(Clone)]
 struct Settings {
     config: Arc<ClientConfig>,
+    certificates: Arc<[CertificateDer<'static>]>,
     /// Set if the certificate may be withheld.
     optional: Option<Identity>,
 }
@@ -47,7 +48,8 @@ impl TlsConnector {
             None => builder.with_no_client_auth(),
         };
         config.resumption = Resumption::disabled();
-        Ok(Self(Arc::new(RwLock::new(Settings { config: Arc::new(config), optional: None }))))
+        let certificates = identity.iter().flat_map(|identity| &identity.chain().0).cloned().collect();
+        Ok(Self(Arc::new(RwLock::new(Settings { config: Arc::new(config), certificates, optional: None }))))
     }
 
     /// Like [`new`](Self::new), but a [`Dialer`](crate::dial::Dialer) connects without `identity` to a server that does not accept it.
@@ -67,6 +69,11 @@ impl TlsConnector {
     #[must_use]
     pub fn rustls_config(&self) -> ClientConfig {
         ClientConfig::clone(&self.0.read().config)
+    }
+
+    /// The client certificate and its intermediates.
+    pub(crate) fn certificates(&self) -> Arc<[CertificateDer<'static>]> {
+        Arc::clone(&self.0.read().certificates)
     }
 
     /// Uses the configuration of `new` for all later handshakes. Open connections are not affected.
@@ -90,7 +97,7 @@ impl TlsConnector {
         history: &OfferHistory,
         reopen: impl Future<Output = io::Result<TcpStream>>,
     ) -> io::Result<Stream> {
-        let Settings { config, optional } = self.0.read().clone();
+        let Settings { config, optional, .. } = self.0.read().clone();
         let Some(identity) = optional else { return self.connect(address, socket).await };
         let (name, offer) = (server_name(address)?, || Arc::new(Offer::new(identity.clone(), history)));
         match handshake_with(offer(), &config, name.clone(), socket).await {

@@ -1,8 +1,9 @@
 //! The client: one connection at a time to one of several addresses.
 
+mod pending;
+
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -12,13 +13,13 @@ use futures_util::future::BoxFuture;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+pub use self::pending::PendingCall;
 use super::ClientError;
 use super::addresses::{Addresses, ChangingAddresses};
-use super::connection::{Connection, ReplyLimits, ReplyReceiver};
+use super::connection::{Connection, ReplyLimits};
 use super::credentials::Credentials;
-use super::health::{self, CHECK_INTERVAL, Health};
+use super::health::{self, CHECK_INTERVAL, Health, IdlePing};
 use crate::dial::{DialOptions, Dialer};
-use crate::generated::TErrorCode;
 use crate::rpc::Method;
 use crate::wire::Protocol;
 
@@ -55,40 +56,6 @@ impl ClientOptions {
 pub struct RpcClient {
     shared: Arc<Shared>,
     call_timeout: Duration,
-}
-
-/// A call whose reply was not awaited yet. Dropping it leaves the call to its fate.
-#[derive(Debug)]
-pub struct PendingCall {
-    shared: Arc<Shared>,
-    connection: Arc<Connection>,
-    receiver: ReplyReceiver,
-    deadline: Instant,
-    after: Duration,
-}
-
-impl PendingCall {
-    /// Waits for the struct of the result, complete and of allowed depth.
-    pub async fn reply(self) -> Result<Bytes, ClientError> {
-        Ok(self.reply_or_leave().await?.0)
-    }
-
-    /// Also returns whether the broker has done nothing for lack of a session, and has been left.
-    async fn reply_or_leave(self) -> Result<(Bytes, bool), ClientError> {
-        let Self { shared, connection, receiver, deadline, after } = self;
-        let mut reply = pin!(connection.reply(receiver));
-        let body = match timeout_at(deadline.min(Instant::now() + CHECK_INTERVAL), &mut reply).await {
-            Ok(reply) => reply?,
-            Err(_) => tokio::select! {
-                biased;
-                reply = timeout_at(deadline, reply) => reply.map_err(|_| connection.timed_out(after))??,
-                patience = shared.silence(&connection) => return Err(connection.timed_out(patience)),
-            },
-        };
-        let refusal = shared.can_fail_over().then(|| health::lost_session(&body)).flatten();
-        let Some(refusal) = refusal else { return Ok((body, false)) };
-        Ok((body, shared.leave(&connection) && refusal.code == Some(TErrorCode::OFFLINE.0)))
-    }
 }
 
 impl Shared {
@@ -147,6 +114,7 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Slot {
     connection: Option<Arc<Connection>>,
+    idle_ping: IdlePing,
     /// The address that worked last: tried first.
     preferred: Option<String>,
     /// It was left: tried last.
@@ -220,6 +188,13 @@ impl RpcClient {
     /// Also applies to clones, and to clients made by [`with_credentials`](Self::with_credentials). Only the first call has an effect.
     pub fn leave_silent_brokers(&self, patience: Duration) {
         self.shared.health.patience.get_or_init(|| patience);
+    }
+
+    /// From now on, pings a connection that has been idle before using it, and replaces it if there is no reply. This applies to the same
+    /// clients as [`leave_silent_brokers`](Self::leave_silent_brokers).
+    #[doc(hidden)]
+    pub fn ping_idle_connections(&self) {
+        self.shared.health.pings_idle.store(true, Ordering::Relaxed);
     }
 
     /// Whether a new call would have to wait for a reply to an earlier one. This is only a hint.
@@ -334,8 +309,13 @@ impl RpcClient {
         let usable = |c: &&Arc<Connection>| {
             !c.is_broken() && !expired(c) && self.shared.addresses.has(c.address()) && !self.shared.health.has_given_up(c)
         };
-        if let Some(connection) = slot.connection.as_ref().filter(usable) {
-            return Ok(Arc::clone(connection));
+        if let Some(connection) = slot.connection.as_ref().filter(usable).cloned() {
+            if !self.shared.health.pings_idle.load(Ordering::Relaxed) || slot.idle_ping.confirm(&connection).await {
+                return Ok(connection);
+            }
+            // Its broker may be frozen, so any other is tried first.
+            connection.retire();
+            slot.left = true;
         }
         if self.shared.failures.load(Ordering::Acquire) != failures
             && let Some(failure) = &slot.last_failure
@@ -343,7 +323,7 @@ impl RpcClient {
             return Err(failure.clone());
         }
         // Calls that wait for replies keep it open.
-        slot.connection = None;
+        (slot.connection, slot.idle_ping) = Default::default();
         match self.connect(&mut slot).await {
             Ok(connection) => {
                 let connection = Arc::new(connection);
@@ -391,7 +371,12 @@ impl RpcClient {
                             }
                         }
                     },
-                    Err(ClientError::Connect { reason, .. }) => reasons.push(reason),
+                    Err(ClientError::Connect { reason, .. }) => {
+                        if matches!(addresses, Addresses::Changing(_)) {
+                            health.avoid(address);
+                        }
+                        reasons.push(reason);
+                    }
                     // Another broker may already know a new token.
                     Err(error) => refused = Some(error),
                 }
