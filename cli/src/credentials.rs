@@ -103,12 +103,19 @@ impl CredentialFlags {
                 None => Ok(Credentials::default()),
             };
         }
-        let roots = self.files.ca()?.unwrap_or_else(Roots::system);
-        let credentials = Credentials::tls(TlsConnector::new(roots, identity.as_ref()).map_err(Failure::failed)?);
-        Ok(match token {
-            Some(token) => credentials.with_token(token),
-            None => credentials,
-        })
+        let (roots, flags) = (self.files.ca()?, self.clone());
+        // The first call uses what has just been read, so that its errors are reported as usual.
+        let mut is_first = true;
+        let load = move || {
+            let (Self { files, token_file, .. }, is_first) = (&flags, std::mem::take(&mut is_first));
+            let rereads = |file: &Option<OsString>| !is_first && !is_stream(file.as_deref());
+            let roots = if rereads(&files.tls_ca) { files.ca()? } else { roots.clone() };
+            let identity = if rereads(&files.tls_cert) && rereads(&files.tls_key) { files.identity()? } else { identity.clone() };
+            let token = if rereads(token_file) { flags.token()? } else { token.clone() };
+            let connector = TlsConnector::new(roots.unwrap_or_else(Roots::system), identity.as_ref()).map_err(Failure::failed)?;
+            Ok(token.into_iter().fold(Credentials::tls(connector), Credentials::with_token))
+        };
+        Credentials::reloading(load)
     }
 
     fn token(&self) -> Result<Option<String>, Failure> {
@@ -124,6 +131,11 @@ impl CredentialFlags {
 
 fn path(value: Option<&OsStr>) -> Option<&Path> {
     value.filter(|value| !value.is_empty()).map(Path::new)
+}
+
+/// A pipe or a terminal can be read only once.
+fn is_stream(file: Option<&OsStr>) -> bool {
+    path(file).and_then(|file| file.metadata().ok()).is_some_and(|metadata| !metadata.is_file())
 }
 
 fn check_path(flag: &str, file: &Path) -> Result<(), Failure> {

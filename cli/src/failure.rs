@@ -17,6 +17,15 @@ pub(crate) enum Failure {
     OutputClosed,
 }
 
+impl Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Usage(reason) | Self::Failed(reason) => f.write_str(reason),
+            Self::OutputClosed => f.write_str("standard output is closed"),
+        }
+    }
+}
+
 impl Failure {
     pub(crate) fn failed(reason: impl Display) -> Self {
         Self::Failed(reason.to_string())

@@ -1,9 +1,12 @@
 //! What a listener can learn about the push that it is handling.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use bytes::Bytes;
 use tokio_util::sync::CancellationToken;
 
-use crate::consume_error::ConsumeError;
+use crate::consume_error::{BatchError, ConsumeError};
 
 tokio::task_local! {
     static CURRENT: Option<Delivery>;
@@ -25,6 +28,7 @@ pub struct Delivery {
     pub(crate) queue: Bytes,
     pub(crate) attempt: u32,
     pub(crate) abandoned: CancellationToken,
+    pub(crate) stopping: Option<Arc<AtomicBool>>,
 }
 
 impl Delivery {
@@ -52,10 +56,19 @@ impl Delivery {
         self.abandoned.is_cancelled()
     }
 
-    /// Fails once the current push is abandoned.
-    pub(crate) fn check() -> Result<(), ConsumeError> {
-        let is_abandoned = CURRENT.try_with(|current| current.as_ref().is_some_and(Self::is_abandoned));
-        if is_abandoned.unwrap_or(false) { Err(ConsumeError::Busy) } else { Ok(()) }
+    /// The subscriber is stopping. A [`MessageListener`](crate::MessageListener) then gets no more messages. A slow batch listener should
+    /// return [`ConsumeError::Busy`] [at](ConsumeError::at) its next message, which acknowledges those before it.
+    #[must_use]
+    pub fn is_stopping(&self) -> bool {
+        self.stopping.as_ref().is_some_and(|stopping| stopping.load(Ordering::Relaxed))
+    }
+
+    /// Fails if the message at `index` must not be started. A stop does not hold back the first one, which another listener may already
+    /// have consumed.
+    pub(crate) fn check(index: usize) -> Result<(), BatchError> {
+        let has_ended = |current: &Self| current.is_abandoned() || (index > 0 && current.is_stopping());
+        let has_ended = CURRENT.try_with(|current| current.as_ref().is_some_and(has_ended));
+        if has_ended.unwrap_or(false) { Err(ConsumeError::Busy.at(index)) } else { Ok(()) }
     }
 
     pub(crate) fn scope<F: Future>(self, listeners: F) -> impl Future<Output = F::Output> {

@@ -1,6 +1,7 @@
 //! The way in: a connection to a broker.
 
 use std::fmt;
+use std::num::NonZeroU16;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,9 +13,12 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use crate::admin::Admin;
+use crate::background::{BackgroundError, ErrorCallback};
 use crate::cluster::Cluster;
 use crate::error::Error;
+use crate::identity::Identity;
 use crate::queue::Queue;
+use crate::subscriber::{Group, Limit};
 use crate::url::{self, Way};
 
 /// A broker that answers no ping for this long is left, if there is another.
@@ -32,6 +36,9 @@ pub struct HQueue {
     /// For scans, which are long and would hold up others: replies of a connection come in the order of the calls.
     reader: RpcClient,
     brokers: Brokers,
+    pub(crate) callback: ErrorCallback,
+    pub(crate) subscribers: Arc<Group>,
+    pub(crate) limit: Option<Arc<Limit>>,
 }
 
 /// How brokers are reached.
@@ -114,7 +121,32 @@ impl HQueue {
             Ok(connected) => connected?,
             Err(_) => return Err(Error::Unreachable(brokers.nobody())),
         };
-        Ok(Self { client, reader: brokers.client(), brokers })
+        let (callback, subscribers) = Default::default();
+        Ok(Self { client, reader: brokers.client(), brokers, callback, subscribers, limit: None })
+    }
+
+    /// Calls `callback` when a producer drops messages and, at a limited rate, when a subscriber is disconnected or refused. This applies
+    /// to the [queues](Self::queue) of the returned client.
+    ///
+    /// The callback has a thread of its own, and may block or panic. While 1,024 errors are waiting for it, further ones are only logged.
+    #[must_use]
+    pub fn on_error(self, callback: impl FnMut(BackgroundError) + Send + 'static) -> Self {
+        Self { callback: ErrorCallback::start(callback), ..self }
+    }
+
+    /// Runs at most `count` listeners at a time, over all [queues](Self::queue) of the returned client. This also limits the threads
+    /// of [blocking listeners](crate::Listeners::blocking). Subscribers take turns, and waiting costs a message no attempt.
+    #[must_use]
+    pub fn limit_listeners(self, count: NonZeroU16) -> Self {
+        Self { limit: Some(Arc::new(Limit::new(count.get()))), ..self }
+    }
+
+    /// Waits for `shutdown`, such as `tokio::signal::ctrl_c()`, and then [stops](crate::HQueueSubscriber::stop) all started subscribers
+    /// of this client and its clones together. Keep their handles until it returns.
+    ///
+    /// If a background task of a subscriber dies, this stops the others and returns the error.
+    pub async fn run(&self, shutdown: impl Future) -> Result<(), Error> {
+        self.subscribers.run(shutdown).await
     }
 
     /// Returns a handle to a queue, without checking that the queue exists.
@@ -137,10 +169,11 @@ impl HQueue {
         &self.reader
     }
 
-    /// A client for one particular broker.
-    pub(crate) fn client_to(&self, address: &str) -> RpcClient {
+    /// A client for an address that a broker has named. It uses only connections that lead to the given cluster.
+    pub(crate) fn client_to(&self, address: &str, cluster: Arc<Identity>) -> RpcClient {
         let options = ClientOptions { addresses: vec![address.to_owned()], ..self.brokers.options.clone() };
-        let client = RpcClient::new(options).with_credentials(self.brokers.credentials.clone());
+        let client = RpcClient::new(options).with_credentials(self.brokers.credentials.clone().with_check(cluster));
+        client.ping_idle_connections();
         client.leave_silent_brokers(SILENCE);
         client
     }
@@ -185,10 +218,11 @@ impl Brokers {
                 }
             };
             let options = ClientOptions { connect_timeout, ..ClientOptions::new(addresses) };
-            let template = match &cluster {
-                None => RpcClient::new(options.clone()),
-                Some(cluster) => RpcClient::following(Cluster::addresses(cluster), &options),
+            let (template, credentials) = match cluster.clone() {
+                None => (RpcClient::new(options.clone()), credentials),
+                Some(cluster) => (RpcClient::following(Cluster::addresses(&cluster), &options), credentials.with_check(cluster)),
             };
+            template.ping_idle_connections();
             if cluster.is_some() || options.addresses.len() > 1 {
                 template.leave_silent_brokers(SILENCE);
             }

@@ -43,15 +43,11 @@
 //! use hqueue::{HQueue, NewMessage, ProducerOptions, Target};
 //!
 //! let producer = HQueue::connect(url).await?.queue("q1")?.producer(ProducerOptions::default())?;
-//! let mut pending = Vec::new();
 //! for n in 0..10_000 {
 //!     let message = NewMessage::new("numbers", n.to_string()).header("made-by", "example");
-//!     pending.push(producer.enqueue(Target::Partition(0), message).await?);
+//!     let _ = producer.enqueue(Target::Partition(0), message).await?;
 //! }
-//! for message in pending {
-//!     message.placed().await?;
-//! }
-//! producer.close().await?;
+//! producer.flush_checked(std::time::Duration::from_secs(30)).await?; // fails unless all of them are stored
 //! # Ok(()) }
 //! # let runtime = tokio::runtime::Runtime::new().unwrap();
 //! # runtime.block_on(async {
@@ -110,7 +106,9 @@
 //! | answer "busy", or reject a message permanently | [`ConsumeError`] |
 //! | know which attempt this is | [`Delivery::current`] |
 //! | consume different keys of one partition in parallel | [`Queue::put_keyed`] and [`HQueueSubscriber::ordering`] |
-//! | limit the number of parallel calls | [`HQueueSubscriber::connections`] |
+//! | limit the number of parallel calls | [`HQueueSubscriber::connections`] and [`HQueue::limit_listeners`] |
+//! | stop all subscribers together | [`HQueue::run`] |
+//! | answer a health check | [`HQueueSubscriber::health`] |
 //!
 //! # Fetching
 //!
@@ -162,6 +160,7 @@
 //! ```
 
 mod admin;
+mod background;
 mod cluster;
 mod consume_error;
 mod damage;
@@ -169,6 +168,7 @@ mod dead_letter;
 mod delivery;
 mod error;
 mod hqueue;
+mod identity;
 mod listener;
 mod message;
 mod pull;
@@ -189,6 +189,7 @@ pub use self::admin::{
     PartitionReport, PartitionStatus, QueueChanges, QueueDescription, QueueReport, QueueSpec, QueueStatus, QueueSummary,
     RedriveReport, Redriven, SubscriberChanges, SubscriberSpec, SubscriptionReport, SubscriptionStatus, WhenFull,
 };
+pub use self::background::BackgroundError;
 pub use self::consume_error::{BatchError, ConsumeError};
 pub use self::dead_letter::{DeadLetter, DeadLetters};
 pub use self::delivery::Delivery;
@@ -200,5 +201,5 @@ pub use self::pull::{Fetched, Polled, PullConsumer};
 pub use self::put::{NewMessage, PendingPut, Placed, PlacedBatch, Producer, ProducerOptions, PublishOptions, Published, Target};
 pub use self::queue::Queue;
 pub use self::scan::{CombinedPartitionScanner, PartitionScanner, QueueScanner, Scan};
-pub use self::subscriber::{DeliveryOrder, HQueueSubscriber, Subscription};
+pub use self::subscriber::{DeliveryOrder, HQueueSubscriber, SubscriberHealth, SubscriberState, Subscription};
 pub use self::url::is_address;

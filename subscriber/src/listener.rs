@@ -98,7 +98,7 @@ struct EachMessage<L>(L);
 impl<L: MessageListener> BatchListener for EachMessage<L> {
     async fn consume_batch(&self, messages: &[Message]) -> Result<(), BatchError> {
         for (index, message) in messages.iter().enumerate() {
-            Delivery::check().map_err(|error| error.at(index))?;
+            Delivery::check(index)?;
             let call = async { self.0.consume(message).await.map_err(|error| ConsumeError::from_listener(&error)) };
             catch_panic(call).await.map_err(|error| error.at(index))?;
         }
@@ -117,7 +117,7 @@ where
     async fn consume_batch(&self, messages: &[Message]) -> Result<(), BatchError> {
         let (listener, messages) = (Arc::clone(&self.0), messages.to_vec());
         let consume = move |(index, message): (usize, Message)| {
-            Delivery::check().map_err(|error| error.at(index))?;
+            Delivery::check(index)?;
             let call = AssertUnwindSafe(|| listener(&message).map_err(|error| ConsumeError::from_listener(&error)));
             std::panic::catch_unwind(call).unwrap_or_else(|panic| Err(panicked(&*panic))).map_err(|error| error.at(index))
         };
@@ -182,6 +182,7 @@ impl Listeners {
             return only.consume_any(messages).await;
         }
         for (index, message) in messages.chunks(1).enumerate() {
+            Delivery::check(index)?;
             for listener in &self.0 {
                 listener.consume_any(message).await.map_err(|failure| failure.error.at(index))?;
             }

@@ -222,6 +222,17 @@ impl Queue {
         PullConsumer::new(self.hqueue.clone(), self.clone(), name.into())
     }
 
+    /// The number of messages that a subscriber has yet to consume. [`Admin::list_subscribers`](crate::Admin::list_subscribers) has
+    /// the details, including whether the number is exact.
+    pub async fn lag(&self, subscriber: &str) -> Result<u64, Error> {
+        let all = self.hqueue.admin().list_subscribers(self.name()).await?;
+        let status = all.iter().find(|status| status.name == subscriber).ok_or_else(|| Error::Refused {
+            code: ErrorCode::NotFound,
+            message: format!("queue {} has no subscriber {subscriber:?}", self.name()),
+        })?;
+        Ok(u64::try_from(status.lag_messages).unwrap_or_default())
+    }
+
     /// The dead letters of one subscriber of this queue, oldest first.
     pub async fn dead_letters(&self, subscriber: &str) -> Result<DeadLetters, Error> {
         let letters = self.hqueue.queue(&format!("{}.dlq", self.name()))?;

@@ -15,6 +15,7 @@ mod clients;
 mod clock;
 mod cost;
 mod crash;
+mod credential_files;
 mod damage;
 mod data_directory;
 mod dead_letter_lifecycle;

@@ -130,8 +130,8 @@ impl Invocation {
             Self::Command(Command::Standalone(_) | Command::Broker(_)) => "info",
             // The command itself reports what cannot be printed or forwarded.
             Self::Command(Command::Subscribe(_)) => "warn,hqueue::subscriber::service=error",
-            // The commands that read messages report damage themselves.
-            _ => "warn,hqueue::damage=error",
+            // The commands report damaged messages and failed puts themselves.
+            _ => "warn,hqueue::damage=error,hqueue::dropped=error",
         }
     }
 

@@ -23,7 +23,7 @@ use crate::values;
 
 /// Subscribe to a queue and print messages as they are pushed.
 ///
-/// A message is acknowledged once it is printed. On SIGTERM or SIGINT the command finishes the current call and unregisters. The
+/// A message is acknowledged once it is printed. On SIGTERM or SIGINT the command finishes the current message and unregisters. The
 /// checkpoints are kept under the subscriber name.
 #[derive(Args, Debug)]
 pub(crate) struct Subscribe {
@@ -81,6 +81,7 @@ impl Subscribe {
             Some(url) => Listeners::batch(Forwarding {
                 webhook: self.forward.open(url, &hqueue, &self.queue, &self.name).await?,
                 printer,
+                is_batched: self.forward.is_batched(),
                 warnings: LogGate::new(WARNING_INTERVAL),
             }),
             None => Listeners::one(printer),
@@ -104,6 +105,7 @@ impl Subscribe {
         let (reason, ended) = tokio::select! {
             name = signals.next() => (name, Ok(())),
             Some(error) = failed.recv() => ("standard output failed", Err(Failure::from(error))),
+            Err(error) = hqueue.run(std::future::pending::<()>()) => ("it has failed", Err(error.into())),
         };
         signals.or_end(subscriber.stop(reason)).await;
         ended

@@ -27,7 +27,7 @@ pub use self::explanation::{CallDetails, Explanation, MessageStanding};
 pub use self::report::{ClusterReport, PartitionReport, QueueReport, SubscriptionReport};
 pub use self::spec::{CreateOptions, QueueSpec, SubscriberSpec, WhenFull};
 pub use self::status::{BrokerStatus, ClusterStatus, PartitionStatus, QueueStatus, QueueSummary, SubscriptionStatus};
-use crate::error::Error;
+use crate::error::{Error, ErrorCode};
 use crate::subscriber::position_text;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -53,6 +53,18 @@ impl Admin {
     /// Creates a queue and waits until every partition has an owner. Returns notices about settings that have no effect.
     pub async fn create_queue(&self, spec: &QueueSpec) -> Result<Vec<String>, Error> {
         self.create_queue_with(spec, &CreateOptions::default()).await
+    }
+
+    /// Creates a queue if it is missing, and returns whether it did. An existing queue keeps its settings, and requires no `admin` grant.
+    pub async fn ensure_queue(&self, spec: &QueueSpec) -> Result<bool, Error> {
+        match self.describe_queue(&spec.name).await {
+            Err(error) if error.code() == Some(ErrorCode::NotFound) => {}
+            described => return described.map(|_| false),
+        }
+        match self.create_queue(spec).await {
+            Err(error) if error.code() == Some(ErrorCode::Exists) => Ok(false),
+            created => created.map(|_| true),
+        }
     }
 
     /// Creates a queue over the stored messages of an earlier queue of this name whose metadata was lost. Every broker that has some
@@ -150,18 +162,14 @@ impl Admin {
 
     /// Adds a subscriber whose webhook requests are signed with each of the `secrets` (`whsec_...`).
     pub async fn add_subscriber_with_secrets(&self, queue: &str, spec: &SubscriberSpec, secrets: &[String]) -> Result<(), Error> {
-        let spec = TSubscriberSpec {
-            name: Some(spec.name.clone().into_bytes()),
-            addresses: Some(spec.addresses.clone()),
-            topics: Some(spec.topics.iter().map(|t| t.to_vec()).collect()),
-            partitions: Some(spec.partitions.clone()),
-            start_position: spec.start.map(position_text),
-            options: Some(spec.options.clone()),
-            secrets: (!secrets.is_empty()).then(|| secrets.to_vec()),
-            from_consumer: None,
-        };
-        let args = rpc::AddSubscriberArgs { queue_name: queue.into(), spec };
-        Ok(self.client.call::<rpc::AddSubscriber>(&args).await?)
+        let spec = TSubscriberSpec { secrets: (!secrets.is_empty()).then(|| secrets.to_vec()), ..spec.to_wire() };
+        self.call::<rpc::AddSubscriber>(&rpc::AddSubscriberArgs { queue_name: queue.into(), spec }).await
+    }
+
+    /// Adds the subscriber of one of this process's consumers. Unlike an operator's, its filter is replaced by that of the next consumer.
+    pub(crate) async fn add_own_subscriber(&self, queue: &str, spec: &SubscriberSpec) -> Result<(), Error> {
+        let spec = TSubscriberSpec { from_consumer: Some(true), ..spec.to_wire() };
+        self.call::<rpc::AddSubscriber>(&rpc::AddSubscriberArgs { queue_name: queue.into(), spec }).await
     }
 
     /// Removes a subscriber with its checkpoints.

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hqueue_protocol::generated::TSubscriberSpec;
 use hqueue_protocol::position::Position;
+
+use crate::subscriber::position_text;
 
 /// The settings of a new queue.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -59,6 +62,21 @@ pub struct SubscriberSpec {
     pub start: Option<Position>,
     /// Options as on the command line, without the dashes: `call-timeout` is `5s`.
     pub options: BTreeMap<String, String>,
+}
+
+impl SubscriberSpec {
+    pub(super) fn to_wire(&self) -> TSubscriberSpec {
+        TSubscriberSpec {
+            name: Some(self.name.clone().into_bytes()),
+            addresses: Some(self.addresses.clone()),
+            topics: Some(self.topics.iter().map(|t| t.to_vec()).collect()),
+            partitions: Some(self.partitions.clone()),
+            start_position: self.start.map(position_text),
+            options: Some(self.options.clone()),
+            secrets: None,
+            from_consumer: None,
+        }
+    }
 }
 
 /// Settings for [`Admin::create_queue_with`](super::Admin::create_queue_with).

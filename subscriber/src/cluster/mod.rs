@@ -1,5 +1,7 @@
 //! The brokers that meet in a ZooKeeper, and our session there.
 
+mod check;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -7,11 +9,14 @@ use hqueue_coordination::zookeeper::{ZooKeeperCoordinator, ZooKeeperOptions};
 use hqueue_coordination::{Ended, SessionState, SharedCoordinator, Watched};
 use hqueue_metadata::{BrokerRecord, MetadataError, MetadataStore, Record, paths};
 use hqueue_protocol::client::ChangingAddresses;
+use hqueue_protocol::log_gate::LogGate;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use crate::background::LOG_INTERVAL;
 use crate::error::Error;
+use crate::identity::{WILDCARD, is_wildcard};
 
 /// Our session with ZooKeeper, and who else is there. The session ends when this is dropped.
 #[derive(Debug)]
@@ -21,6 +26,9 @@ pub(crate) struct Cluster {
     /// For people.
     place: String,
     brokers: watch::Receiver<Vec<String>>,
+    /// The cluster id, which is set before any broker is listed.
+    id: watch::Receiver<String>,
+    mismatches: LogGate,
     follower: JoinHandle<()>,
 }
 
@@ -42,8 +50,9 @@ impl Cluster {
         let store = MetadataStore::new(Arc::clone(&coordinator));
         store.check_format().await?;
         let (list, brokers) = watch::channel(Vec::new());
-        let follower = tokio::spawn(follow(Watched::new(Arc::clone(&coordinator)), list));
-        Ok(Self { session: coordinator.session(), store, place, brokers, follower })
+        let (set_id, id) = watch::channel(String::new());
+        let follower = tokio::spawn(follow(Watched::new(Arc::clone(&coordinator)), list, set_id));
+        Ok(Self { session: coordinator.session(), store, place, brokers, id, mismatches: LogGate::new(LOG_INTERVAL), follower })
     }
 
     /// Where brokers are, for a client that follows them.
@@ -93,12 +102,14 @@ const fn held(state: &SessionState) -> Option<i64> {
     }
 }
 
-/// Keeps the list of brokers as it is in coordination.
-async fn follow(mut watched: Watched, list: watch::Sender<Vec<String>>) {
+/// Keeps the list of brokers and the cluster id up to date.
+async fn follow(mut watched: Watched, list: watch::Sender<Vec<String>>, id: watch::Sender<String>) {
     loop {
         watched.begin();
         let Ok(mut now) = read_brokers(&mut watched).await else { return };
+        let Ok(parent) = watched.node(paths::BROKERS).await else { return };
         watched.end();
+        id.send_replace(parent.map(|node| String::from_utf8_lossy(&node.payload).trim().to_owned()).unwrap_or_default());
         // Clients take the first that answers: not all the same one.
         fastrand::shuffle(&mut now);
         list.send_if_modified(|known| {
@@ -122,6 +133,7 @@ async fn read_brokers(watched: &mut Watched) -> Result<Vec<String>, Ended> {
     for path in &nodes {
         let Some(node) = watched.node(path).await? else { continue };
         match BrokerRecord::from_payload(&node.payload).map(|broker| broker.address) {
+            Ok(address) if is_wildcard(&address) => tracing::warn!(broker = address, reason = WILDCARD, "ignoring a broker"),
             Ok(address) if !addresses.contains(&address) => addresses.push(address),
             Ok(_) => {}
             Err(reason) => tracing::warn!(path, reason, "ignoring a broker whose znode cannot be read"),

@@ -2,17 +2,21 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use hqueue_protocol::client::RpcClient;
+use hqueue_protocol::client::{Credentials, RpcClient};
 
 use crate::hqueue::HQueue;
 
 /// So many that are not in use are kept.
 const KEPT: usize = 16;
+/// At most this many large replies are received at a time. The others wait in their sockets.
+const LARGE_REPLIES: usize = 2;
 
 /// Makes connections, and keeps some for the next fetch.
 #[derive(Debug)]
 pub(super) struct Connections {
-    hqueue: HQueue,
+    /// Never connects.
+    template: RpcClient,
+    credentials: Credentials,
     idle: Mutex<Vec<RpcClient>>,
 }
 
@@ -24,13 +28,14 @@ pub(super) struct Taken {
 }
 
 impl Connections {
-    pub(super) fn new(hqueue: HQueue) -> Self {
-        Self { hqueue, idle: Mutex::default() }
+    pub(super) fn new(hqueue: &HQueue) -> Self {
+        let (_, credentials, _) = hqueue.dial_settings();
+        Self { template: hqueue.new_client().with_large_replies(LARGE_REPLIES), credentials, idle: Mutex::default() }
     }
 
     pub(super) fn take(self: &Arc<Self>) -> Taken {
         let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
-        Taken { client: idle.unwrap_or_else(|| self.hqueue.new_client()), from: Arc::clone(self) }
+        Taken { client: idle.unwrap_or_else(|| self.template.with_credentials(self.credentials.clone())), from: Arc::clone(self) }
     }
 }
 

@@ -1,7 +1,7 @@
 //! A consumer that sets the pace.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicI16, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI16, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -51,12 +51,14 @@ pub struct PullConsumer {
     /// The committed position that each partition's last fetch started from. A lower one at the time of a commit reveals a seek.
     fetched_from: Arc<Mutex<BTreeMap<i16, MessageId>>>,
     damaged: Arc<AtomicU64>,
+    /// The size of recent replies, from which a poll estimates how many partitions to ask at once.
+    pub(super) reply_bytes: Arc<AtomicUsize>,
 }
 
 impl PullConsumer {
     pub(crate) fn new(hqueue: HQueue, queue: Queue, name: Option<&str>) -> Result<Self, Error> {
         let name = name.map(SubscriberName::parse).transpose().map_err(|error| Error::Invalid(error.to_string()))?;
-        let connections = Arc::new(Connections::new(hqueue.clone()));
+        let connections = Arc::new(Connections::new(&hqueue));
         Ok(Self {
             hqueue,
             queue,
@@ -67,6 +69,7 @@ impl PullConsumer {
             added_from: Arc::new(i16::MAX.into()),
             fetched_from: Arc::default(),
             damaged: Arc::default(),
+            reply_bytes: Arc::default(),
         })
     }
 
@@ -108,9 +111,28 @@ impl PullConsumer {
         };
         let spec =
             SubscriberSpec { name: name.to_owned(), topics: self.topics.clone(), start: Some(from), ..SubscriberSpec::default() };
-        match self.hqueue.admin().add_subscriber(self.queue.name(), &spec).await {
-            Err(error) if error.code() == Some(ErrorCode::Exists) => Ok(false),
+        match self.hqueue.admin().add_own_subscriber(self.queue.name(), &spec).await {
+            Err(error) if error.code() == Some(ErrorCode::Exists) => {
+                self.warn_if_narrower(name).await;
+                Ok(false)
+            }
             other => other.map(|()| true),
+        }
+    }
+
+    async fn warn_if_narrower(&self, subscriber: &str) {
+        if self.topics.is_empty() {
+            return;
+        }
+        let queue = self.queue.name();
+        let all = self.hqueue.admin().list_subscribers(queue).await.unwrap_or_default();
+        let is_wider = |topics: &[Bytes]| topics.is_empty() || topics.iter().any(|topic| !self.topics.contains(topic));
+        if all.iter().any(|status| status.name == subscriber && is_wider(&status.topics)) {
+            tracing::warn!(
+                queue,
+                subscriber,
+                "this consumer names fewer topics than its subscriber, so its commits skip the others"
+            );
         }
     }
 
@@ -244,7 +266,7 @@ impl PullConsumer {
     }
 
     /// Takes a reply that the caller is going to see, and makes the request continue after it.
-    pub(super) fn accept(&self, request: &mut Request, Reply { fetched, committed, damaged }: Reply) -> Fetched {
+    pub(super) fn accept(&self, request: &mut Request, Reply { fetched, committed, damaged, .. }: Reply) -> Fetched {
         (request.position, request.committed) = (Some(fetched.next.to_string()), committed.or(request.committed));
         match request.committed {
             Some(id) => self.fetched_from().insert(request.partition, id),

@@ -1,10 +1,11 @@
 //! Fetching from many partitions: each gets its share, and the first message of any ends the wait.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use futures_util::stream::{self, FuturesUnordered, StreamExt};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use hqueue_protocol::rpc::{Fetch, Method};
 use tokio::time::Instant;
 
@@ -17,6 +18,8 @@ use crate::message::Message;
 
 /// So many fetches wait on one connection: a broker takes 64 calls at once. The first reply ends the waits before it.
 const WAITS_PER_CONNECTION: usize = 48;
+/// A poll takes no further reply once it has this many bytes.
+const MAX_BYTES: usize = 32 << 20;
 /// How often a waiting [`PullConsumer::poll_all`] checks for added partitions.
 const PARTITION_REFRESH: Duration = Duration::from_secs(5);
 
@@ -46,6 +49,8 @@ impl PullConsumer {
     /// Fetches up to `max` messages in total (1 to 100,000) from several partitions, starting at their committed positions. Each
     /// partition gets a share, and unused shares go to the others. If there are no messages, waits up to `wait` for the first one.
     ///
+    /// A poll also ends once it has 32 MiB. It begins at a random partition, so that none is left out for long.
+    ///
     /// Partitions that fail are listed in [`Polled::failed`]. Returns an error if all of them fail.
     pub async fn poll(&self, partitions: &[i16], max: u32, wait: Duration) -> Result<Polled, Error> {
         let deadline = Instant::now().checked_add(wait);
@@ -59,7 +64,7 @@ impl PullConsumer {
             {
                 return Err(error);
             }
-            if gathered.has_messages() || left.is_zero() || gathered.fetched.is_empty() {
+            if gathered.messages() > 0 || left.is_zero() || gathered.fetched.is_empty() {
                 return Ok(gathered.into_polled());
             }
             self.wait_for_any(&mut gathered, max, left.min(MAX_WAIT)).await;
@@ -93,7 +98,7 @@ impl PullConsumer {
             let first = chance(active.len());
             active.rotate_left(first);
             let mut left = max;
-            while left > 0 && !active.is_empty() {
+            while left > 0 && gathered.bytes < MAX_BYTES && !active.is_empty() {
                 let share = share_of(left, active.len());
                 let mut allotted = 0;
                 let (mut now, mut later) = (Vec::new(), Vec::new());
@@ -106,25 +111,40 @@ impl PullConsumer {
                         later.push(request);
                     }
                 }
-                let asked = now.into_iter().map(|request| async move { (self.ask(&request).await, request) });
-                let answers: Vec<_> = stream::iter(asked).buffered(AT_ONCE).collect().await;
-                // Those that were not asked come before those that were.
-                for (answer, mut request) in answers {
-                    match answer {
-                        Ok(reply) => {
-                            let fetched = self.accept(&mut request, reply);
-                            left = left.saturating_sub(u32::try_from(fetched.messages.len()).unwrap_or(u32::MAX));
-                            if !fetched.messages.is_empty() {
-                                later.push(request.clone());
-                            }
-                            gathered.add(request, fetched);
-                        }
-                        Err(error) => gathered.fail(request.partition, error),
-                    }
-                }
+                // The partitions that were not asked come first in the next round.
+                later.extend(self.fetch_round(now, gathered).await);
+                left = max.saturating_sub(u32::try_from(gathered.messages()).unwrap_or(u32::MAX));
                 active = later;
             }
         })
+    }
+
+    /// Sends the requests until [`MAX_BYTES`] have arrived. Returns the follow-ups of those that returned messages.
+    async fn fetch_round(&self, requests: Vec<Request>, gathered: &mut Gathered) -> Vec<Request> {
+        let (mut requests, mut in_flight, mut follow_ups) = (requests.into_iter(), FuturesUnordered::new(), Vec::new());
+        while gathered.bytes < MAX_BYTES {
+            let expected = self.reply_bytes.load(Ordering::Relaxed);
+            while in_flight.len() < AT_ONCE
+                && gathered.bytes + in_flight.len() * expected < MAX_BYTES
+                && let Some(request) = requests.next()
+            {
+                in_flight.push(async move { (self.ask(&request).await, request) });
+            }
+            match in_flight.next().await {
+                Some((Ok(reply), mut request)) => {
+                    gathered.bytes += reply.bytes;
+                    self.reply_bytes.store(reply.bytes.max(expected / 2), Ordering::Relaxed);
+                    let fetched = self.accept(&mut request, reply);
+                    if !fetched.messages.is_empty() {
+                        follow_ups.push(request.clone());
+                    }
+                    gathered.add(request, fetched);
+                }
+                Some((Err(error), request)) => gathered.fail(request.partition, error),
+                None => break,
+            }
+        }
+        follow_ups
     }
 
     /// Waits at all partitions that answered for the first message.
@@ -169,6 +189,7 @@ struct Gathered {
     /// By partition, with the request that goes on behind it.
     fetched: BTreeMap<i16, (Request, Fetched)>,
     failed: BTreeMap<i16, Error>,
+    bytes: usize,
 }
 
 impl Gathered {
@@ -207,8 +228,8 @@ impl Gathered {
         })
     }
 
-    fn has_messages(&self) -> bool {
-        self.fetched.values().any(|(_, fetched)| !fetched.messages.is_empty())
+    fn messages(&self) -> usize {
+        self.fetched.values().map(|(_, fetched)| fetched.messages.len()).sum()
     }
 
     fn requests(&self, max: u32, wait: Duration) -> Vec<Request> {

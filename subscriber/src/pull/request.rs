@@ -41,6 +41,8 @@ pub(super) struct Reply {
     pub(super) fetched: Fetched,
     pub(super) committed: Option<MessageId>,
     pub(super) damaged: u64,
+    /// The size of the buffer that the messages share.
+    pub(super) bytes: usize,
 }
 
 impl Request {
@@ -87,7 +89,7 @@ fn read_fetched(body: &Bytes, at: &mut usize, partition: i16) -> Result<Reply, W
             (_, kind) => skip::<Binary>(body, at, kind, DEPTH)?,
         }
     }
-    Ok(Reply { fetched, committed, damaged })
+    Ok(Reply { fetched, committed, damaged, bytes: body.len() })
 }
 
 #[cfg(test)]
@@ -101,7 +103,7 @@ mod tests {
     fn a_result_is_read_as_it_was_written() {
         let message = TMessage::new(TMessageID::new(7, 8), 3, b"t".to_vec(), b"value".to_vec(), None);
         let result = TFetched::new(vec![message.clone(), message.clone()], TMessageID::new(7, 9), TMessageID::new(5, 6), 4);
-        let Reply { fetched: read, committed, damaged } =
+        let Reply { fetched: read, committed, damaged, .. } =
             read(&Fetch::encode_result(Protocol::Binary, &Ok(result)).into(), 3).unwrap();
         assert_eq!((committed, damaged), (Some(MessageId::new(5, 6)), 4));
         assert_eq!(read.messages, [Message::from(message.clone()), Message::from(message)]);

@@ -17,6 +17,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use hqueue_protocol::limits::MAX_REQUEST_BYTES;
 use hqueue_protocol::rpc::{Method, PutMessagesForIds};
 use hqueue_protocol::stored::PublishOptions;
+use hqueue_protocol::wire::binary::Binary;
+use hqueue_protocol::wire::{Kind, skip};
 
 use super::NewMessage;
 use crate::error::Error;
@@ -124,9 +126,26 @@ impl PutArgs {
     /// Appends a `TPublishRequest` to the arguments of `publishMany`.
     pub(crate) fn write_request(&self, out: &mut Vec<u8>, partition: i16, options: &PublishOptions) {
         options.write_request_head(out, Some(partition), self.count);
-        let unsealed = self.sealed.as_ref().map_or(&self.bytes[..], |sealed| sealed.get(..sealed.len() - 2).unwrap_or_default());
-        out.extend_from_slice(unsealed.get(self.headroom..).unwrap_or_default());
+        out.extend_from_slice(self.messages());
         out.push(0);
+    }
+
+    /// Copies the first and the second half of the messages.
+    pub(super) fn halves(&self) -> [Self; 2] {
+        let (messages, mut middle) = (self.messages(), 0);
+        // These bytes were written by `push`, so they are valid.
+        (0..self.count / 2).for_each(|_| _ = skip::<Binary>(messages, &mut middle, Kind::Struct, 1));
+        let (first, second) = messages.split_at(middle);
+        [(first, self.count / 2), (second, self.count.div_ceil(2))].map(|(messages, count)| {
+            let mut half = Self::new(Arc::clone(&self.queue), PUBLISH_OVERHEAD, messages.len());
+            half.bytes.put_slice(messages);
+            Self { count, ..half }
+        })
+    }
+
+    fn messages(&self) -> &[u8] {
+        let unsealed = self.sealed.as_ref().map_or(&self.bytes[..], |sealed| sealed.get(..sealed.len() - 2).unwrap_or_default());
+        unsealed.get(self.headroom..).unwrap_or_default()
     }
 
     /// The head, the messages and two zero bytes. The messages are copied only if an earlier attempt is still being written.

@@ -7,13 +7,16 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 
 use super::args::PutArgs;
+use super::drops::Drops;
+use super::failures::{Caller, Failures};
 use super::gather::{Batch, Gathering};
 use super::{NewMessage, PendingPut, PlacedBatch};
 use crate::error::Error;
 
 #[derive(Debug)]
 pub(super) struct Buffer {
-    gathering: Mutex<Gathering>,
+    state: Mutex<State>,
+    pub(super) drops: Drops,
     changed: Notify,
     messages: Semaphore,
     bytes: Semaphore,
@@ -24,10 +27,20 @@ pub(super) struct Buffer {
     stopped_by: OnceLock<Error>,
 }
 
+#[derive(Debug)]
+struct State {
+    gathering: Gathering,
+    /// The messages that are waiting or in flight.
+    unsettled: u64,
+    failures: Failures,
+    has_ended: bool,
+}
+
 impl Buffer {
-    pub(super) fn new(gathering: Gathering, max_messages: u32, max_bytes: usize) -> Self {
+    pub(super) fn new(gathering: Gathering, drops: Drops, max_messages: u32, max_bytes: usize) -> Self {
         Self {
-            gathering: Mutex::new(gathering),
+            state: Mutex::new(State { gathering, unsettled: 0, failures: Failures::default(), has_ended: false }),
+            drops,
             changed: Notify::new(),
             messages: Semaphore::new(max_messages as usize),
             bytes: Semaphore::new(max_bytes),
@@ -43,7 +56,13 @@ impl Buffer {
         let bytes = PutArgs::message_len(message).min(self.max_bytes);
         let one = self.messages.acquire().await.map_err(|_| Error::Closed)?;
         let room = self.bytes.acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX)).await.map_err(|_| Error::Closed)?;
-        let pending = self.gathering.lock().push(partition, message, bytes)?;
+        let mut state = self.state.lock();
+        if state.has_ended {
+            return Err(Error::Closed);
+        }
+        let pending = state.gathering.push(partition, message, bytes)?;
+        state.unsettled += 1;
+        drop(state);
         // Returned by `settle`.
         one.forget();
         room.forget();
@@ -55,12 +74,12 @@ impl Buffer {
 
     /// Takes the oldest batch for a partition that `is_ready`.
     pub(super) fn pop(&self, is_ready: impl Fn(i16) -> bool) -> Option<Batch> {
-        self.gathering.lock().pop(is_ready)
+        self.state.lock().gathering.pop(is_ready)
     }
 
     /// Takes the oldest batch of each partition that `is_ready`, up to `max_bytes` in total.
     pub(super) fn pop_each(&self, max_bytes: usize, is_ready: impl Fn(i16) -> bool) -> Vec<Batch> {
-        self.gathering.lock().pop_each(max_bytes, is_ready)
+        self.state.lock().gathering.pop_each(max_bytes, is_ready)
     }
 
     /// Waits for a new batch.
@@ -74,6 +93,15 @@ impl Buffer {
         {
             self.stopped_by.get_or_init(|| error.clone());
         }
+        let (mut state, count) = (self.state.lock(), u64::from(batch.args.count()));
+        if !state.has_ended {
+            state.unsettled -= count;
+            if let Err(error) = &result {
+                state.failures.add(batch.callers.iter().map(|(caller, _)| *caller), error);
+                self.drops.add(count, error);
+            }
+        }
+        drop(state);
         batch.outcome.settle(result);
         self.messages.add_permits(batch.args.count() as usize);
         self.bytes.add_permits(batch.held_bytes);
@@ -88,6 +116,27 @@ impl Buffer {
         let _all = self.messages.acquire_many(self.max_messages).await.map_err(|_| Error::Closed)?;
         self.messages.close();
         Ok(())
+    }
+
+    /// Fails if the caller's flush has a failure to report.
+    pub(super) fn check(&self) -> Result<(), Error> {
+        self.state.lock().failures.take(Caller::current()).map_or(Ok(()), Err)
+    }
+
+    /// Fails the waiting messages and all later calls, and logs what is left. The batches in flight fail when the sender is dropped.
+    pub(super) fn end(&self, reason: &Error) {
+        let mut state = self.state.lock();
+        state.has_ended = true;
+        while state.gathering.pop(|_| true).is_some() {}
+        let left = std::mem::take(&mut state.unsettled);
+        drop(state);
+        self.messages.close();
+        self.bytes.close();
+        self.drops.log();
+        if left > 0 {
+            self.drops.add(left, reason);
+            self.drops.log();
+        }
     }
 
     pub(super) fn stop_on_failure(&self) {

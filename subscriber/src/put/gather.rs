@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 use super::args::{PUBLISH_OVERHEAD, PutArgs};
+use super::failures::Caller;
 use super::outcome::{Outcome, PendingPut};
 use super::{NewMessage, PlacedBatch};
 use crate::error::Error;
@@ -19,6 +20,8 @@ pub(super) struct Batch {
     pub(super) outcome: Settler,
     /// What its messages hold of the producer's bound.
     pub(super) held_bytes: usize,
+    /// Who has sent its messages, with the length of each run.
+    pub(super) callers: Vec<(Caller, usize)>,
 }
 
 /// Settles an outcome. If nothing is said before it is dropped: as closed, or as unknown if the batch has left.
@@ -81,7 +84,8 @@ impl Gathering {
             None => 0,
         };
         let args = PutArgs::new(Arc::clone(&self.queue), PUBLISH_OVERHEAD, capacity.max(length));
-        let mut batch = Batch { partition, created: Instant::now(), args, outcome: Settler::default(), held_bytes: 0 };
+        let mut batch =
+            Batch { partition, created: Instant::now(), args, outcome: Settler::default(), held_bytes: 0, callers: Vec::new() };
         let pending = batch.push(message, bytes)?;
         self.started += 1;
         self.last.insert(partition, self.started);
@@ -118,9 +122,26 @@ impl Gathering {
 }
 
 impl Batch {
+    pub(super) fn split(self) -> [Self; 2] {
+        let mut callers = self.callers.iter().flat_map(|(caller, count)| std::iter::repeat_n((*caller, 1), *count));
+        let [mut first, mut second] = self.args.halves().map(|args| {
+            let callers = callers.by_ref().take(args.count() as usize).collect();
+            Self { partition: self.partition, created: self.created, args, outcome: Settler::default(), held_bytes: 0, callers }
+        });
+        first.held_bytes = first.args.byte_len().min(self.held_bytes);
+        second.held_bytes = self.held_bytes - first.held_bytes;
+        self.outcome.outcome.split(first.args.count() as usize, [&first, &second].map(|half| Arc::clone(&half.outcome.outcome)));
+        [first, second]
+    }
+
     fn push(&mut self, message: &NewMessage, bytes: usize) -> Result<PendingPut, Error> {
         self.args.push(message)?;
         self.held_bytes += bytes;
+        let caller = Caller::current();
+        match self.callers.last_mut() {
+            Some((last, count)) if *last == caller => *count += 1,
+            _ => self.callers.push((caller, 1)),
+        }
         Ok(PendingPut::new(Arc::clone(&self.outcome.outcome), self.args.count() as usize - 1))
     }
 }

@@ -8,13 +8,15 @@ use hqueue_protocol::limits::PRODUCER_BATCHES;
 use tokio::time::Instant;
 
 use super::gather::Batch;
-use crate::error::Error;
+use crate::error::{Error, ErrorCode};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
 /// After this time, a broker that lacked a method may have been upgraded.
 pub(super) const LEGACY_FOR: Duration = Duration::from_secs(60);
+/// After a single message has found no space, batches are not split for this long.
+const FULL_FOR: Duration = Duration::from_secs(1);
 
-/// A batch with its partition and sequence number, which never change.
+/// A batch with its partition and sequence number, which do not change while it may be stored.
 #[derive(Debug)]
 pub(super) struct Sequenced {
     pub(super) batch: Batch,
@@ -23,6 +25,8 @@ pub(super) struct Sequenced {
     pub(super) last_error: Option<Error>,
     /// An attempt had an unknown outcome.
     pub(super) may_be_stored: bool,
+    /// It was rejected for its size, and is split once nothing is in flight.
+    pub(super) needs_split: bool,
 }
 
 #[derive(Debug, Default)]
@@ -35,6 +39,7 @@ pub(super) struct Lane {
     retry_at: Option<Instant>,
     failures: u32,
     legacy_until: Option<Instant>,
+    full_since: Option<Instant>,
 }
 
 impl Lane {
@@ -46,7 +51,7 @@ impl Lane {
 
     pub(super) fn assign(&mut self, batch: Batch, partition: i16) -> Sequenced {
         self.last_sequence += 1;
-        Sequenced { batch, partition, sequence: self.last_sequence, last_error: None, may_be_stored: false }
+        Sequenced { batch, partition, sequence: self.last_sequence, last_error: None, may_be_stored: false, needs_split: false }
     }
 
     /// Returns whether an earlier batch is in flight.
@@ -66,6 +71,26 @@ impl Lane {
 
     pub(super) fn defer(&mut self, batch: Sequenced) {
         self.waiting.insert(batch.sequence, batch);
+    }
+
+    /// Whether the halves of a batch that was rejected for its size may be accepted. Notes that the queue is full if it has no halves.
+    pub(super) fn should_split(&mut self, rejected: &Sequenced, error: &Error) -> bool {
+        let (lacks_space, is_single) = (error.code() == Some(ErrorCode::NoSpace), rejected.batch.args.count() == 1);
+        if lacks_space && is_single {
+            self.full_since = Some(Instant::now());
+        }
+        let is_full = lacks_space && self.full_since.is_some_and(|since| since.elapsed() < FULL_FOR);
+        !(is_single || is_full || rejected.may_be_stored)
+    }
+
+    /// Puts the halves of a rejected batch ahead of the waiting ones. Those were pipelined after it, so they cannot be stored under
+    /// their old numbers, and can be given new ones.
+    pub(super) fn split(&mut self, Sequenced { batch, partition, .. }: Sequenced) {
+        let later = std::mem::take(&mut self.waiting).into_values().map(|later| later.batch);
+        for batch in batch.split().into_iter().chain(later) {
+            let batch = self.assign(batch, partition);
+            self.defer(batch);
+        }
     }
 
     /// When the first waiting batch may be sent. `None` while a reply is awaited.

@@ -3,6 +3,8 @@
 mod args;
 mod buffer;
 mod call;
+mod drops;
+mod failures;
 mod gather;
 mod lane;
 mod outcome;

@@ -10,15 +10,39 @@ use crate::error::Error;
 /// Set once. Shared by all messages of the batch, so that a message costs no memory of its own.
 #[derive(Debug, Default)]
 pub(super) struct Outcome {
-    result: OnceLock<Result<PlacedBatch, Error>>,
+    result: OnceLock<Fate>,
     settled: Notify,
 }
 
+#[derive(Debug)]
+enum Fate {
+    Settled(Result<PlacedBatch, Error>),
+    /// The batch was split before the message at this index.
+    Split(usize, [Arc<Outcome>; 2]),
+}
+
 impl Outcome {
-    /// The first one counts.
+    /// Has no effect if the batch has already been settled or split.
     pub(super) fn settle(&self, result: Result<PlacedBatch, Error>) {
-        if self.result.set(result).is_ok() {
+        self.set(Fate::Settled(result));
+    }
+
+    pub(super) fn split(&self, middle: usize, halves: [Arc<Self>; 2]) {
+        self.set(Fate::Split(middle, halves));
+    }
+
+    fn set(&self, fate: Fate) {
+        if self.result.set(fate).is_ok() {
             self.settled.notify_waiters();
+        }
+    }
+
+    /// Follows a message through the splits of its batch.
+    fn find(&self, index: usize) -> (&Self, usize) {
+        match self.result.get() {
+            Some(Fate::Split(middle, [first, _])) if index < *middle => first.find(index),
+            Some(Fate::Split(middle, [_, second])) => second.find(index - middle),
+            _ => (self, index),
         }
     }
 
@@ -48,20 +72,23 @@ impl PendingPut {
     /// The outcome is known: [`placed`](Self::placed) will not wait.
     #[must_use]
     pub fn is_settled(&self) -> bool {
-        self.outcome.is_settled()
+        matches!(self.outcome.find(self.index).0.result.get(), Some(Fate::Settled(_)))
     }
 
     /// Waits until the message is durable or the put has failed.
     pub async fn placed(self) -> Result<Placed, Error> {
-        let settled = self.outcome.settled.notified();
-        tokio::pin!(settled);
-        // From here on a settling is not missed.
-        settled.as_mut().enable();
-        if !self.is_settled() {
-            settled.await;
+        loop {
+            let (outcome, index) = self.outcome.find(self.index);
+            // This receives `notify_waiters` from its creation on.
+            let settled = outcome.settled.notified();
+            match outcome.result.get() {
+                None => settled.await,
+                Some(Fate::Split(..)) => {}
+                Some(Fate::Settled(result)) => {
+                    let batch = result.as_ref().map_err(Clone::clone)?;
+                    return Ok(Placed { partition: batch.partition, id: batch.ids.get(index).copied().ok_or(Error::Closed)? });
+                }
+            }
         }
-        let batch = self.outcome.result.get().ok_or(Error::Closed)?.as_ref().map_err(Clone::clone)?;
-        let id = batch.ids.get(self.index).copied().ok_or(Error::Closed)?;
-        Ok(Placed { partition: batch.partition, id })
     }
 }

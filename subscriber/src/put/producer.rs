@@ -10,10 +10,12 @@ use std::time::Duration;
 use hqueue_protocol::limits::PRODUCER_EXPIRY_MS;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
-use tokio::task::JoinHandle;
+use tokio::time;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::args::ANY_PARTITION;
 use super::buffer::Buffer;
+use super::drops::Drops;
 use super::gather::Gathering;
 use super::outcome::PendingPut;
 use super::routes::Routes;
@@ -68,6 +70,9 @@ impl ProducerOptions {
 /// The messages that one task puts into a partition are stored in that order. While a broker restarts or a partition moves, batches
 /// are retried without being duplicated or reordered. When a batch finally fails, every message in it gets the error, and later
 /// batches are still sent, unless [`stop_on_failure`](Self::stop_on_failure) was called. A broker too old to deduplicate gets each batch once.
+///
+/// Failed messages are logged, and so are those that are pending when the last clone or the runtime is dropped. Call
+/// [`close_checked`](Self::close_checked) before the process exits.
 #[derive(Clone, Debug)]
 pub struct Producer {
     queue: Queue,
@@ -77,11 +82,18 @@ pub struct Producer {
 
 /// Ends with the last clone of its producer, or when that is closed.
 #[derive(Debug)]
-struct SenderTask(JoinHandle<()>);
+struct SenderTask {
+    _end: EndOnDrop,
+    task: AbortOnDropHandle<()>,
+}
 
-impl Drop for SenderTask {
+/// Ends the buffer with the given reason, so that no message is left without an outcome and a log line.
+#[derive(Debug)]
+struct EndOnDrop(Arc<Buffer>, &'static str);
+
+impl Drop for EndOnDrop {
     fn drop(&mut self) {
-        self.0.abort();
+        self.0.end(&Error::Unknown(self.1.to_owned()));
     }
 }
 
@@ -103,9 +115,19 @@ impl Producer {
         let runtime =
             Handle::try_current().map_err(|_| Error::Invalid("a producer must be created inside a tokio runtime".to_owned()))?;
         let gathering = Gathering::new(queue.name().to_owned(), options.batch_messages, options.batch_bytes);
-        let buffer = Arc::new(Buffer::new(gathering, options.pending_messages, options.pending_bytes as usize));
-        let task = runtime.spawn(Sender::new(Arc::clone(&buffer), Routes::new(hqueue, queue.clone()), retry_for).run());
-        Ok(Self { queue, buffer, sender: Arc::new(SenderTask(task)) })
+        let drops = Drops::new(queue.name().to_owned(), hqueue.callback.clone());
+        let buffer = Arc::new(Buffer::new(gathering, drops, options.pending_messages, options.pending_bytes as usize));
+        let sender = Sender::new(Arc::clone(&buffer), Routes::new(hqueue, queue.clone()), retry_for);
+        let end = EndOnDrop(Arc::clone(&buffer), "the producer's task or runtime ended before they were acknowledged");
+        let task = AbortOnDropHandle::new(runtime.spawn(async move {
+            tokio::select! {
+                biased;
+                () = sender.run() => {}
+                _ = end.0.drops.keep_logging() => {}
+            }
+        }));
+        let _end = EndOnDrop(Arc::clone(&buffer), "the producer was not closed, and ended before they were acknowledged");
+        Ok(Self { queue, buffer, sender: Arc::new(SenderTask { _end, task }) })
     }
 
     /// Once a batch has finally failed, fails every put that has not been stored, so that no partition gets a message after a missing
@@ -136,6 +158,12 @@ impl Producer {
         self.buffer.push(partition, &message).await
     }
 
+    /// Like [`enqueue`](Self::enqueue), but fails with [`Error::NotSent`] if the message is not accepted within `timeout`.
+    pub async fn enqueue_timeout(&self, target: Target, message: NewMessage, timeout: Duration) -> Result<PendingPut, Error> {
+        let timed_out = |_| Error::NotSent(format!("the producer could not accept the message within {timeout:?} (timeout)"));
+        time::timeout(timeout, self.enqueue(target, message)).await.map_err(timed_out)?
+    }
+
     /// Why a batch is being retried, if one is.
     #[must_use]
     pub fn retrying(&self) -> Option<Error> {
@@ -143,12 +171,41 @@ impl Producer {
     }
 
     /// Waits until every pending put has succeeded or failed. New puts wait for the flush.
+    ///
+    /// This returns `Ok` even if a put has failed. Use [`flush_checked`](Self::flush_checked) unless you await every [`PendingPut`].
     pub async fn flush(&self) -> Result<(), Error> {
         self.buffer.flush().await
     }
 
-    /// Stops accepting messages, and waits for the outcome of all pending puts.
+    /// Like [`flush`](Self::flush), but fails if a message has failed that the calling task enqueued since its own last checked flush,
+    /// or if any message has failed that no checked flush has reported. Futures that are joined within one task count as one caller.
+    ///
+    /// After `timeout`, it fails with [`Error::Unknown`] and the puts continue. Cancel-safe: the next flush still reports their failures.
+    pub async fn flush_checked(&self, timeout: Duration) -> Result<(), Error> {
+        let flushed = time::timeout(timeout, self.flush()).await.map_err(|_| self.timed_out("flush", timeout))?;
+        self.buffer.check().and(flushed)
+    }
+
+    /// Stops accepting messages, and waits for the outcome of all pending puts. This returns `Ok` even if a put has failed.
     pub async fn close(&self) -> Result<(), Error> {
-        self.buffer.close().await.inspect(|()| self.sender.0.abort())
+        self.buffer.close().await.inspect(|()| self.end(&Error::Closed))
+    }
+
+    /// Closes the producer, and reports failures like [`flush_checked`](Self::flush_checked). After `timeout`, it gives up on the pending
+    /// puts, logs their number, and fails with [`Error::Unknown`].
+    pub async fn close_checked(&self, timeout: Duration) -> Result<(), Error> {
+        let closed = time::timeout(timeout, self.close()).await.map_err(|_| self.timed_out("close", timeout));
+        let closed = closed.inspect_err(|error| self.end(error))?;
+        self.buffer.check().and(closed)
+    }
+
+    fn timed_out(&self, action: &str, timeout: Duration) -> Error {
+        let cause = self.retrying().map(|error| format!(": {error}")).unwrap_or_default();
+        Error::Unknown(format!("the producer could not {action} within {timeout:?} (timeout){cause}"))
+    }
+
+    fn end(&self, reason: &Error) {
+        self.buffer.end(reason);
+        self.sender.task.abort();
     }
 }

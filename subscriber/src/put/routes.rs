@@ -1,10 +1,12 @@
 //! Where a producer sends a batch: to the partition's owner if that can be reached, otherwise to the configured broker.
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use hqueue_protocol::client::RpcClient;
+use hqueue_protocol::log_gate::LogGate;
 use hqueue_protocol::rpc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -12,19 +14,29 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::{Published, Target};
 use crate::error::{Error, ErrorCode};
 use crate::hqueue::HQueue;
+use crate::identity::{Identity, WILDCARD, is_wildcard, unverified};
 use crate::queue::Queue;
 
 /// An owner counts as healthy for this long after it has acknowledged a put.
 const HEALTHY_FOR: Duration = Duration::from_secs(2);
 const PICK_TIMEOUT: Duration = Duration::from_secs(3);
-const LINK_TIMEOUT: Duration = Duration::from_secs(6);
+/// An owner that is out of reach costs only a hop, and may stay so for good.
+const UNREACHABLE_LOG_INTERVAL: Duration = Duration::from_secs(600);
 /// The least time between two refreshes, normally and while an owner cannot be reached.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
 const RELINK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Direct connections, by address.
 type Links = HashMap<String, RpcClient>;
-type Refresh = JoinSet<Result<(Vec<String>, Links), Error>>;
+
+/// The result of a refresh.
+struct Located {
+    owners: Vec<String>,
+    /// That of the configured broker, if links are wanted.
+    identity: Option<Arc<Identity>>,
+    /// For each owner that had no link, a new one or the reason why there is none.
+    links: Vec<(String, Result<RpcClient, String>)>,
+}
 
 pub(super) struct Routes {
     hqueue: HQueue,
@@ -32,11 +44,14 @@ pub(super) struct Routes {
     /// By partition; an empty address if there is no owner.
     owners: Vec<String>,
     links: Links,
+    /// The cluster that every connection of the links must lead to.
+    identity: Option<Arc<Identity>>,
+    unreachable: LogGate,
     healthy_until: HashMap<String, Instant>,
     /// Until a put has been forwarded, advertised addresses are not dialled: the configured broker may be the only one.
     wants_links: bool,
     /// A task of its own: while it connects, it holds a lock that the sender may be waiting for.
-    refresh: Refresh,
+    refresh: JoinSet<Result<Located, Error>>,
     next_refresh: Instant,
 }
 
@@ -49,6 +64,8 @@ impl Routes {
             owners,
             links,
             healthy_until,
+            identity: None,
+            unreachable: LogGate::new(UNREACHABLE_LOG_INTERVAL),
             wants_links: false,
             refresh: JoinSet::new(),
             next_refresh: Instant::now(),
@@ -81,7 +98,11 @@ impl Routes {
     }
 
     pub(super) fn client(&self, partition: i16) -> &RpcClient {
-        self.links.get(self.owner(partition)).unwrap_or_else(|| self.gateway())
+        self.link(partition).unwrap_or_else(|| self.gateway())
+    }
+
+    pub(super) fn link(&self, partition: i16) -> Option<&RpcClient> {
+        self.links.get(self.owner(partition))
     }
 
     /// Chooses a random partition. A batch cannot change its partition once sent, so the owner should be up.
@@ -92,10 +113,10 @@ impl Routes {
             return Ok(random);
         }
         if self.is_healthy(random) {
-            let Some(link) = self.links.get(self.owner(random)) else { return Ok(random) };
+            let Some(link) = self.link(random) else { return Ok(random) };
             match link.local_address().await {
                 Ok(_) => return Ok(random),
-                Err(error) => self.failed(random, &error.into()),
+                Err(error) => self.failed(random, &unverified(self.owner(random), error).into()),
             }
         }
         // An empty put stores nothing, and the broker routes it to an owner that it can reach.
@@ -107,6 +128,11 @@ impl Routes {
     }
 
     pub(super) fn succeeded(&mut self, result: &Published) {
+        if (1..self.owners.len()).contains(&result.partitions.into()) {
+            // The queue may have been created again with fewer partitions.
+            self.owners.truncate(result.partitions.into());
+            self.start_refresh();
+        }
         let (owner, until) = (owner_of(&self.owners, result.partition), Instant::now() + HEALTHY_FOR);
         let is_outdated = result.forwarded || owner.is_empty() || usize::from(result.partitions) > self.owners.len();
         if let Some(known) = self.healthy_until.get_mut(owner) {
@@ -136,8 +162,25 @@ impl Routes {
     /// Completes a refresh, or never if none is running. Cancel-safe.
     pub(super) async fn refreshed(&mut self) {
         let Some(refresh) = self.refresh.join_next().await else { return std::future::pending().await };
-        if let Ok(Ok((owners, links))) = refresh {
-            self.links.extend(links);
+        if let Ok(Ok(Located { owners, identity, links })) = refresh {
+            if self.identity.as_ref().zip(identity.as_ref()).is_some_and(|(old, new)| !old.matches(new)) {
+                self.links.clear();
+            }
+            self.identity = identity;
+            for (owner, link) in links {
+                match link {
+                    Ok(link) => _ = self.links.insert(owner, link),
+                    Err(reason) if self.unreachable.pass().is_some() => {
+                        tracing::warn!(
+                            queue = self.queue.name(),
+                            owner,
+                            reason,
+                            "sending an owner's puts through the configured broker"
+                        );
+                    }
+                    Err(_) => {}
+                }
+            }
             self.set_owners(owners);
         }
         let is_cut_off = self.wants_links && self.owners.iter().any(|owner| !owner.is_empty() && !self.links.contains_key(owner));
@@ -153,10 +196,12 @@ impl Routes {
         let refresh = async move {
             sleep_until(start).await;
             let owners = locate(&hqueue, &queue).await?;
+            let Some(linked) = linked else { return Ok(Located { owners, identity: None, links: Vec::new() }) };
+            let identity = Arc::new(Identity::of(&mut hqueue.client(), queue.as_bytes()).await?);
             let mut missing: HashSet<String> = owners.iter().cloned().collect();
-            missing.retain(|owner| !owner.is_empty() && linked.as_ref().is_some_and(|linked| !linked.contains(owner)));
-            let links = if missing.is_empty() { Links::new() } else { link(&hqueue, &queue, missing).await? };
-            Ok((owners, links))
+            missing.retain(|owner| !owner.is_empty() && !linked.contains(owner));
+            let links = join_all(missing.into_iter().map(|owner| link(&hqueue, owner, &identity))).await;
+            Ok(Located { owners, identity: Some(identity), links })
         };
         self.refresh.spawn(refresh);
     }
@@ -186,14 +231,10 @@ async fn locate(hqueue: &HQueue, queue: &str) -> Result<Vec<String>, Error> {
     Ok(owners.iter().map(|owner| String::from_utf8_lossy(owner).into_owned()).collect())
 }
 
-/// Connects to the addresses that serve this very queue. Behind NAT or a tunnel, an advertised address may lead to another cluster.
-async fn link(hqueue: &HQueue, queue: &str, addresses: HashSet<String>) -> Result<Links, Error> {
-    let args = &rpc::DescribeQueueArgs { queue_name: queue.into() };
-    let created_ms = hqueue.reader().call::<rpc::DescribeQueue>(args).await?.created_ms;
-    let attempts = addresses.into_iter().map(|address| async move {
-        let client = hqueue.client_to(&address);
-        let described = timeout(LINK_TIMEOUT, client.call::<rpc::DescribeQueue>(args)).await.ok()?.ok()?;
-        (described.created_ms == created_ms).then_some((address, client))
-    });
-    Ok(join_all(attempts).await.into_iter().flatten().collect())
+async fn link(hqueue: &HQueue, owner: String, identity: &Arc<Identity>) -> (String, Result<RpcClient, String>) {
+    if is_wildcard(&owner) {
+        return (owner, Err(WILDCARD.to_owned()));
+    }
+    let client = hqueue.client_to(&owner, Arc::clone(identity));
+    (owner, client.local_address().await.map(|_| client).map_err(|error| error.to_string()))
 }

@@ -23,6 +23,7 @@ use super::gather::Batch;
 use super::lane::{LEGACY_FOR, Lane, Sequenced};
 use super::routes::Routes;
 use crate::error::{Error, ErrorCode};
+use crate::identity::unverified;
 
 /// Calls per owner, so that one that hangs does not stall the others.
 const MAX_IN_FLIGHT: usize = 4;
@@ -210,6 +211,9 @@ impl Sender {
     async fn retry(&mut self, partition: i16) {
         let lane = self.lanes.entry(partition).or_default();
         let Some(mut next) = lane.pop() else { return };
+        if next.needs_split {
+            return lane.split(next);
+        }
         if !lane.has_waiting() {
             self.stalled.remove(&partition);
         }
@@ -254,8 +258,10 @@ impl Sender {
     /// Returns once the call is queued on its connection, so that batches leave in order.
     async fn call(&mut self, kind: CallKind, args: Bytes, sent: Vec<Sequenced>) {
         let Some(slot @ (_, partition)) = slot_of(&sent) else { return };
-        let client = if kind == CallKind::Plain { self.routes.gateway() } else { self.routes.client(partition) };
-        let call = client.start(kind.method(), args).await;
+        let call = match self.routes.link(partition).filter(|_| kind != CallKind::Plain) {
+            Some(link) => link.start(kind.method(), args).await.map_err(|error| unverified(self.routes.owner(partition), error)),
+            None => self.routes.gateway().start(kind.method(), args).await,
+        };
         self.busy.push(slot);
         self.in_flight.push(Box::pin(async move { Reply { kind, sent, body: async { call?.reply().await }.await } }));
     }
@@ -276,6 +282,12 @@ impl Sender {
         let lane = self.lanes.entry(sent.partition).or_default();
         let result = match verdict {
             Verdict::Stored(published) => Ok(published),
+            // A full queue is the caller's to handle: it may stay full for days.
+            Verdict::Failed(error) if !is_plain && matches!(error.code(), Some(ErrorCode::TooLarge | ErrorCode::NoSpace)) => {
+                lane.finish(sent.sequence, false);
+                sent.needs_split = lane.should_split(&sent, &error);
+                return if sent.needs_split { self.defer(sent) } else { self.fail(sent, error) };
+            }
             Verdict::Failed(error) => Err(error),
             Verdict::LacksSequences(error) if sent.may_be_stored => Err(error),
             Verdict::LacksSequences(_) | Verdict::LacksMany => {
@@ -298,8 +310,7 @@ impl Sender {
             Ok(published) => {
                 self.buffer.settle(sent.batch, Ok(PlacedBatch { partition: published.partition, ids: published.ids }))
             }
-            // A full queue is the caller's to handle: it may stay full for days.
-            Err(error) if is_plain || !error.is_retryable() || error.code() == Some(ErrorCode::NoSpace) => self.fail(sent, error),
+            Err(error) if is_plain || !error.is_retryable() => self.fail(sent, error),
             Err(error) => {
                 tracing::debug!(partition = sent.partition, %error, "retrying a put");
                 self.buffer.set_retrying(Some(error.clone()));

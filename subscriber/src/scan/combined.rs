@@ -5,11 +5,13 @@ use std::collections::btree_map;
 
 use hqueue_protocol::client::RpcClient;
 
+use super::origin::Origin;
 use super::{PartitionScanner, Scan};
 use crate::error::Error;
 use crate::message::Message;
 
 /// Reads several partitions in sequence. It moves to the next one on reaching a partition's current end, and does not go back.
+/// It fails with the code `NotFound` if the queue is created again meanwhile.
 #[derive(Debug)]
 pub struct CombinedPartitionScanner {
     client: RpcClient,
@@ -18,11 +20,19 @@ pub struct CombinedPartitionScanner {
     current: Option<PartitionScanner>,
     /// In the partitions that are finished.
     damaged: u64,
+    origin: Origin,
 }
 
 impl CombinedPartitionScanner {
     pub(crate) fn new(client: RpcClient, queue: &str, scans: BTreeMap<i16, Scan>) -> Self {
-        Self { client, queue: queue.to_owned(), left: scans.into_iter(), current: None, damaged: 0 }
+        Self {
+            client,
+            queue: queue.to_owned(),
+            origin: Origin::new(scans.len()),
+            left: scans.into_iter(),
+            current: None,
+            damaged: 0,
+        }
     }
 
     /// The next message; `None` at the end.
@@ -63,7 +73,7 @@ impl CombinedPartitionScanner {
     fn scanner(&mut self) -> Option<&mut PartitionScanner> {
         if self.current.is_none() {
             let (partition, scan) = self.left.next()?;
-            self.current = Some(PartitionScanner::new(self.client.clone(), &self.queue, partition, scan));
+            self.current.insert(PartitionScanner::new(self.client.clone(), &self.queue, partition, scan)).origin = self.origin;
         }
         self.current.as_mut()
     }
@@ -71,6 +81,7 @@ impl CombinedPartitionScanner {
     async fn end_partition(&mut self) {
         if let Some(scanner) = self.current.take() {
             self.damaged += scanner.damaged();
+            self.origin = scanner.origin;
             scanner.close().await;
         }
     }

@@ -1,6 +1,7 @@
 //! Reading what is stored.
 
 mod combined;
+mod origin;
 mod partition;
 
 pub use self::combined::{CombinedPartitionScanner, QueueScanner};

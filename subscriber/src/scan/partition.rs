@@ -1,6 +1,7 @@
 //! Reads one partition.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -12,19 +13,23 @@ use hqueue_protocol::rpc::{
 };
 use hqueue_protocol::wire::binary::Binary;
 use hqueue_protocol::wire::{Encoding, Kind, Protocol};
+use tokio::time::{Instant, sleep};
 
 use super::Scan;
+use super::origin::Origin;
 use crate::damage;
 use crate::error::{Error, ErrorCode};
 use crate::message::Message;
 
 /// Messages asked for at once, unless the caller wants fewer. The broker gives 8 MiB at most.
 const BATCH: usize = 1000;
+const RESUME_FOR: Duration = Duration::from_secs(30);
+const RESUME_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Reads a partition in order, up to the newest message. After reaching the end, it can be called again for newer messages.
 ///
 /// The broker discards a scanner after 60 s without use, or when it restarts. The scanner then reopens itself after the last
-/// message, at most once per request.
+/// message. Once it has begun, it waits up to 30 s for a broker that is down.
 #[derive(Debug)]
 pub struct PartitionScanner {
     client: RpcClient,
@@ -42,6 +47,9 @@ pub struct PartitionScanner {
     damaged: u64,
     /// The part of `damaged` that the open scanner has reported.
     reported: u64,
+    pub(super) origin: Origin,
+    /// Whether an attempt to open it has been made.
+    was_opened: bool,
 }
 
 /// A call for messages, and the pipelined call that asks what it skipped.
@@ -65,6 +73,8 @@ impl PartitionScanner {
             last: None,
             damaged: 0,
             reported: 0,
+            origin: Origin::default(),
+            was_opened: false,
         }
     }
 
@@ -103,12 +113,12 @@ impl PartitionScanner {
 
     async fn fill(&mut self, count: usize) -> Result<(), Error> {
         let messages = match self.fetch(count).await {
-            Err(error) if self.open.is_some() && is_gone(&error) => {
-                self.open = None;
-                self.fetch(count).await?
+            Err(error) if (self.open.is_some() && is_gone(&error)) || (self.origin.has_begun && is_outage(&error)) => {
+                self.resume(count).await?
             }
             other => other?,
         };
+        self.origin.has_begun = true;
         // Whoever reads a second whole batch will read a third.
         let goes_on = self.last.is_some() && count == BATCH && !messages.is_empty();
         self.last = messages.last().map(|m| m.id).or(self.last);
@@ -117,6 +127,21 @@ impl PartitionScanner {
             self.read_ahead().await;
         }
         Ok(())
+    }
+
+    /// Reopens the scanner. A partition that is offline is waited for only after an outage, because its broker may be starting.
+    async fn resume(&mut self, count: usize) -> Result<Vec<Message>, Error> {
+        let (deadline, mut was_down) = (Instant::now() + RESUME_FOR, false);
+        loop {
+            self.open = None;
+            match self.fetch(count).await {
+                Err(error) if (is_outage(&error) || (was_down && error.is_retryable())) && Instant::now() < deadline => {
+                    was_down = true
+                }
+                fetched => return fetched,
+            }
+            sleep(RESUME_INTERVAL).await;
+        }
     }
 
     fn fetch(&mut self, count: usize) -> BoxFuture<'_, Result<Vec<Message>, Error>> {
@@ -151,7 +176,12 @@ impl PartitionScanner {
                     scan: self.scan.on_the_wire(start),
                 };
                 self.reported = 0;
-                *self.open.insert(self.client.call::<MessageScannerOpen>(&args).await?)
+                let is_resumed = std::mem::replace(&mut self.was_opened, true);
+                let id = self.client.call::<MessageScannerOpen>(&args).await?;
+                if is_resumed || !self.origin.has_begun {
+                    self.origin.check(&self.client, &self.queue).await?;
+                }
+                *self.open.insert(id)
             }
         };
         let args = MessageScannerGetListArgs { id, nb_messages: i32::try_from(count).unwrap_or(i32::MAX) };
@@ -171,6 +201,10 @@ impl PartitionScanner {
             self.ahead = self.request(BATCH).await.ok();
         }
     }
+}
+
+const fn is_outage(error: &Error) -> bool {
+    error.is_retryable() && error.code().is_none()
 }
 
 /// The broker has no such scanner any more, or it cannot be known how far it has come.

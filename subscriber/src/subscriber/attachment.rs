@@ -3,7 +3,6 @@
 //! The streams run on a thread of their own, so that heartbeats continue even if listeners block the application's runtime.
 
 use std::cell::RefCell;
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,15 +15,19 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::consumer::Consumer;
+use super::health::Monitor;
 use super::owners::Owners;
 use super::stream::{self, Role};
 use crate::error::{Error, ErrorCode};
+use crate::identity::{Identity, OTHER_CLUSTER, WILDCARD, is_wildcard, unverified};
 
 const ATTACH_TIMEOUT: Duration = Duration::from_secs(5);
 /// Creating a subscriber of many partitions takes longer, and with no other broker to try there is no hurry.
 const FIRST_ATTACH_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest wait while no broker is known.
 const MAX_WAIT: Duration = Duration::from_secs(1);
+/// The extra wait before an address that led to another cluster is tried again.
+const FOREIGN_DELAY: Duration = Duration::from_secs(4);
 
 type Ready = oneshot::Sender<Result<(), Error>>;
 
@@ -35,6 +38,7 @@ pub(super) struct Attachment {
     pub(super) connect_timeout: Duration,
     pub(super) args: AttachArgs,
     pub(super) consumer: Arc<Consumer>,
+    pub(super) monitor: Arc<Monitor>,
     /// Detaches gracefully.
     pub(super) leave: CancellationToken,
 }
@@ -53,18 +57,24 @@ impl Attachment {
         std::thread::Builder::new().name("hqueue-attach".to_owned()).spawn(run).map_err(|error| cannot_start(&error))?;
         Ok(async move { drop(ended.await) })
     }
+}
 
-    async fn open(&self, address: &str) -> Result<(FrameStream, TAttached), Error> {
-        let mut stream = FrameStream::connect(address, &self.credentials, self.connect_timeout).await?;
-        match stream.call::<Attach>(&self.args).await {
-            Err(error) if error.is_unknown_method() => Err(Error::Refused {
-                code: ErrorCode::WrongState,
-                message: format!(
-                    "{address} does not support attached consumers, which require a broker of version 0.1.1 or later"
-                ),
-            }),
-            attached => Ok((stream, attached?)),
-        }
+/// Why a stream has ended or could not be opened.
+struct Ended {
+    error: Error,
+    /// The address does not lead to our cluster, which is unlikely to change soon.
+    is_foreign: bool,
+}
+
+impl Ended {
+    fn foreign(address: &str, reason: &str) -> Self {
+        Self { error: Error::Unreachable(format!("cannot connect to {address}: {reason}")), is_foreign: true }
+    }
+}
+
+impl<E: Into<Error>> From<E> for Ended {
+    fn from(error: E) -> Self {
+        Self { error: error.into(), is_foreign: false }
     }
 }
 
@@ -72,25 +82,29 @@ struct Supervisor {
     attachment: Attachment,
     owners: RefCell<Owners>,
     owners_changed: Notify,
+    /// That of the configured broker which was reached last.
+    identity: RefCell<Option<Identity>>,
+    /// From the latest reply, so that a broker can tell that the queue has been created again.
+    queue_id: RefCell<Option<String>>,
     /// Present until the first attach has succeeded or failed.
     ready: RefCell<Option<Ready>>,
 }
 
 impl Supervisor {
     fn new(attachment: Attachment, ready: Ready) -> Self {
-        Self { attachment, owners: RefCell::default(), owners_changed: Notify::new(), ready: Some(ready).into() }
+        let (owners, owners_changed, identity, queue_id) = Default::default();
+        Self { attachment, owners, owners_changed, identity, queue_id, ready: Some(ready).into() }
     }
 
     async fn run(self) {
-        let Attachment { brokers, leave, args, .. } = &self.attachment;
-        let (mut streams, mut last_errors) = (FuturesUnordered::new(), HashMap::new());
-        let queue = String::from_utf8_lossy(&args.queue_name);
+        let Attachment { brokers, leave, monitor, .. } = &self.attachment;
+        let mut streams = FuturesUnordered::new();
         while !leave.is_cancelled() {
             let (configured, now) = (brokers.borrow().clone(), Instant::now());
             let (addresses, again) = self.owners.borrow_mut().next(&configured, now);
             streams.extend(addresses.into_iter().map(|address| self.serve(address)));
             let again = again.or(streams.is_empty().then(|| now + MAX_WAIT));
-            let (address, error, was_open) = tokio::select! {
+            let (address, Ended { error, is_foreign }) = tokio::select! {
                 Some(ended) = streams.next() => ended,
                 () = self.owners_changed.notified() => continue,
                 () = sleep_until(again.unwrap_or(now)), if again.is_some() => continue,
@@ -99,42 +113,86 @@ impl Supervisor {
             let is_final = self.owners.borrow().is_last_resort(&address, &configured)
                 || !(error.may_be_done_elsewhere() || error.is_retryable());
             self.owners.borrow_mut().ended(&address, Instant::now());
+            if is_foreign {
+                self.owners.borrow_mut().postpone(&address, FOREIGN_DELAY);
+            }
             if let Some(ready) = self.ready.borrow_mut().take_if(|_| is_final) {
                 return drop(ready.send(Err(error)));
             }
-            let is_new = last_errors.insert(address.clone(), error.clone()).as_ref() != Some(&error);
-            if (is_new || was_open) && !leave.is_cancelled() {
-                tracing::warn!(%queue, broker = address, reason = %error, "not attached to a broker, retrying");
+            if self.owners.borrow().is_complete() {
+                tracing::info!(broker = address, reason = error.to_string(), "left a broker that owns none of the partitions");
+                monitor.connected(true);
+            } else {
+                monitor.failed(&error, Some(&address), "not attached to a broker, retrying");
             }
         }
         streams.count().await;
     }
 
-    /// Opens a stream and serves it. Returns why it ended, and whether it had been open.
-    async fn serve(&self, address: String) -> (String, Error, bool) {
-        let Attachment { brokers, consumer, leave, .. } = &self.attachment;
+    /// Connects to a configured broker and adopts its identity, or to a learned address and verifies it.
+    async fn connect(&self, address: &str) -> Result<FrameStream, Ended> {
+        let Attachment { brokers, credentials, connect_timeout, args, .. } = &self.attachment;
+        let identified = async {
+            let mut stream = FrameStream::connect(address, credentials, *connect_timeout).await?;
+            Identity::of(&mut stream, &args.queue_name).await.map(|identity| (stream, identity))
+        };
+        if brokers.borrow().iter().any(|configured| configured == address) {
+            let (stream, identity) = identified.await?;
+            self.identity.replace(Some(identity));
+            return Ok(stream);
+        } else if is_wildcard(address) {
+            return Err(Ended::foreign(address, WILDCARD));
+        }
+        let (stream, identity) = identified.await.map_err(|error| unverified(address, error))?;
+        let is_ours = self.identity.borrow().as_ref().is_some_and(|ours| ours.matches(&identity));
+        if is_ours { Ok(stream) } else { Err(Ended::foreign(address, OTHER_CLUSTER)) }
+    }
+
+    async fn open(&self, address: &str) -> Result<(FrameStream, TAttached), Ended> {
+        let (mut stream, mut args) = (self.connect(address).await?, self.attachment.args.clone());
+        args.registration.queue_i_d.clone_from(&self.queue_id.borrow());
+        match stream.call::<Attach>(&args).await {
+            Err(error) if error.is_unknown_method() => {
+                let message =
+                    format!("{address} does not support attached consumers, which require a broker of version 0.1.1 or later");
+                Err(Error::Refused { code: ErrorCode::WrongState, message }.into())
+            }
+            attached => Ok((stream, attached?)),
+        }
+    }
+
+    fn on_change(&self) {
+        self.attachment.monitor.connected(self.owners.borrow().is_complete());
+        self.owners_changed.notify_one();
+    }
+
+    /// Opens a stream and serves it until it ends.
+    async fn serve(&self, address: String) -> (String, Ended) {
+        let Attachment { brokers, consumer, monitor, leave, .. } = &self.attachment;
         let is_patient = self.ready.borrow().is_some() && self.owners.borrow().is_last_resort(&address, &brokers.borrow());
         let within = if is_patient { FIRST_ATTACH_TIMEOUT } else { ATTACH_TIMEOUT };
-        let (stream, attached) = match leave.run_until_cancelled(timeout(within, self.attachment.open(&address))).await {
+        let (stream, attached) = match leave.run_until_cancelled(timeout(within, self.open(&address))).await {
             Some(Ok(Ok(opened))) => opened,
-            Some(Ok(Err(error))) => return (address, error, false),
+            Some(Ok(Err(ended))) => return (address, ended),
             Some(Err(_)) | None => {
                 let error = Error::Unreachable(format!("no reply from {address} within {within:?} (timeout)"));
-                return (address, error, false);
+                return (address, error.into());
             }
         };
         let (broker, owners) = (attached.address.unwrap_or_default(), attached.owners.unwrap_or_default());
         let is_recovery = self.owners.borrow_mut().opened(&address, broker, owners);
         tracing::info!(broker = address, consumer = self.attachment.args.consumer_id, is_recovery, "attached");
-        self.owners_changed.notify_one();
+        self.queue_id.replace_with(|known| attached.queue_i_d.or(known.take()));
+        monitor.warn(&attached.warnings.unwrap_or_default());
+        self.on_change();
         self.ready.take().into_iter().for_each(|ready| drop(ready.send(Ok(()))));
         let heartbeat = Duration::from_millis(attached.heartbeat_ms.unwrap_or_default().max(100).unsigned_abs().into());
         let on_owners = |owners| {
             self.owners.borrow_mut().report(&address, owners);
-            self.owners_changed.notify_one();
+            self.on_change();
         };
         let reason = stream::serve(stream, consumer, Role::Attached { heartbeat }, leave, on_owners).await;
-        (address, Error::Unknown(reason.to_string()), true)
+        (address, Error::Unknown(reason.to_string()).into())
     }
 }
 

@@ -1,14 +1,19 @@
 //! Runs the listeners on one push, however it arrived.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::limit::Share;
 use super::overdue::Overdue;
 use super::sequencer::{DeliveryOrder, Sequencer};
 use super::unacknowledged::Unacknowledged;
 use crate::consume_error::{BatchError, ConsumeError};
+use crate::delivery::Delivery;
 use crate::listener::Listeners;
 use crate::message::Message;
 
@@ -26,12 +31,14 @@ pub(super) struct Consumer {
     unacknowledged: Unacknowledged,
     /// The application's runtime.
     runtime: Handle,
+    pub(super) share: Option<Share>,
+    pub(super) stopping: Arc<AtomicBool>,
     pub(super) overdue: Overdue,
     pub(super) calls: TaskTracker,
 }
 
 impl Consumer {
-    pub(super) fn new(name: String, listeners: Listeners, order: Option<DeliveryOrder>) -> Self {
+    pub(super) fn new(name: String, listeners: Listeners, order: Option<DeliveryOrder>, share: Option<Share>) -> Self {
         let (sequencer, unacknowledged) = (Sequencer::default(), Unacknowledged::default());
         Self {
             name,
@@ -40,6 +47,8 @@ impl Consumer {
             sequencer,
             unacknowledged,
             runtime: Handle::current(),
+            share,
+            stopping: Arc::default(),
             overdue: Overdue::default(),
             calls: TaskTracker::new(),
         }
@@ -48,6 +57,12 @@ impl Consumer {
     /// Each push has a task of its own, so that a listener is not dropped halfway when the broker goes away.
     pub(super) fn spawn<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
         self.calls.spawn_on(task, &self.runtime)
+    }
+
+    /// From now on, no further message is started.
+    pub(super) fn drain(&self) {
+        self.stopping.store(true, Ordering::Relaxed);
+        self.share.iter().for_each(Share::give_up_place);
     }
 
     /// `abandoned` is cancelled when the broker stops waiting for the result.
@@ -75,12 +90,25 @@ impl Consumer {
 
     /// Runs the listeners on the messages that no abandoned call has consumed.
     async fn consume_remaining(&self, messages: &[Message]) -> Result<(), BatchError> {
-        let Some(positions) = self.unacknowledged.remaining(messages) else { return self.listeners.consume(messages).await };
+        let Some(positions) = self.unacknowledged.remaining(messages) else { return self.run(messages).await };
         let remaining: Vec<Message> = positions.iter().filter_map(|position| messages.get(*position)).cloned().collect();
         if remaining.is_empty() {
             return Ok(());
         }
-        let result = self.listeners.consume(&remaining).await;
+        let result = self.run(&remaining).await;
         result.map_err(|BatchError { consumed, error }| error.at(positions.get(consumed).copied().unwrap_or(0)))
+    }
+
+    async fn run(&self, messages: &[Message]) -> Result<(), BatchError> {
+        let is_stopping = || self.stopping.load(Ordering::Relaxed);
+        let _permit = match self.share.as_ref().filter(|_| !is_stopping()) {
+            Some(share) => Some(share.acquire().await.ok_or(ConsumeError::Busy)?),
+            None => None,
+        };
+        if is_stopping() {
+            return Err(ConsumeError::Busy.into());
+        }
+        Delivery::check(0)?;
+        self.listeners.consume(messages).await
     }
 }

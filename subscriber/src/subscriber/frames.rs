@@ -51,7 +51,7 @@ impl BrokerFrame {
 }
 
 fn read_push(bytes: &Bytes, at: &mut usize) -> Result<Push, WireError> {
-    let delivery = Delivery { queue: Bytes::new(), attempt: 1, abandoned: CancellationToken::new() };
+    let delivery = Delivery { queue: Bytes::new(), attempt: 1, abandoned: CancellationToken::new(), stopping: None };
     let mut push = Push { id: 0, delivery, order: DeliveryOrder::default(), messages: Vec::new(), bytes: 0 };
     let start = *at;
     while let Some(field) = Binary::field(bytes, at, 0)? {

@@ -1,23 +1,25 @@
 //! Starts and stops a push subscriber.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use hqueue_metadata::MAX_CONNECTIONS;
+use hqueue_protocol::generated::TRegistration;
 use hqueue_protocol::rpc::AttachArgs;
 use hqueue_protocol::tls::TlsAcceptor;
 use tokio::sync::oneshot;
-use tokio::time::timeout;
-use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use super::attachment::{Attachment, consumer_id};
 use super::consumer::Consumer;
-use super::listening::{ListenOptions, STOP_GRACE};
+use super::health::{Monitor, SubscriberHealth};
+use super::limit::Share;
+use super::listening::ListenOptions;
 use super::reachability;
 use super::registration::Registration;
+use super::running::Running;
 use super::sequencer::DeliveryOrder;
 use super::service::SubscriberService;
 use super::subscription::Subscription;
@@ -28,8 +30,6 @@ use crate::listener::Listeners;
 
 /// How long brokers may take to notice a subscriber that has registered in ZooKeeper.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long unregistering or detaching may take, including the pushes in flight.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 type Ready = oneshot::Sender<Result<(), Error>>;
 
@@ -49,38 +49,9 @@ pub struct HQueueSubscriber {
     listen: ListenOptions,
     connections: Option<u16>,
     order: Option<DeliveryOrder>,
-    running: Option<Running>,
-}
-
-#[derive(Debug)]
-struct Running {
+    health: SubscriberHealth,
+    running: Option<Arc<Running>>,
     bound: Option<SocketAddr>,
-    consumer: Arc<Consumer>,
-    /// What keeps it registered or attached.
-    registration: TaskTracker,
-    /// The steps of a stop, in order: unregister, close the server after the calls in flight, and drop what is left.
-    leave: CancellationToken,
-    close: CancellationToken,
-    abort: CancellationToken,
-}
-
-impl Running {
-    /// Returns false if a listener is still running.
-    async fn stop(self) -> bool {
-        self.leave.cancel();
-        self.registration.close();
-        let _ = timeout(LEAVE_TIMEOUT, self.registration.wait()).await;
-        self.close.cancel();
-        self.consumer.calls.close();
-        timeout(STOP_GRACE, self.consumer.calls.wait()).await.is_ok()
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        self.leave.cancel();
-        self.abort.cancel();
-    }
 }
 
 impl HQueueSubscriber {
@@ -94,7 +65,9 @@ impl HQueueSubscriber {
             listen: ListenOptions::default(),
             connections: None,
             order: None,
+            health: SubscriberHealth::default(),
             running: None,
+            bound: None,
         }
     }
 
@@ -149,35 +122,66 @@ impl HQueueSubscriber {
     /// written and brokers see them shortly. Does nothing if it is already running.
     ///
     /// From then on it survives broker outages, failover and new ZooKeeper sessions. It logs a warning while it is not attached to an
-    /// owner, or if no broker can reach its port.
+    /// owner, or if no broker can reach its port. See also [`health`](Self::health).
     pub async fn start(&mut self) -> Result<(), Error> {
-        if self.running.is_some() {
+        if self.is_running() {
             return Ok(());
         }
         if let Some(count) = self.connections.filter(|count| !(1..=MAX_CONNECTIONS).contains(count)) {
             return Err(Error::Invalid(format!("{count} connections: expected 1 to {MAX_CONNECTIONS}")));
         }
         let order = self.order.or((!self.is_attached).then_some(DeliveryOrder::Partition));
-        let consumer = Consumer::new(self.subscription.name.clone(), self.listeners.clone(), order);
-        let (leave, close, abort) = Default::default();
-        let mut running =
-            Running { bound: None, consumer: Arc::new(consumer), registration: TaskTracker::new(), leave, close, abort };
+        let (name, share) = (&self.subscription.name, self.hqueue.limit.clone().map(Share::new));
+        let consumer = Consumer::new(name.clone(), self.listeners.clone(), order, share);
+        let monitor = Monitor::new(self.queue.clone(), name.clone(), self.health(), self.hqueue.callback.clone());
+        let running = Running::new(consumer, monitor, &self.hqueue.subscribers);
+        match self.register(&running).await {
+            Ok(bound) => {
+                (self.running, self.bound) = (Some(running), bound);
+                Ok(())
+            }
+            Err(error) => {
+                running.stop("it could not start").await;
+                running.monitor.stopped(Some(error.clone()));
+                Err(error)
+            }
+        }
+    }
+
+    /// Returns the listen address, if there is one.
+    async fn register(&self, running: &Running) -> Result<Option<SocketAddr>, Error> {
         let (ready, registered) = oneshot::channel();
-        if self.is_attached {
-            self.start_attached(&running, ready)?;
+        let bound = if self.is_attached {
+            self.start_attached(running, ready)?;
+            None
         } else {
-            running.bound = Some(self.start_listening(&running, ready).await?);
-        }
-        let registered = match registered.await {
-            Ok(Ok(())) => self.store_ordering().await,
-            Ok(Err(error)) => Err(error),
-            Err(_) => Err(Error::Unreachable("the registration task failed".to_owned())),
+            Some(self.start_listening(running, ready).await?)
         };
-        match registered {
-            Ok(()) => self.running = Some(running),
-            Err(_) => _ = running.stop().await,
+        registered.await.map_err(|_| Error::Unreachable("the subscriber stopped before it was registered".to_owned()))??;
+        self.store_ordering().await?;
+        if let Some(share) = &running.consumer.share {
+            share.read_call_timeout(&self.hqueue.admin(), &self.queue, &self.subscription.name).await;
         }
-        registered
+        Ok(bound)
+    }
+
+    /// What the broker is told, apart from the address.
+    fn registration(&self) -> TRegistration {
+        TRegistration {
+            connections: self.connection_count().map(|count| count.to_string()),
+            connections_is_default: self.connection_count().map(|_| self.connections.is_none()),
+            options: self.options(),
+            ..self.subscription.registration(String::new())
+        }
+    }
+
+    /// With a limit on listeners, more pushes than that would only wait.
+    fn connection_count(&self) -> Option<u16> {
+        self.connections.or(self.hqueue.limit.as_ref().map(|limit| limit.listeners.min(MAX_CONNECTIONS)))
+    }
+
+    fn options(&self) -> Option<BTreeMap<String, String>> {
+        self.order.map(|order| [("ordering".to_owned(), order.option().to_owned())].into())
     }
 
     fn start_attached(&self, running: &Running, ready: Ready) -> Result<(), Error> {
@@ -186,13 +190,13 @@ impl HQueueSubscriber {
                 "an attached subscriber has no listen address, advertised address or certificate".to_owned(),
             ));
         }
-        let mut registration = self.subscription.registration(String::new());
-        registration.connections = self.connections.map(|count| count.to_string());
+        let registration = self.registration();
         let args = AttachArgs { queue_name: self.queue.clone().into_bytes(), registration, consumer_id: consumer_id() };
         let (brokers, credentials, connect_timeout) = self.hqueue.dial_settings();
         let (consumer, leave) = (Arc::clone(&running.consumer), running.leave.clone());
-        let attachment = Attachment { brokers, credentials, connect_timeout, args, consumer, leave };
-        running.registration.spawn(attachment.start(ready, running.abort.clone())?);
+        let monitor = Arc::clone(&running.monitor);
+        let attachment = Attachment { brokers, credentials, connect_timeout, args, consumer, monitor, leave };
+        running.registration.spawn(running.essential(attachment.start(ready, running.abort.clone())?));
         Ok(())
     }
 
@@ -207,33 +211,32 @@ impl HQueueSubscriber {
                 abort: running.abort.clone(),
                 session: None,
             };
-            let (endpoint, server) = self.listen.open(&client, &subscription.name, self.connections, service).await?;
-            running.consumer.spawn(server);
-            let watch = reachability::watch(self.hqueue.admin(), queue.clone(), subscription.name.clone());
+            let (endpoint, server) = self.listen.open(&client, &subscription.name, self.connection_count(), service).await?;
+            running.consumer.spawn(running.essential(server));
+            let watch = reachability::watch(self.hqueue.admin(), queue, subscription.name.clone());
             running.registration.spawn(reached.run_until_cancelled_owned(watch));
-            let bound = endpoint.bound;
-            match self.hqueue.cluster() {
-                None => running.registration.spawn(Registration::new(client, queue, subscription, endpoint).run(ready, leave)),
-                Some(cluster) => running.registration.spawn(async move {
-                    match endpoint.address(&client, &subscription.name).await {
-                        Ok(address) => {
-                            let connections = endpoint.connections;
-                            SubscriberZooKeeper::new(cluster, client, queue, subscription, address, connections)
-                                .run(ready, leave)
-                                .await;
-                        }
-                        Err(error) => drop(ready.send(Err(error.into()))),
+            let (bound, monitor) = (endpoint.bound, Arc::clone(&running.monitor));
+            let (cluster, request) = (self.hqueue.cluster(), self.registration());
+            running.registration.spawn(running.essential(async move {
+                let Some(cluster) = cluster else {
+                    return Registration::new(client, request, endpoint, monitor).run(ready, leave).await;
+                };
+                match endpoint.address(&client, &subscription.name).await {
+                    Ok(address) => {
+                        SubscriberZooKeeper::new(cluster, client, monitor, subscription, request, address, endpoint.connections)
+                            .run(ready, leave)
+                            .await;
                     }
-                }),
-            };
+                    Err(error) => drop(ready.send(Err(error.into()))),
+                }
+            }));
             Ok(bound)
         })
     }
 
     fn store_ordering(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            let Some(order) = self.order else { return Ok(()) };
-            let options = [("ordering".to_owned(), order.option().to_owned())].into();
+            let Some(options) = self.options() else { return Ok(()) };
             let began = tokio::time::Instant::now();
             loop {
                 match self.hqueue.admin().set_subscriber(&self.queue, &self.subscription.name, &options).await {
@@ -249,16 +252,24 @@ impl HQueueSubscriber {
     /// The listen address, or `None` if the subscriber is attached or not running.
     #[must_use]
     pub fn address(&self) -> Option<SocketAddr> {
-        self.running.as_ref()?.bound
+        self.bound.filter(|_| self.is_running())
     }
 
-    /// Unregisters, and waits for the calls in flight, within about 30 s. The reason is logged. The subscriber can be started again.
+    /// Returns a view of the subscriber's state that can be passed to a health check.
+    #[must_use]
+    pub fn health(&self) -> SubscriberHealth {
+        self.health.clone()
+    }
+
+    fn is_running(&self) -> bool {
+        self.running.as_ref().is_some_and(|running| !running.leave.is_cancelled())
+    }
+
+    /// Unregisters, and waits up to about 30 s for the running listeners. Their messages are acknowledged, and no further ones are
+    /// started. The reason is logged. The subscriber can be started again.
     pub async fn stop(&mut self, reason: &str) {
-        let Some(running) = self.running.take() else { return };
-        let (queue, subscriber) = (&self.queue, &self.subscription.name);
-        tracing::info!(queue, subscriber, reason, "stopping");
-        if !running.stop().await {
-            tracing::warn!(queue, subscriber, "a listener is still running after the subscriber stopped");
+        if let Some(running) = self.running.take() {
+            running.stop(reason).await;
         }
     }
 }

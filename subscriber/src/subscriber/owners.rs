@@ -72,6 +72,19 @@ impl Owners {
         self.failures.insert(address.to_owned(), (count.saturating_add(1), now));
     }
 
+    /// Delays the next attempt at an address that has just ended.
+    pub(super) fn postpone(&mut self, address: &str, delay: Duration) {
+        if let Some((_, at)) = self.failures.get_mut(address) {
+            *at += delay;
+        }
+    }
+
+    /// Whether a stream is open, and there is one to every owner that is reported.
+    pub(super) fn is_complete(&self) -> bool {
+        let is_open = |owner: &String| matches!(self.streams.get(&self.address_of(owner)), Some(Some(_)));
+        self.streams.values().any(Option::is_some) && self.streams.values().flatten().flatten().all(is_open)
+    }
+
     /// Whether every configured address but this one has failed.
     pub(super) fn is_last_resort(&self, address: &str, configured: &[String]) -> bool {
         configured.iter().all(|other| other == address || self.failures.contains_key(other))
@@ -97,7 +110,9 @@ mod tests {
         assert_eq!(owners.next(&configured, now), (vec![], None));
         owners.opened("nat", "a".into(), list("a b"));
         assert_eq!(owners.next(&configured, now).0, ["b"]);
+        assert!(!owners.is_complete());
         owners.opened("b", "b".into(), list("a b"));
+        assert!(owners.is_complete());
         owners.ended("nat", now);
         assert_eq!(owners.next(&configured, now), (vec![], Some(now + BACKOFF.min)));
         assert_eq!(owners.next(&configured, now + BACKOFF.min).0, ["nat"]);

@@ -1,15 +1,16 @@
 //! Announces an endpoint to a broker and keeps the announcement alive.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_protocol::client::{ClientError, RpcClient};
-use hqueue_protocol::generated::{TErrorCode, TRegistered};
+use hqueue_protocol::generated::{TErrorCode, TRegistration};
 use hqueue_protocol::rpc::{Renew, RenewArgs, Subscribe, SubscribeArgs, Unsubscribe, UnsubscribeArgs};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 use super::endpoint::Endpoint;
-use super::subscription::Subscription;
+use super::health::Monitor;
 use crate::error::Error;
 
 /// A registration is renewed so often; the broker keeps it for 10 s without.
@@ -25,29 +26,32 @@ const LEAVE: Duration = Duration::from_secs(12);
 #[derive(Debug)]
 pub(super) struct Registration {
     client: RpcClient,
-    queue: String,
-    subscription: Subscription,
+    /// Each reply updates its queue id.
+    request: TRegistration,
     endpoint: Endpoint,
+    monitor: Arc<Monitor>,
 }
 
 impl Registration {
-    pub(super) fn new(client: RpcClient, queue: String, subscription: Subscription, endpoint: Endpoint) -> Self {
-        Self { client: client.with_call_timeout(ANSWER), queue, subscription, endpoint }
+    pub(super) fn new(client: RpcClient, request: TRegistration, endpoint: Endpoint, monitor: Arc<Monitor>) -> Self {
+        Self { client: client.with_call_timeout(ANSWER), request, endpoint, monitor }
     }
 
-    /// Announces the endpoint; returns the registration's id.
-    async fn subscribe(&self) -> Result<i64, ClientError> {
-        let address = self.endpoint.address(&self.client, &self.subscription.name).await?;
-        let mut registration = self.subscription.registration(address.clone());
-        registration.connections = self.endpoint.connections.map(|count| count.to_string());
-        let args = SubscribeArgs { queue_name: self.queue.clone().into_bytes(), registration };
-        let TRegistered { registration_i_d: id, .. } = self.client.call::<Subscribe>(&args).await?;
-        tracing::info!(queue = self.queue, subscriber = self.subscription.name, address, "registered");
-        Ok(id.unwrap_or_default())
+    /// Registers the endpoint, and returns the registration's id.
+    async fn subscribe(&mut self) -> Result<i64, ClientError> {
+        let Monitor { queue, subscriber, .. } = &*self.monitor;
+        let address = self.endpoint.address(&self.client, subscriber).await?;
+        let registration = TRegistration { address: Some(address.clone()), ..self.request.clone() };
+        let registered = self.client.call::<Subscribe>(&SubscribeArgs { queue_name: queue.clone().into(), registration }).await?;
+        tracing::info!(queue, subscriber, address, "registered");
+        self.request.queue_i_d = registered.queue_i_d;
+        self.monitor.warn(&registered.warnings.unwrap_or_default());
+        self.monitor.connected(true);
+        Ok(registered.registration_i_d.unwrap_or_default())
     }
 
     /// Of several brokers each is asked before one that could not help is an answer.
-    async fn subscribe_somewhere(&self) -> Result<i64, Error> {
+    async fn subscribe_somewhere(&mut self) -> Result<i64, Error> {
         let mut tried = 1;
         loop {
             let error = match self.subscribe().await {
@@ -58,13 +62,13 @@ impl Registration {
                 return Err(error);
             }
             tried += 1;
-            tracing::debug!(queue = self.queue, subscriber = self.subscription.name, %error, "retrying with another broker");
+            tracing::debug!(queue = self.monitor.queue, subscriber = self.monitor.subscriber, %error, "retrying with another broker");
             self.client.leave_broker().await;
         }
     }
 
     /// Announces the endpoint and says how that went; keeps it announced until `leave`, then takes it back.
-    pub(super) async fn run(self, ready: oneshot::Sender<Result<(), Error>>, leave: CancellationToken) {
+    pub(super) async fn run(mut self, ready: oneshot::Sender<Result<(), Error>>, leave: CancellationToken) {
         let subscribed = self.subscribe_somewhere().await;
         let id = subscribed.as_ref().ok().copied();
         // Nobody may wait any more: then `leave` is said.
@@ -76,13 +80,13 @@ impl Registration {
 
     /// Renews the registration until `stop`, and announces the endpoint anew when it has ended. Goes on trying while the broker is
     /// away. Then ends the registration: when this returns, the broker makes no more calls, unless it could not be reached.
-    async fn keep(self, mut id: i64, stop: CancellationToken) {
-        let mut trouble: Option<String> = None;
+    async fn keep(mut self, mut id: i64, stop: CancellationToken) {
+        let mut is_failing = false;
         loop {
             // A renewal is also how a failed broker is noticed.
             let interval = if self.client.addresses() > 1 { RENEWAL / 3 } else { RENEWAL };
             let renewal = async {
-                tokio::time::sleep(if trouble.is_some() { QUICK_RENEWAL } else { interval }).await;
+                tokio::time::sleep(if is_failing { QUICK_RENEWAL } else { interval }).await;
                 self.client.call::<Renew>(&RenewArgs { registration_id: id }).await
             };
             let Some(renewed) = stop.run_until_cancelled(renewal).await else { break };
@@ -90,23 +94,25 @@ impl Registration {
                 Err(ClientError::Refused { code: TErrorCode::NOT_FOUND, .. }) => self.subscribe().await.map(|new| id = new),
                 other => other,
             };
-            // Said once, and again when it changes.
-            let now = renewed.err().map(|error| error.to_string());
-            let name = &self.subscription.name;
-            match (&now, &trouble) {
-                (Some(reason), _) if now != trouble => {
-                    tracing::warn!(queue = self.queue, subscriber = name, reason, "the registration cannot be renewed, retrying");
+            match &renewed {
+                Err(error) => self.monitor.failed(&error.clone().into(), None, "the registration cannot be renewed, retrying"),
+                Ok(()) if is_failing => {
+                    tracing::info!(
+                        queue = self.monitor.queue,
+                        subscriber = self.monitor.subscriber,
+                        "the broker is reachable again"
+                    );
+                    self.monitor.connected(true);
                 }
-                (None, Some(_)) => tracing::info!(queue = self.queue, subscriber = name, "the broker is reachable again"),
-                _ => {}
+                Ok(()) => {}
             }
-            trouble = now;
+            is_failing = renewed.is_err();
         }
         let leave = UnsubscribeArgs { registration_id: id };
         match self.client.with_call_timeout(LEAVE).call::<Unsubscribe>(&leave).await {
-            Ok(()) => tracing::info!(queue = self.queue, subscriber = self.subscription.name, "unregistered"),
+            Ok(()) => tracing::info!(queue = self.monitor.queue, subscriber = self.monitor.subscriber, "unregistered"),
             Err(error) => {
-                tracing::warn!(queue = self.queue, subscriber = self.subscription.name, %error, "could not unregister; the registration will expire");
+                tracing::warn!(queue = self.monitor.queue, subscriber = self.monitor.subscriber, %error, "could not unregister; the registration will expire");
             }
         }
     }

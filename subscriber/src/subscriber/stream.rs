@@ -107,7 +107,7 @@ impl Outbox {
         Ok(())
     }
 
-    fn start(self: &Arc<Self>, consumer: &Arc<Consumer>, Push { id, delivery, order, messages, bytes }: Push) {
+    fn start(self: &Arc<Self>, consumer: &Arc<Consumer>, Push { id, mut delivery, order, messages, bytes }: Push) {
         let (abandoned, bytes) = (delivery.abandoned.clone(), Arc::new(bytes));
         let mut state = self.state.lock();
         state.running.insert(id, Running { abandoned: abandoned.clone(), bytes: Arc::downgrade(&bytes) });
@@ -121,6 +121,7 @@ impl Outbox {
             let reason = "too many of its listeners are still running after the call timeout".to_owned();
             return self.finish(id, 0, &Err(ConsumeError::Unavailable(reason).into()));
         }
+        delivery.stopping = Some(Arc::clone(&consumer.stopping));
         let (outbox, runner) = (Arc::clone(self), Arc::clone(consumer));
         consumer.spawn(async move {
             let result = delivery.scope(runner.consume(&messages, order, &abandoned)).await;

@@ -12,9 +12,9 @@ use hqueue_protocol::position::{Position, text_of_id};
 pub struct Subscription {
     /// The subscriber's name. Processes with the same name share the messages and checkpoints.
     pub name: String,
-    /// Only messages of these topics. Empty: all.
+    /// Only messages of these topics. Empty: those that the operator has set, or all.
     pub topics: Vec<Bytes>,
-    /// Only these partitions, each with an optional start position for a new subscriber. Empty: all partitions.
+    /// Only these partitions, each with an optional start position for a new subscriber. Empty: as for `topics`.
     pub partitions: BTreeMap<i16, Option<Position>>,
     /// A new subscriber's start position in partitions that have none in `partitions`. Default `latest`.
     pub start: Position,

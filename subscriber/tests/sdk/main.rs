@@ -1,7 +1,10 @@
 //! The SDK against in-process brokers and a real ZooKeeper.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic, reason = "tests fail by panicking")]
 
+mod flushes;
+mod lifecycle;
 mod listeners;
+mod manual;
 mod producer;
 mod pull;
 mod puts;

@@ -103,7 +103,11 @@ async fn slow_partitions_hold_up_no_others_and_a_stop_waits_for_them() {
             gated.1.close();
         };
         tokio::join!(subscriber.stop("test"), open);
-        assert_eq!((gated.0.values().len(), status(&broker, name).await.lag_messages), (41, 0));
+        assert_eq!(
+            (gated.0.values().len(), status(&broker, name).await.lag_messages),
+            (40, 1),
+            "a stop starts no further message"
+        );
     }
     broker.stop().await;
 }

@@ -16,12 +16,13 @@ use hqueue_metadata::{
 };
 use hqueue_protocol::backoff::Backoff;
 use hqueue_protocol::client::{ClientError, RpcClient};
-use hqueue_protocol::generated::TErrorCode;
+use hqueue_protocol::generated::{TErrorCode, TRegistration};
 use hqueue_protocol::rpc::{Unsubscribe, UnsubscribeArgs};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
+use super::health::Monitor;
 use super::subscription::Subscription;
 use crate::cluster::Cluster;
 use crate::error::{Error, ErrorCode};
@@ -47,12 +48,18 @@ pub(super) struct SubscriberZooKeeper {
     client: RpcClient,
     queue: String,
     subscription: Subscription,
+    /// Each preparation updates its queue id.
+    request: TRegistration,
+    monitor: Arc<Monitor>,
+    endpoint: EndpointRecord,
     writer: RegistrationWriter,
     /// Names this registration to brokers.
     registration: i64,
     address: String,
     /// Those that are wanted; none before they are known.
     partitions: Vec<i16>,
+    /// Whether partitions that are added later are wanted too.
+    wants_all: bool,
     /// The session of the last pass.
     session: i64,
     watched: Watched,
@@ -64,8 +71,9 @@ impl SubscriberZooKeeper {
     pub(super) fn new(
         cluster: Arc<Cluster>,
         client: RpcClient,
-        queue: String,
+        monitor: Arc<Monitor>,
         subscription: Subscription,
+        request: TRegistration,
         address: String,
         connections: Option<u16>,
     ) -> Self {
@@ -78,14 +86,14 @@ impl SubscriberZooKeeper {
             connections: connections.map(hqueue_metadata::Connections::Fixed),
             ..AddressRecord::default()
         };
-        let topics = TopicsRecord(subscription.topics.iter().map(|topic| topic.to_vec()).collect());
+        let (queue, mut endpoint) = (monitor.queue.clone(), EndpointRecord::listening(record, true));
+        endpoint.connections_is_default = request.connections_is_default == Some(true);
         Self {
-            writer: cluster.store().endpoint_registration(
-                &queue,
-                &subscription.name,
-                &EndpointRecord::listening(record, true),
-                &topics,
-            ),
+            writer: cluster.store().endpoint_registration(&queue, &subscription.name, &endpoint, &TopicsRecord(Vec::new())),
+            wants_all: false,
+            endpoint,
+            request,
+            monitor,
             watched: Watched::new(Arc::clone(cluster.store().coordinator())),
             partitions: Vec::new(),
             session: 0,
@@ -143,7 +151,7 @@ impl SubscriberZooKeeper {
     }
 
     async fn keep(&mut self, leave: &CancellationToken) {
-        let (mut session, mut failures, mut said) = (Some(self.session), 0, None);
+        let (mut session, mut failures) = (Some(self.session), 0);
         loop {
             let again = async {
                 match failures {
@@ -166,28 +174,20 @@ impl SubscriberZooKeeper {
             if leave.is_cancelled() {
                 return;
             }
+            match &looked {
+                Err(error) => {
+                    self.monitor.failed(error, None, "the registration is incomplete, retrying");
+                    self.leave_broker_after(error).await;
+                }
+                Ok(()) if failures > 0 => self.say_registered(),
+                Ok(()) => {}
+            }
             failures = if looked.is_ok() { 0 } else { failures + 1 };
-            if let Err(error) = &looked {
-                self.leave_broker_after(error).await;
-            }
-            self.say(looked.err().map(|error| error.to_string()), &mut said);
         }
-    }
-
-    /// Says what is wrong once, again when it changes, and when it is over.
-    fn say(&self, trouble: Option<String>, said: &mut Option<String>) {
-        match &trouble {
-            Some(reason) if trouble != *said => {
-                let (queue, subscriber) = (&self.queue, &self.subscription.name);
-                tracing::warn!(queue, subscriber, reason, "the registration is incomplete, retrying");
-            }
-            None if said.is_some() => self.say_registered(),
-            _ => {}
-        }
-        *said = trouble;
     }
 
     fn say_registered(&self) {
+        self.monitor.connected(true);
         let session = format!("{:#x}", self.session);
         let (queue, subscriber, partitions) = (&self.queue, &self.subscription.name, self.partitions.len());
         tracing::info!(queue, subscriber, address = self.address, session, partitions, "registered in ZooKeeper");
@@ -216,15 +216,14 @@ impl SubscriberZooKeeper {
             Some(options) => self.check_options(&options.payload)?,
             None => self.partitions.clear(),
         }
-        if self.partitions.is_empty() {
+        let queue = queue.and_then(|node| QueueRecord::from_payload(&node.payload).ok());
+        let is_recreated =
+            queue.as_ref().zip(self.request.queue_i_d.as_ref()).is_some_and(|(now, id)| now.uid.to_string() != *id);
+        if self.partitions.is_empty() || is_recreated {
             self.writer.remove().await?;
-            let prepare = prepare::prepare(&self.client, self.cluster.store(), &self.queue, &self.subscription);
-            let prepared = leave.run_until_cancelled(prepare).await;
-            self.partitions = prepared.ok_or_else(|| Error::Unreachable("it is stopping".to_owned()))??;
+            leave.run_until_cancelled(self.prepare()).await.ok_or_else(|| Error::Unreachable("it is stopping".to_owned()))??;
         }
-        if self.subscription.partitions.is_empty()
-            && let Some(record) = queue.and_then(|node| QueueRecord::from_payload(&node.payload).ok())
-        {
+        if let Some(record) = queue.filter(|_| self.wants_all) {
             // Brokers create the checkpoints of added partitions.
             for partition in (0..record.partitions).skip(self.partitions.len()) {
                 let checkpoint = paths::checkpoint(&self.queue, partition, &self.subscription.name);

@@ -1,37 +1,61 @@
 //! Creates the persistent nodes that a registration needs: the subscription and its checkpoints.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use hqueue_metadata::{Checkpoint, MetadataError, MetadataStore, SubscriptionRecord, paths};
+use hqueue_metadata::{Checkpoint, MetadataError, MetadataStore, SubscriptionRecord, TopicsRecord, paths};
 use hqueue_protocol::client::RpcClient;
+use hqueue_protocol::generated::{TErrorCode, TPrepared};
 use hqueue_protocol::position::Position;
-use hqueue_protocol::rpc::{DescribeQueue, DescribeQueueArgs};
+use hqueue_protocol::rpc::{DescribeQueue, DescribeQueueArgs, PrepareSubscriber, PrepareSubscriberArgs};
 
-use super::{ANSWER, Subscription};
+use super::{ANSWER, SubscriberZooKeeper, Subscription};
 use crate::admin::{Admin, SubscriberSpec};
 use crate::error::{Error, ErrorCode};
 
 /// Checkpoints created concurrently.
 const CONCURRENCY: usize = 40;
+const PREPARE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Creates the subscription or adds the wanted partitions to it. Returns the partitions to register in.
-pub(super) async fn prepare(
+impl SubscriberZooKeeper {
+    /// Creates or extends the subscription, and adopts the topics and partitions to register with.
+    pub(super) async fn prepare(&mut self) -> Result<(), Error> {
+        let (Self { client, queue, subscription: wanted, request, .. }, store) = (&*self, self.cluster.store());
+        // The short timeout also detects a broker that hangs, before the slower call.
+        let args = DescribeQueueArgs { queue_name: queue.clone().into() };
+        let count = client.with_call_timeout(ANSWER).call::<DescribeQueue>(&args).await?.partitions.unwrap_or_default();
+        if let Some(p) = wanted.partitions.keys().find(|p| !(0..count).contains(&i32::from(**p))) {
+            let message = format!("queue {queue} has no partition {p}: it has {count}");
+            return Err(Error::Refused { code: ErrorCode::Invalid, message });
+        }
+        let or_all =
+            |named: Vec<i16>| if named.is_empty() { (0..i16::try_from(count).unwrap_or(i16::MAX)).collect() } else { named };
+        let partitions = or_all(wanted.partitions.keys().copied().collect());
+        store.check_registration_fits(queue, &wanted.name, &partitions)?;
+        let args = PrepareSubscriberArgs { queue_name: args.queue_name, registration: request.clone() };
+        let prepared = match client.with_call_timeout(PREPARE_TIMEOUT).call::<PrepareSubscriber>(&args).await {
+            Err(error) if error.is_unknown_method() || error.code() == Some(TErrorCode::FAILED) => {
+                prepare_directly(client, store, queue, wanted, partitions).await?;
+                TPrepared::new(request.topics.clone(), request.partitions.clone(), None, None)
+            }
+            prepared => prepared?,
+        };
+        let (topics, named) = (TopicsRecord(prepared.topics.unwrap_or_default()), prepared.partitions.unwrap_or_default());
+        self.writer = store.endpoint_registration(queue, &wanted.name, &self.endpoint, &topics);
+        (self.wants_all, self.partitions, self.request.queue_i_d) = (named.is_empty(), or_all(named), prepared.queue_i_d);
+        self.monitor.warn(&prepared.warnings.unwrap_or_default());
+        Ok(())
+    }
+}
+
+/// Does the work of a broker that is too old for `prepareSubscriber`, or that cannot read the subscription's record.
+async fn prepare_directly(
     client: &RpcClient,
     store: &MetadataStore,
     queue: &str,
     wanted: &Subscription,
-) -> Result<Vec<i16>, Error> {
-    // The short timeout also detects a broker that hangs, before the slower admin call.
-    let args = DescribeQueueArgs { queue_name: queue.into() };
-    let count = client.with_call_timeout(ANSWER).call::<DescribeQueue>(&args).await?.partitions.unwrap_or_default();
-    let named: Vec<i16> = wanted.partitions.keys().copied().collect();
-    if let Some(p) = named.iter().find(|p| !(0..count).contains(&i32::from(**p))) {
-        let message = format!("queue {queue} has no partition {p}: it has {count}");
-        return Err(Error::Refused { code: ErrorCode::Invalid, message });
-    }
-    let partitions = if named.is_empty() { (0..i16::try_from(count).unwrap_or(i16::MAX)).collect() } else { named.clone() };
-    store.check_registration_fits(queue, &wanted.name, &partitions)?;
+    partitions: Vec<i16>,
+) -> Result<(), Error> {
     let mut start = partitions.first().map_or(wanted.start, |p| start_of(wanted, *p));
     if partitions.iter().any(|p| start_of(wanted, *p) != start) {
         // A broker takes one start position for all partitions, and keeps the checkpoints that exist.
@@ -39,9 +63,9 @@ pub(super) async fn prepare(
         let explicit: Vec<i16> = partitions.iter().copied().filter(|p| start_of(wanted, *p) != start).collect();
         create_checkpoints(store, queue, wanted, &explicit).await?;
     }
-    let (name, topics) = (wanted.name.clone(), wanted.topics.clone());
+    let (name, topics, named) = (wanted.name.clone(), wanted.topics.clone(), wanted.partitions.keys().copied().collect());
     let spec = SubscriberSpec { name, topics, partitions: named, start: Some(start), ..SubscriberSpec::default() };
-    match Admin::new(client.clone()).add_subscriber(queue, &spec).await {
+    match Admin::new(client.clone()).add_own_subscriber(queue, &spec).await {
         Err(error) if error.code() == Some(ErrorCode::Exists) => {
             create_checkpoints(store, queue, wanted, &partitions).await?;
             let extend = |record: &mut SubscriptionRecord| {
@@ -62,7 +86,7 @@ pub(super) async fn prepare(
         }
         other => other?,
     }
-    Ok(partitions)
+    Ok(())
 }
 
 fn start_of(wanted: &Subscription, partition: i16) -> Position {

@@ -1,5 +1,7 @@
 //! The Rust SDK's adapter for the suite in `sdk/conformance`, whose README specifies it.
 
+mod calls;
+
 use std::collections::HashMap;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -8,7 +10,7 @@ use std::time::Duration;
 use hqueue::tls::{Identity, Roots, TlsConnector};
 use hqueue::{
     BatchError, BatchListener, ConnectOptions, ConsumeError, Credentials, Delivery, Error, HQueue, Listeners, Message,
-    MessageListener, NewMessage, Position, ProducerOptions, PublishOptions, Queue, Scan, Subscription, Target,
+    MessageListener, NewMessage, PendingPut, Position, ProducerOptions, PublishOptions, Queue, Scan, Subscription, Target,
 };
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -16,6 +18,7 @@ use tokio_util::task::TaskTracker;
 
 #[tokio::main]
 async fn main() -> ExitCode {
+    tracing_subscriber::fmt().with_env_filter("warn").with_ansi(false).with_writer(std::io::stderr).init();
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let Err(error) = run(&arguments.iter().map(String::as_str).collect::<Vec<_>>()).await else { return ExitCode::SUCCESS };
     eprintln!("{error}");
@@ -24,9 +27,13 @@ async fn main() -> ExitCode {
 }
 
 async fn run(arguments: &[&str]) -> Result<(), Error> {
-    let [command, queue, rest @ ..] = arguments else { return Err(invalid("expected a command and a queue")) };
     let url = variable("HQUEUE_CONNECT").unwrap_or_default();
-    let hqueue = HQueue::connect_secured(&url, ConnectOptions::default(), credentials().map_err(invalid)?).await?;
+    let hqueue =
+        HQueue::connect_secured(&url, ConnectOptions::default(), Credentials::reloading(credentials).map_err(invalid)?).await?;
+    if let ["calls", threads @ ..] = arguments {
+        return calls::run(hqueue, threads.first().copied()).await;
+    }
+    let [command, queue, rest @ ..] = arguments else { return Err(invalid("expected a command and a queue")) };
     let queue = hqueue.queue(queue)?;
     match (*command, rest) {
         ("put", []) => put(&queue).await,
@@ -79,18 +86,20 @@ async fn produce(queue: &Queue) -> Result<(), Error> {
     while let Some(line) = lines.recv().await {
         let (target, message, value) = parse(&line)?;
         let pending = producer.enqueue(target, message).await;
-        results.spawn(async move {
-            match async { pending?.placed().await }.await {
-                Ok(placed) => println!("ok {value} {} {}", placed.partition, placed.id),
-                Err(error) => println!("error {value} {}", code(&error)),
-            }
-        });
+        results.spawn(print_outcome(value, pending));
     }
     // Each failure is reported with its message.
     let _ = producer.close().await;
     results.close();
     results.wait().await;
     Ok(())
+}
+
+async fn print_outcome(value: String, pending: Result<PendingPut, Error>) {
+    match async { pending?.placed().await }.await {
+        Ok(placed) => println!("ok {value} {} {}", placed.partition, placed.id),
+        Err(error) => println!("error {value} {}", code(&error)),
+    }
 }
 
 async fn scan(queue: &Queue) -> Result<(), Error> {

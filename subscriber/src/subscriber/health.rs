@@ -1,0 +1,163 @@
+//! A subscriber's state, and the reporting of its failures.
+
+use std::sync::Arc;
+
+use hqueue_protocol::log_gate::LogGate;
+use parking_lot::Mutex;
+
+use crate::background::{BackgroundError, ErrorCallback, LOG_INTERVAL};
+use crate::error::{Error, ErrorCode};
+
+/// Several brokers may fail in turn, each for its own reason.
+const LINES_PER_INTERVAL: u32 = 4;
+
+/// Whether a subscriber can receive messages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum SubscriberState {
+    /// It is attached to the owners of all its partitions or, if it listens, is registered.
+    Active,
+    /// A broker is out of reach, or the queue is missing. The subscriber keeps trying.
+    Connecting,
+    /// Its credentials or its subscription are not accepted. It keeps trying, but someone probably has to act.
+    Refused,
+    /// It is waiting for its running listeners.
+    Stopping,
+    /// It has not been started, or has ended.
+    #[default]
+    Stopped,
+}
+
+/// A live view of a subscriber for health checks. Cloning is cheap, and does not keep the subscriber running.
+#[derive(Clone, Debug, Default)]
+pub struct SubscriberHealth(Arc<Mutex<Status>>);
+
+#[derive(Debug, Default)]
+struct Status {
+    state: SubscriberState,
+    last_error: Option<Error>,
+    /// Counts the starts, so that the tasks of an earlier run cannot change the state.
+    run: u64,
+    /// Until then, `start` returns the errors.
+    has_connected: bool,
+}
+
+impl SubscriberHealth {
+    #[must_use]
+    pub fn state(&self) -> SubscriberState {
+        self.0.lock().state
+    }
+
+    /// The latest connection failure or refusal since the start. It is kept after a recovery.
+    #[must_use]
+    pub fn last_error(&self) -> Option<Error> {
+        self.0.lock().last_error.clone()
+    }
+}
+
+/// Updates the health of one run of a subscriber.
+#[derive(Debug)]
+pub(super) struct Monitor {
+    pub(super) queue: String,
+    pub(super) subscriber: String,
+    health: SubscriberHealth,
+    run: u64,
+    callback: ErrorCallback,
+    repeats: LogGate,
+    lines: LogGate,
+    refusals: LogGate,
+    warnings: LogGate,
+}
+
+impl Monitor {
+    pub(super) fn new(queue: String, subscriber: String, health: SubscriberHealth, callback: ErrorCallback) -> Self {
+        let run = health.0.lock().run + 1;
+        *health.0.lock() = Status { state: SubscriberState::Connecting, run, ..Status::default() };
+        let [repeats, lines, refusals, warnings] = [LOG_INTERVAL; 4].map(LogGate::new);
+        Self { queue, subscriber, health, run, callback, repeats, lines, refusals, warnings }
+    }
+
+    /// Changes the state unless the run is ending. Returns whether to report an error.
+    fn update(&self, change: impl FnOnce(&mut Status)) -> bool {
+        let mut status = self.health.0.lock();
+        let is_running = status.run == self.run && !matches!(status.state, SubscriberState::Stopping | SubscriberState::Stopped);
+        if is_running {
+            change(&mut status);
+        }
+        is_running && status.has_connected
+    }
+
+    /// A broker has accepted the subscriber. It may still lack other owners.
+    pub(super) fn connected(&self, is_complete: bool) {
+        let state = if is_complete { SubscriberState::Active } else { SubscriberState::Connecting };
+        self.update(|status| (status.state, status.has_connected) = (state, true));
+    }
+
+    /// Logs the warnings of a registration, which every owner may repeat.
+    pub(super) fn warn(&self, warnings: &[String]) {
+        if !warnings.is_empty() && self.warnings.pass_reason(&warnings.concat()).is_some() {
+            for warning in warnings {
+                tracing::warn!(
+                    queue = self.queue,
+                    subscriber = self.subscriber,
+                    warning,
+                    "the broker warns about this subscription"
+                );
+            }
+        }
+    }
+
+    /// Records a failed attempt, and logs `consequence` at a limited rate. A refusal stands until a broker gives another answer.
+    pub(super) fn failed(&self, error: &Error, broker: Option<&str>, consequence: &str) {
+        use ErrorCode::{Exists, Forbidden, Invalid, TooLarge, Unauthenticated};
+        let is_refusal = matches!(error.code(), Some(Unauthenticated | Forbidden | Invalid | Exists | TooLarge));
+        let is_reported = self.update(|status| {
+            if status.state != SubscriberState::Refused || error.code().is_some() {
+                status.state = if is_refusal { SubscriberState::Refused } else { SubscriberState::Connecting };
+                status.last_error = Some(error.clone());
+            }
+        });
+        let (Self { queue, subscriber, .. }, reason) = (self, error.to_string());
+        if !is_reported {
+            tracing::debug!(queue, subscriber, broker, reason, "{consequence}");
+        } else if is_refusal {
+            if self.refusals.pass().is_some() {
+                tracing::error!(queue, subscriber, broker, reason, "the subscriber is refused, retrying");
+                self.report(error).print_unless_logged();
+            }
+        } else if self.repeats.pass_reason(&reason).is_some() && self.lines.pass_up_to(LINES_PER_INTERVAL).is_some() {
+            tracing::warn!(queue, subscriber, broker, reason, "{consequence}");
+            self.report(error);
+        }
+    }
+
+    /// One of the subscriber's tasks has ended. Returns the error if it should still be running.
+    pub(super) fn task_ended(&self) -> Option<Error> {
+        let Self { queue, subscriber, .. } = self;
+        let error = Error::Unreachable(format!("a background task of subscriber {subscriber} has ended unexpectedly"));
+        self.update(|status| (status.state, status.last_error) = (SubscriberState::Stopped, Some(error.clone()))).then(|| {
+            tracing::error!(queue, subscriber, "the subscriber has stopped, because one of its tasks has ended");
+            self.report(&error).print_unless_logged();
+            error
+        })
+    }
+
+    pub(super) fn stopping(&self) {
+        self.update(|status| status.state = SubscriberState::Stopping);
+    }
+
+    /// `error` is why the start has failed, if it has.
+    pub(super) fn stopped(&self, error: Option<Error>) {
+        let mut status = self.health.0.lock();
+        if status.run == self.run {
+            (status.state, status.last_error) = (SubscriberState::Stopped, error.or(status.last_error.take()));
+        }
+    }
+
+    fn report(&self, error: &Error) -> BackgroundError {
+        let (queue, subscriber) = (self.queue.clone(), Some(self.subscriber.clone()));
+        let report = BackgroundError { queue, subscriber, dropped: 0, error: error.clone() };
+        self.callback.call(report.clone());
+        report
+    }
+}
