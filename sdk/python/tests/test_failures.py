@@ -127,3 +127,16 @@ def test_a_drain_that_times_out_acknowledges_the_finished_messages(broker: Broke
     subscriber.close(timeout=0.1)
     wait(lambda: queue.lag("s").messages == 1)
     release.set()
+
+
+def test_an_error_callback_that_sends_does_not_feed_itself(broker: Broker, caplog: pytest.LogCaptureFixture) -> None:
+    def on_error(error: hqueue_sdk.Error) -> None:
+        errors.append(error)
+        producer.send("t", str(error), partition=MISSING_PARTITION)
+
+    errors: list[hqueue_sdk.Error] = []
+    with pytest.raises(BrokerError), hqueue_sdk.connect(broker.url, on_error=on_error) as client:
+        producer = client.queue("q").producer()
+        for _ in range(10):
+            wait(producer.send("t", "v", partition=MISSING_PARTITION).done)
+    wait(lambda: len(errors) == caplog.text.count("dropped") > 0)

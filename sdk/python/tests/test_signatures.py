@@ -1,6 +1,7 @@
 """What `help` and `unittest.mock` see. test_package.py runs mypy and pyright."""
 
 import asyncio
+import functools
 import inspect
 import pydoc
 from unittest.mock import create_autospec
@@ -52,3 +53,11 @@ def test_mocks_of_the_asyncio_api_can_be_awaited() -> None:
     producer.send.assert_awaited_once_with("t", "v", key="k")
     with pytest.raises(TypeError):
         producer.send("t")
+
+
+@pytest.mark.parametrize("name", ["send", "flush", "close"])
+def test_frameworks_can_tell_that_a_method_must_be_awaited(name: str) -> None:
+    method = getattr(aio.Producer(aio.Client().queue("q")), name)
+    assert inspect.iscoroutinefunction(getattr(aio.Producer, name))
+    assert inspect.iscoroutinefunction(method)
+    assert "self" not in inspect.signature(functools.partial(method, timeout=1)).parameters

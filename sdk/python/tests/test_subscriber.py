@@ -147,3 +147,32 @@ subscriber.run()
 def test_a_child_forked_during_run_can_be_terminated(broker, queue):
     queue.put("t", "v")
     assert run_python(FORKING_LISTENER, broker.url).stdout == "-15 set()\n"
+
+
+def test_listeners_that_close_the_client_do_not_wait_for_each_other(client: hqueue_sdk.Client, queue: hqueue_sdk.Queue) -> None:
+    everyone = threading.Barrier(3, timeout=TIMEOUT)
+    subscribers = [queue.subscribe(name, lambda _: (everyone.wait(), client.close()), drain_timeout=2 * TIMEOUT) for name in "ab"]
+    queue.put("t", "v")
+    everyone.wait()
+    wait(lambda: all(each.state is hqueue_sdk.State.STOPPED for each in subscribers))
+
+
+def test_a_stop_during_start_up_ends_the_next_run(client: hqueue_sdk.Client, queue: hqueue_sdk.Queue) -> None:
+    client.stop()
+    late = queue.subscribe("s", print)
+    threading.Thread(target=client.run, daemon=True).start()
+    wait(lambda: late.state is hqueue_sdk.State.STOPPED)
+
+
+def test_closing_drains_a_subscriber_that_starts_meanwhile(client: hqueue_sdk.Client, queue: hqueue_sdk.Queue) -> None:
+    def listener(_: hqueue_sdk.Message) -> None:
+        started.set()
+        wait(lambda: subscribers[0].state is hqueue_sdk.State.STOPPING)
+        subscribers.append(queue.subscribe("late", print))
+
+    started = threading.Event()
+    subscribers = [queue.subscribe("s", listener)]
+    queue.put("t", "v")
+    assert started.wait(TIMEOUT)
+    client.close()
+    assert [each.state.name for each in subscribers] == ["STOPPED", "STOPPED"]

@@ -27,6 +27,10 @@ _DRAIN_SHARE = 0.8
 """The part of a close's timeout that subscribers may use, so that a listener that hangs leaves time for the producers."""
 
 
+def _time_left(timeout: float | None, started: float) -> float | None:
+    return timeout and max(0, started + timeout - time.monotonic())
+
+
 class Resource:
     """Something that is opened and closed on the I/O thread."""
 
@@ -84,6 +88,7 @@ class BaseClient(Resource, _runtime.ForkAware):
         self._closed_producers: list[BaseProducer] = []
         self._fatal: Error | None = None
         """Why a subscriber has died."""
+        self._is_stop_pending = False
         self._changes = Changes()
 
     def __del__(self) -> None:
@@ -92,12 +97,25 @@ class BaseClient(Resource, _runtime.ForkAware):
             _runtime.call_soon(self._scheduler.close)
 
     def stop(self) -> None:
-        """Starts draining all subscribers, which ends `run`, and returns at once. Any thread, listener or signal handler can call it."""
+        """Starts draining all subscribers, and returns at once. Any thread, listener or signal handler can call it.
+
+        It ends the current `run`, or else the next one, so a stop during start-up is not lost.
+        """
         _runtime.call_soon(self._begin_drain)
 
     def _begin_drain(self) -> None:
         for subscriber in self._subscribers:
             subscriber._begin_drain()
+        self._is_stop_pending = True
+        self._changes.notify()
+
+    async def _drain(self, timeout: float | None = None) -> None:
+        """Also drains the subscribers that start in the meantime."""
+        started = time.monotonic()
+        closed: set[BaseSubscriber] = set()
+        while remaining := self._subscribers - closed:
+            closed |= remaining
+            await asyncio.gather(*(each._close(_time_left(timeout, started)) for each in remaining))
 
     def _on_stopped(self, subscriber: "BaseSubscriber", fatal: Error | None) -> None:
         self._subscribers.discard(subscriber)
@@ -108,22 +126,23 @@ class BaseClient(Resource, _runtime.ForkAware):
         self._brokers.release(await self._brokers.acquire())
 
     async def _run(self) -> None:
-        await self._changes.until(lambda: self._fatal or not self._subscribers)
-        if (fatal := self._fatal) is not None:
-            await asyncio.gather(*(each._close() for each in self._subscribers))
-            self._fatal = None
+        await self._changes.until(lambda: self._fatal or self._is_stop_pending or not self._subscribers)
+        await self._drain()
+        fatal, self._fatal, self._is_stop_pending = self._fatal, None, False
+        if fatal is not None:
             raise fatal
 
     async def _close(self, timeout: float | None = None) -> None:
         """Closes the producers last, since a listener that is draining may still send."""
         started = time.monotonic()
         try:
-            consumers = (*self._subscribers, *self._pullers)
-            await asyncio.gather(*(each._close(timeout and _DRAIN_SHARE * timeout) for each in consumers))
-            left = timeout and max(0, started + timeout - time.monotonic())
+            share = timeout and _DRAIN_SHARE * timeout
+            await asyncio.gather(self._drain(share), *(each._close(share) for each in self._pullers))
             self._closed_producers = list(self._producers)
-            await asyncio.gather(*(each._close(left) for each in self._closed_producers))
+            await asyncio.gather(*(each._close(_time_left(timeout, started)) for each in self._closed_producers))
         finally:
+            # A subscriber may have started while the producers were closing.
+            self._begin_drain()
             self._brokers.close()
             self._scheduler.close()
 

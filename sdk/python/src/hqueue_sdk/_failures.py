@@ -45,7 +45,7 @@ class Failures:
         self._unreported: dict[None, Error] = {}
         self._by_sender: weakref.WeakKeyDictionary[object, Error] = weakref.WeakKeyDictionary()
         self._unlogged = 0
-        self._reason = ""
+        self._last: Error | None = None
         self._is_log_paused = False
 
     def add(self, senders: Sequence[object], error: Error) -> None:
@@ -53,9 +53,8 @@ class Failures:
         for sender in set(senders):
             self._by_sender.setdefault(sender, error)
         self._unreported.setdefault(None, error)
-        _runtime.report(self._on_error, error)
         self._unlogged += len(senders)
-        self._reason = f"{error} (some may have been stored)" if error.maybe_stored else str(error)
+        self._last = error
         _exit.work.drops.add(self.log_now)
         if not self._is_log_paused:
             self._is_log_paused = True
@@ -76,6 +75,9 @@ class Failures:
 
     def log_now(self) -> None:
         _exit.work.drops.discard(self.log_now)
-        if self._unlogged:
-            _runtime.log(logging.ERROR, "dropped %d messages for queue %r: %s", self._unlogged, self._queue, self._reason)
+        if self._unlogged and (error := self._last) is not None:
+            reason = f"{error} (some may have been stored)" if error.maybe_stored else str(error)
+            _runtime.log(logging.ERROR, "dropped %d messages for queue %r: %s", self._unlogged, self._queue, reason)
+            # The callback shares the log's rate limit, because it may send a message that fails in turn.
+            _runtime.report(self._on_error, error)
             self._unlogged = 0

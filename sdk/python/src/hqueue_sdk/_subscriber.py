@@ -72,6 +72,8 @@ class BaseSubscriber(Resource, _runtime.ForkAware):
         self._changes = Changes()
         self._fatal: Error | None = None
         self._is_out_of_time = False
+        self._closing_listeners = 0
+        """How many of its listeners are waiting for another subscriber to drain."""
         self._call_timeout_expires = 0.0
 
     @property
@@ -200,10 +202,19 @@ class BaseSubscriber(Resource, _runtime.ForkAware):
 
     async def _close(self, timeout: float | None = None) -> None:
         self._begin_drain()
-        # A listener that closes its own subscriber cannot wait for itself.
-        if listening.get() is not self:
-            if not await self._stopped(timeout):
-                self._is_out_of_time = True
-                self._changes.notify()
-                await self._stopped()
-            await _runtime.logs_written()
+        if (caller := listening.get()) is None:
+            await self._finish_drain(timeout)
+        # A listener can wait neither for itself nor for a listener that may be waiting for it.
+        elif caller is not self and not self._closing_listeners:
+            caller._closing_listeners += 1
+            try:
+                await self._finish_drain(timeout)
+            finally:
+                caller._closing_listeners -= 1
+
+    async def _finish_drain(self, timeout: float | None) -> None:
+        if not await self._stopped(timeout):
+            self._is_out_of_time = True
+            self._changes.notify()
+            await self._stopped()
+        await _runtime.logs_written()

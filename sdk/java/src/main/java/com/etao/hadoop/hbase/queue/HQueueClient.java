@@ -6,8 +6,10 @@ import java.time.Duration;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.function.Consumer;
 import java.util.stream.Collectors;
 
@@ -20,11 +22,14 @@ public final class HQueueClient implements Closeable {
   final long bufferBytes;
   final ListenerPool listeners;
   final Set<Producer> producers = ConcurrentHashMap.newKeySet();
+  /** The subscriber of each listener that is waiting for a drain. */
+  private final List<HQueueSubscriber> waitingListeners = new CopyOnWriteArrayList<>();
   /** Null without a callback. */
   private final Mailbox<HQueueException> errors;
-  /** The running subscribers. Its monitor also guards {@code crash}. */
+  /** The running subscribers. Its monitor also guards the fields below. */
   private final Set<HQueueSubscriber> subscribers = new HashSet<>();
   private HQueueException crash;
+  private boolean isStopPending;
 
   HQueueClient(HQueueBuilder builder, Brokers brokers) {
     this.brokers = brokers;
@@ -62,14 +67,20 @@ public final class HQueueClient implements Closeable {
     try {
       HQueueException failure;
       synchronized (subscribers) {
-        while (!subscribers.isEmpty() && crash == null) {
+        while (!subscribers.isEmpty() && crash == null && !isStopPending) {
           subscribers.wait();
         }
+      }
+      drain(null, "the client is stopping", Long.MAX_VALUE);
+      if (Thread.interrupted()) {
+        throw new InterruptedException();
+      }
+      synchronized (subscribers) {
         failure = crash;
         crash = null;
+        isStopPending = false;
       }
       if (failure != null) {
-        stop("another subscriber has failed");
         throw failure;
       }
     } finally {
@@ -77,9 +88,17 @@ public final class HQueueClient implements Closeable {
     }
   }
 
-  /** Drains all subscribers together, as {@link HQueueSubscriber#stop} does for one. This ends {@link #run}. The client stays usable. */
+  /**
+   * Drains all subscribers together, as {@link HQueueSubscriber#stop} does for one. This ends the current {@link #run}, or else the next
+   * one, so a stop during start-up is not lost. The client stays usable.
+   */
   public void stop(String reason) {
-    drain(null, reason, Long.MAX_VALUE);
+    List<HQueueSubscriber> chosen = running(null);
+    synchronized (subscribers) {
+      isStopPending = true;
+      subscribers.notifyAll();
+    }
+    drainTogether(chosen, reason, Long.MAX_VALUE);
   }
 
   /** Drains the subscribers, and then closes the producers and connections. Throws as {@link Producer#close()} does. */
@@ -113,6 +132,8 @@ public final class HQueueClient implements Closeable {
     }
     if (only == null) {
       brokers.close();
+      // A subscriber may have started while the producers were closing.
+      running(null).forEach(subscriber -> subscriber.beginStop("closed"));
       listeners.close();
     }
     if (failure != null) {
@@ -123,17 +144,34 @@ public final class HQueueClient implements Closeable {
     }
   }
 
-  /** Returns false if a subscriber did not drain in time. */
+  /** Also drains the subscribers that start in the meantime. Returns false if one did not drain in time. */
   private boolean drain(HQueue only, String reason, long deadlineMs) {
-    List<HQueueSubscriber> chosen;
-    synchronized (subscribers) {
-      chosen = subscribers.stream().filter(subscriber -> only == null || subscriber.queue == only).collect(Collectors.toList());
+    Set<HQueueSubscriber> done = new HashSet<>();
+    boolean drained = true;
+    for (List<HQueueSubscriber> chosen = running(only); done.addAll(chosen); chosen = running(only)) {
+      drained &= drainTogether(chosen, reason, deadlineMs);
     }
+    return drained;
+  }
+
+  private List<HQueueSubscriber> running(HQueue only) {
+    synchronized (subscribers) {
+      return subscribers.stream().filter(subscriber -> only == null || subscriber.queue == only).collect(Collectors.toList());
+    }
+  }
+
+  private boolean drainTogether(List<HQueueSubscriber> chosen, String reason, long deadlineMs) {
     chosen.forEach(subscriber -> subscriber.beginStop(reason));
+    Optional<HQueueSubscriber> caller = running(null).stream().filter(HQueueSubscriber::isInListener).findAny();
+    caller.ifPresent(waitingListeners::add);
     boolean drained = true;
     for (HQueueSubscriber subscriber : chosen) {
-      drained &= subscriber.finishStop(deadlineMs);
+      // A listener cannot wait for another listener that may be waiting for it.
+      if (!caller.isPresent() || !waitingListeners.contains(subscriber)) {
+        drained &= subscriber.finishStop(deadlineMs);
+      }
     }
+    caller.ifPresent(waitingListeners::remove);
     return drained;
   }
 

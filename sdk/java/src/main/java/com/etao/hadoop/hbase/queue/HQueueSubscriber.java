@@ -148,10 +148,14 @@ public final class HQueueSubscriber implements AutoCloseable {
     }
   }
 
+  boolean isInListener() {
+    return dispatcher.isInListener();
+  }
+
   /** Waits for the drain, and cuts it short at the deadline. Returns false if it timed out. */
   boolean finishStop(long deadlineMs) {
     try {
-      if (!dispatcher.isInListener() && !stopped.await(deadlineMs - Threads.nowMs(), TimeUnit.MILLISECONDS)) {
+      if (!isInListener() && !stopped.await(deadlineMs - Threads.nowMs(), TimeUnit.MILLISECONDS)) {
         supervisor.interrupt();
         return false;
       }

@@ -219,6 +219,51 @@ class SubscriberTest {
   }
 
   @Test
+  void listenersThatStopTheClientDoNotWaitForEachOther() throws Exception {
+    Queue queue = BROKER.createQueue("mutual", 1);
+    CountDownLatch both = new CountDownLatch(2);
+    try (HQueueClient client = HQueueClient.builder().connect(BROKER.getAddress()).buildClient()) {
+      for (String name : new String[] {"a", "b"}) {
+        client.queue("mutual").subscribe(new Subscription(name), message -> {
+          both.countDown();
+          both.await();
+          client.stop("done");
+        });
+      }
+      putWords(queue, 0, "last");
+      client.run();
+    }
+    assertEquals(0, queue.getLag("a").getMessages() + queue.getLag("b").getMessages());
+  }
+
+  @Test
+  void aStopDuringStartUpEndsTheNextRun() throws Exception {
+    BROKER.createQueue("early", 1);
+    try (HQueueClient client = HQueueClient.builder().connect(BROKER.getAddress()).buildClient()) {
+      client.stop("early");
+      HQueueSubscriber late = client.queue("early").subscribe(quick(), this::script);
+      client.run();
+      assertEquals(State.STOPPED, late.getState());
+    }
+  }
+
+  @Test
+  void closingDrainsASubscriberThatStartsMeanwhile() throws Exception {
+    Queue queue = BROKER.createQueue("late", 1);
+    List<HQueueSubscriber> subscribers = new CopyOnWriteArrayList<>();
+    CountDownLatch started = new CountDownLatch(1);
+    subscribers.add(queue.subscribe(quick(), message -> {
+      started.countDown();
+      await(() -> subscribers.get(0).getState() == State.STOPPING);
+      subscribers.add(queue.subscribe(new Subscription("late"), this::script));
+    }));
+    putWords(queue, 0, "a");
+    started.await();
+    queue.close();
+    assertEquals(State.STOPPED, subscribers.get(1).getState());
+  }
+
+  @Test
   void aBlockedAppenderDoesNotStopARecovery() throws Exception {
     Queue queue = BROKER.createQueue("logging", 1);
     PrintStream standard = System.err;
