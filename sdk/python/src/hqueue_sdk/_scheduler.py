@@ -2,7 +2,8 @@
 
 A free slot goes to the subscriber that is running the fewest pushes, and among those to the one that has waited longest. The broker's call
 timeout runs while a push waits, so a push that finds no slot soon is answered as busy, which costs no attempt. Its subscriber keeps its place
-in line: if it has nothing running, a slot is reserved until the broker pushes again.
+in line while others use the slots. That is not enough if slots come free more rarely than a push can wait. In that case, a subscriber that
+has nothing running gets a slot reserved until the broker pushes again.
 """
 
 import asyncio
@@ -43,6 +44,7 @@ class Scheduler:
     def __init__(self, limit: int | None) -> None:
         self._limit = limit
         self._free = limit or math.inf
+        self._last_finished = -math.inf
         self._line: dict[Member, None] = {}
         self._reserved: dict[Member, asyncio.TimerHandle] = {}
         self._workers: dict[None, Workers] = {}
@@ -63,13 +65,15 @@ class Scheduler:
     def submit(self, member: Member, push: Push) -> None:
         self._release(member)
         if self._free > 0 and not member.waiting and len(member.running) < member.concurrency:
+            self._line.pop(member, None)
             self._start(member, push)
             return
         member.waiting[push] = _runtime.loop().call_later(member.longest_wait(), self._expire, member, push) if self._limit else None
         self._line[member] = None
 
     def finish(self, member: Member, push: Push) -> None:
-        member.last_duration = time.monotonic() - member.running.pop(push)
+        self._last_finished = time.monotonic()
+        member.last_duration = self._last_finished - member.running.pop(push)
         self._free += 1
         self._fill()
 
@@ -93,6 +97,8 @@ class Scheduler:
         member.has_claim = False
         self._release(member)
         self.review(member)
+        if not member.waiting:
+            self._line.pop(member, None)
 
     def _start(self, member: Member, push: Push) -> None:
         self._free -= 1
@@ -101,7 +107,7 @@ class Scheduler:
 
     def _fill(self) -> None:
         while self._line and self._free > 0:
-            ready = (each for each in self._line if len(each.running) < each.concurrency)
+            ready = (each for each in self._line if (each.waiting or each.has_claim) and len(each.running) < each.concurrency)
             if (member := min(ready, key=lambda each: len(each.running), default=None)) is None:
                 return
             del self._line[member]
@@ -111,7 +117,7 @@ class Scheduler:
                 if member.waiting:
                     self._line[member] = None
                 self._start(member, push)
-            elif member.has_claim:
+            else:
                 self._reserve(member)
 
     def _stop_waiting(self, member: Member, push: Push) -> None:
@@ -121,7 +127,8 @@ class Scheduler:
     def _expire(self, member: Member, push: Push) -> None:
         del member.waiting[push]
         if not member.running:
-            member.has_claim, member.starved_since = True, member.starved_since or time.monotonic()
+            member.starved_since = member.starved_since or time.monotonic()
+            member.has_claim = time.monotonic() - self._last_finished >= member.longest_wait()
         push.decline("all of the client's listeners are busy")
         member.decline(push)
 

@@ -95,9 +95,10 @@ final class Dispatcher {
     synchronized (pool) {
       isExpiryScheduled = false;
       while (isHeldUp() && waitLeftMs() <= 0) {
-        finish(waiting.remove());
+        Push push = waiting.remove();
+        finish(push);
         if (workers == 0) {
-          pool.noteStarved(this);
+          pool.noteStarved(this, push.arrivedMs);
         }
       }
       schedule();

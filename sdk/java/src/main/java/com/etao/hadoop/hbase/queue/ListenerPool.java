@@ -1,6 +1,8 @@
 package com.etao.hadoop.hbase.queue;
 
 import java.util.HashMap;
+import java.util.HashSet;
+import java.util.Iterator;
 import java.util.LinkedHashSet;
 import java.util.Map;
 import java.util.Set;
@@ -12,7 +14,8 @@ import java.util.concurrent.Future;
  * A limited number of slots for running listeners, which subscribers get in turn. Its monitor guards it and all of its dispatchers.
  *
  * <p>The broker's call timeout keeps running while a push waits for a slot, so a push that has waited too long is answered busy. It comes
- * back after a backoff, when the slots would probably be taken again. A slot is therefore reserved for a subscriber that has none.
+ * back after a backoff. Meanwhile a subscriber without a slot keeps its place in line, and others use the slots. That is not enough if slots
+ * come free more rarely than a push can wait, so in that case one is reserved for it.
  */
 final class ListenerPool {
   private static final long MIN_RESERVATION_MS = 2000;
@@ -25,6 +28,9 @@ final class ListenerPool {
   private final Map<Dispatcher, Future<?>> reservations = new HashMap<>();
   /** Since when the pushes of a dispatcher without a slot have been answered busy. */
   private final Map<Dispatcher, Long> starvedMs = new HashMap<>();
+  /** The starved dispatchers for which a slot is reserved when their turn comes. */
+  private final Set<Dispatcher> claims = new HashSet<>();
+  private long releasedMs = Long.MIN_VALUE;
   private int free;
 
   ListenerPool(int size) {
@@ -41,7 +47,7 @@ final class ListenerPool {
       }
       free--;
     }
-    starvedMs.remove(dispatcher);
+    leaveLine(dispatcher);
     return true;
   }
 
@@ -50,31 +56,40 @@ final class ListenerPool {
   }
 
   boolean hasWaitersBesides(Dispatcher dispatcher) {
-    return turns.size() > (turns.contains(dispatcher) ? 1 : 0);
+    return !turns.isEmpty() && turns.stream().anyMatch(other -> other != dispatcher && (other.needsWorker() || claims.contains(other)));
   }
 
-  void noteStarved(Dispatcher dispatcher) {
+  void noteStarved(Dispatcher dispatcher, long waitedSinceMs) {
     starvedMs.putIfAbsent(dispatcher, Threads.nowMs());
+    if (releasedMs <= waitedSinceMs) {
+      claims.add(dispatcher);
+    } else {
+      claims.remove(dispatcher);
+    }
   }
 
   /** Passes a slot on. Returns the dispatcher whose new worker the caller must run, or null. */
   Dispatcher release() {
-    while (!turns.isEmpty()) {
-      Dispatcher next = turns.iterator().next();
-      turns.remove(next);
+    releasedMs = Threads.nowMs();
+    for (Iterator<Dispatcher> line = turns.iterator(); line.hasNext();) {
+      Dispatcher next = line.next();
       if (next.needsWorker()) {
-        starvedMs.remove(next);
+        leaveLine(next);
         next.addWorker();
         if (next.needsWorker()) {
           turns.add(next);
         }
         return next;
       }
-      if (starvedMs.containsKey(next)) {
+      if (claims.remove(next)) {
+        line.remove();
         // The backoff doubles, so the current one is about as long as all earlier ones together.
         long waitMs = Math.min(MAX_RESERVATION_MS, MIN_RESERVATION_MS + Threads.nowMs() - starvedMs.get(next));
         reservations.put(next, Threads.after(waitMs, () -> releaseReserved(next)));
         return null;
+      }
+      if (!starvedMs.containsKey(next)) {
+        line.remove();
       }
     }
     free++;
@@ -90,9 +105,14 @@ final class ListenerPool {
   }
 
   void forget(Dispatcher dispatcher) {
+    leaveLine(dispatcher);
+    releaseReserved(dispatcher);
+  }
+
+  private void leaveLine(Dispatcher dispatcher) {
     turns.remove(dispatcher);
     starvedMs.remove(dispatcher);
-    releaseReserved(dispatcher);
+    claims.remove(dispatcher);
   }
 
   private synchronized void releaseReserved(Dispatcher dispatcher) {
