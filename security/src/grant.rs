@@ -29,7 +29,6 @@ impl Action {
         }
     }
 
-    #[inline]
     fn includes(self, other: Self) -> bool {
         self == other || matches!((self, other), (Self::Admin, _) | (Self::Consume, Self::Monitor))
     }
@@ -52,7 +51,6 @@ impl Grant {
     }
 
     /// `subscriber` is the name that the request acts as, if any.
-    #[inline]
     pub(crate) fn allows(&self, action: Action, queue: &str, subscriber: Option<&str>) -> bool {
         let queue = queue.strip_suffix(DEAD_LETTER_SUFFIX).filter(|_| !self.dead_letters_only).unwrap_or(queue);
         self.action.includes(action)

@@ -33,7 +33,6 @@ impl Principal {
     }
 
     /// Whether a grant allows the action on this queue, acting as `subscriber` if one is given.
-    #[inline] // Every put calls it, and the `release` profile does not optimise this crate.
     pub fn may(&self, action: Action, queue: &[u8], subscriber: Option<&[u8]>) -> bool {
         let (queue, subscriber) = (String::from_utf8_lossy(queue), subscriber.map(String::from_utf8_lossy));
         self.grants.iter().any(|grant| grant.allows(action, &queue, subscriber.as_deref()))

@@ -85,7 +85,6 @@ impl Security {
     }
 
     /// Increases with every reload. Read it before the [`policy`](Self::policy) whose answers you cache.
-    #[inline]
     pub fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }

@@ -6674,12 +6674,12 @@ impl <H: HQueueSubscriberServiceSyncHandler> TProcessor for HQueueSubscriberServ
 // HQueueSubscriberServiceConsumeMessagesArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueSubscriberServiceConsumeMessagesArgs {
   messages: Vec<TMessage>,
 }
 
 impl HQueueSubscriberServiceConsumeMessagesArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueSubscriberServiceConsumeMessagesArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Vec<TMessage>> = None;
@@ -6713,7 +6713,6 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("consumeMessages_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -6733,12 +6732,12 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
 // HQueueSubscriberServiceConsumeMessagesResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueSubscriberServiceConsumeMessagesResult {
   result_value: Option<i32>,
 }
 
 impl HQueueSubscriberServiceConsumeMessagesResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<i32> {
     if self.result_value.is_some() {
       Ok(self.result_value.unwrap())
@@ -6753,7 +6752,6 @@ impl HQueueSubscriberServiceConsumeMessagesResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueSubscriberServiceConsumeMessagesResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<i32> = None;
@@ -6780,7 +6778,6 @@ impl HQueueSubscriberServiceConsumeMessagesResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueSubscriberServiceConsumeMessagesResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -6950,11 +6947,11 @@ impl <H: HQueueStreamServiceSyncHandler> TProcessor for HQueueStreamServiceSyncP
 // HQueueStreamServiceOpenStreamArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueStreamServiceOpenStreamArgs {
 }
 
 impl HQueueStreamServiceOpenStreamArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueStreamServiceOpenStreamArgs> {
     i_prot.read_struct_begin()?;
     loop {
@@ -6974,7 +6971,6 @@ impl HQueueStreamServiceOpenStreamArgs {
     let ret = HQueueStreamServiceOpenStreamArgs {};
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("openStream_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -6987,15 +6983,14 @@ impl HQueueStreamServiceOpenStreamArgs {
 // HQueueStreamServiceOpenStreamResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueStreamServiceOpenStreamResult {
 }
 
 impl HQueueStreamServiceOpenStreamResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     Ok(())
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueStreamServiceOpenStreamResult> {
     i_prot.read_struct_begin()?;
     loop {
@@ -7015,7 +7010,6 @@ impl HQueueStreamServiceOpenStreamResult {
     let ret = HQueueStreamServiceOpenStreamResult {};
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueStreamServiceOpenStreamResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -9743,6 +9737,7 @@ impl <H: HQueueServiceSyncHandler> TProcessor for HQueueServiceSyncProcessor<H> 
 // HQueueServiceMessageScannerOpenArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerOpenArgs {
   queue_name: Text,
   partition_i_d: i16,
@@ -9750,7 +9745,6 @@ struct HQueueServiceMessageScannerOpenArgs {
 }
 
 impl HQueueServiceMessageScannerOpenArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerOpenArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -9792,7 +9786,6 @@ impl HQueueServiceMessageScannerOpenArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("messageScannerOpen_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -9814,13 +9807,13 @@ impl HQueueServiceMessageScannerOpenArgs {
 // HQueueServiceMessageScannerOpenResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerOpenResult {
   result_value: Option<ScannerID>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceMessageScannerOpenResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<ScannerID> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -9837,7 +9830,6 @@ impl HQueueServiceMessageScannerOpenResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerOpenResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<ScannerID> = None;
@@ -9870,7 +9862,6 @@ impl HQueueServiceMessageScannerOpenResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceMessageScannerOpenResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -9893,12 +9884,12 @@ impl HQueueServiceMessageScannerOpenResult {
 // HQueueServiceMessageScannerGetArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerGetArgs {
   id: ScannerID,
 }
 
 impl HQueueServiceMessageScannerGetArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerGetArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<ScannerID> = None;
@@ -9926,7 +9917,6 @@ impl HQueueServiceMessageScannerGetArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("messageScannerGet_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -9942,13 +9932,13 @@ impl HQueueServiceMessageScannerGetArgs {
 // HQueueServiceMessageScannerGetResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerGetResult {
   result_value: Option<TMessage>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceMessageScannerGetResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<TMessage> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -9965,7 +9955,6 @@ impl HQueueServiceMessageScannerGetResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerGetResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TMessage> = None;
@@ -9998,7 +9987,6 @@ impl HQueueServiceMessageScannerGetResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceMessageScannerGetResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10021,13 +10009,13 @@ impl HQueueServiceMessageScannerGetResult {
 // HQueueServiceMessageScannerGetListArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerGetListArgs {
   id: ScannerID,
   nb_messages: i32,
 }
 
 impl HQueueServiceMessageScannerGetListArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerGetListArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<ScannerID> = None;
@@ -10062,7 +10050,6 @@ impl HQueueServiceMessageScannerGetListArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("messageScannerGetList_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10081,13 +10068,13 @@ impl HQueueServiceMessageScannerGetListArgs {
 // HQueueServiceMessageScannerGetListResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerGetListResult {
   result_value: Option<Vec<TMessage>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceMessageScannerGetListResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<TMessage>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -10104,7 +10091,6 @@ impl HQueueServiceMessageScannerGetListResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerGetListResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<TMessage>> = None;
@@ -10143,7 +10129,6 @@ impl HQueueServiceMessageScannerGetListResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceMessageScannerGetListResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10170,12 +10155,12 @@ impl HQueueServiceMessageScannerGetListResult {
 // HQueueServiceMessageScannerCloseArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerCloseArgs {
   id: ScannerID,
 }
 
 impl HQueueServiceMessageScannerCloseArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerCloseArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<ScannerID> = None;
@@ -10203,7 +10188,6 @@ impl HQueueServiceMessageScannerCloseArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("messageScannerClose_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10219,12 +10203,12 @@ impl HQueueServiceMessageScannerCloseArgs {
 // HQueueServiceMessageScannerCloseResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerCloseResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceMessageScannerCloseResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -10232,7 +10216,6 @@ impl HQueueServiceMessageScannerCloseResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerCloseResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -10259,7 +10242,6 @@ impl HQueueServiceMessageScannerCloseResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceMessageScannerCloseResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10277,13 +10259,13 @@ impl HQueueServiceMessageScannerCloseResult {
 // HQueueServicePutMessageArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessageArgs {
   queue_name: Text,
   t_message: TMessage,
 }
 
 impl HQueueServicePutMessageArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessageArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -10318,7 +10300,6 @@ impl HQueueServicePutMessageArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("putMessage_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10337,12 +10318,12 @@ impl HQueueServicePutMessageArgs {
 // HQueueServicePutMessageResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessageResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServicePutMessageResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -10350,7 +10331,6 @@ impl HQueueServicePutMessageResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessageResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -10377,7 +10357,6 @@ impl HQueueServicePutMessageResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServicePutMessageResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10395,13 +10374,13 @@ impl HQueueServicePutMessageResult {
 // HQueueServicePutMessagesArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessagesArgs {
   queue_name: Text,
   t_messages: Vec<TMessage>,
 }
 
 impl HQueueServicePutMessagesArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessagesArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -10442,7 +10421,6 @@ impl HQueueServicePutMessagesArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("putMessages_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10465,12 +10443,12 @@ impl HQueueServicePutMessagesArgs {
 // HQueueServicePutMessagesResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessagesResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServicePutMessagesResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -10478,7 +10456,6 @@ impl HQueueServicePutMessagesResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessagesResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -10505,7 +10482,6 @@ impl HQueueServicePutMessagesResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServicePutMessagesResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10523,6 +10499,7 @@ impl HQueueServicePutMessagesResult {
 // HQueueServicePutMessageWithPidArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessageWithPidArgs {
   queue_name: Text,
   partition_i_d: i16,
@@ -10530,7 +10507,6 @@ struct HQueueServicePutMessageWithPidArgs {
 }
 
 impl HQueueServicePutMessageWithPidArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessageWithPidArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -10572,7 +10548,6 @@ impl HQueueServicePutMessageWithPidArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("putMessageWithPid_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10594,12 +10569,12 @@ impl HQueueServicePutMessageWithPidArgs {
 // HQueueServicePutMessageWithPidResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessageWithPidResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServicePutMessageWithPidResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -10607,7 +10582,6 @@ impl HQueueServicePutMessageWithPidResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessageWithPidResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -10634,7 +10608,6 @@ impl HQueueServicePutMessageWithPidResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServicePutMessageWithPidResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10652,6 +10625,7 @@ impl HQueueServicePutMessageWithPidResult {
 // HQueueServicePutMessagesWithPidArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessagesWithPidArgs {
   queue_name: Text,
   partition_i_d: i16,
@@ -10659,7 +10633,6 @@ struct HQueueServicePutMessagesWithPidArgs {
 }
 
 impl HQueueServicePutMessagesWithPidArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessagesWithPidArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -10707,7 +10680,6 @@ impl HQueueServicePutMessagesWithPidArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("putMessagesWithPid_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10733,12 +10705,12 @@ impl HQueueServicePutMessagesWithPidArgs {
 // HQueueServicePutMessagesWithPidResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessagesWithPidResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServicePutMessagesWithPidResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -10746,7 +10718,6 @@ impl HQueueServicePutMessagesWithPidResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessagesWithPidResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -10773,7 +10744,6 @@ impl HQueueServicePutMessagesWithPidResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServicePutMessagesWithPidResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10791,12 +10761,12 @@ impl HQueueServicePutMessagesWithPidResult {
 // HQueueServiceGetQueueLocationsArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceGetQueueLocationsArgs {
   queue_name: Text,
 }
 
 impl HQueueServiceGetQueueLocationsArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceGetQueueLocationsArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -10824,7 +10794,6 @@ impl HQueueServiceGetQueueLocationsArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("getQueueLocations_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10840,13 +10809,13 @@ impl HQueueServiceGetQueueLocationsArgs {
 // HQueueServiceGetQueueLocationsResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceGetQueueLocationsResult {
   result_value: Option<Vec<Text>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceGetQueueLocationsResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<Text>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -10863,7 +10832,6 @@ impl HQueueServiceGetQueueLocationsResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceGetQueueLocationsResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<Text>> = None;
@@ -10902,7 +10870,6 @@ impl HQueueServiceGetQueueLocationsResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceGetQueueLocationsResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10929,12 +10896,12 @@ impl HQueueServiceGetQueueLocationsResult {
 // HQueueServiceGetDataLocationsArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceGetDataLocationsArgs {
   queue_name: Text,
 }
 
 impl HQueueServiceGetDataLocationsArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceGetDataLocationsArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -10962,7 +10929,6 @@ impl HQueueServiceGetDataLocationsArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("getDataLocations_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -10978,13 +10944,13 @@ impl HQueueServiceGetDataLocationsArgs {
 // HQueueServiceGetDataLocationsResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceGetDataLocationsResult {
   result_value: Option<Vec<Text>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceGetDataLocationsResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<Text>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -11001,7 +10967,6 @@ impl HQueueServiceGetDataLocationsResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceGetDataLocationsResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<Text>> = None;
@@ -11040,7 +11005,6 @@ impl HQueueServiceGetDataLocationsResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceGetDataLocationsResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11067,6 +11031,7 @@ impl HQueueServiceGetDataLocationsResult {
 // HQueueServicePutMessagesForIdsArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessagesForIdsArgs {
   queue_name: Text,
   partition_i_d: i16,
@@ -11074,7 +11039,6 @@ struct HQueueServicePutMessagesForIdsArgs {
 }
 
 impl HQueueServicePutMessagesForIdsArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessagesForIdsArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -11122,7 +11086,6 @@ impl HQueueServicePutMessagesForIdsArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("putMessagesForIds_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11148,13 +11111,13 @@ impl HQueueServicePutMessagesForIdsArgs {
 // HQueueServicePutMessagesForIdsResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePutMessagesForIdsResult {
   result_value: Option<TPutResult>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServicePutMessagesForIdsResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<TPutResult> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -11171,7 +11134,6 @@ impl HQueueServicePutMessagesForIdsResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePutMessagesForIdsResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TPutResult> = None;
@@ -11204,7 +11166,6 @@ impl HQueueServicePutMessagesForIdsResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServicePutMessagesForIdsResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11227,13 +11188,13 @@ impl HQueueServicePutMessagesForIdsResult {
 // HQueueServiceSubscribeArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceSubscribeArgs {
   queue_name: Text,
   registration: TRegistration,
 }
 
 impl HQueueServiceSubscribeArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceSubscribeArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -11268,7 +11229,6 @@ impl HQueueServiceSubscribeArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("subscribe_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11287,13 +11247,13 @@ impl HQueueServiceSubscribeArgs {
 // HQueueServiceSubscribeResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceSubscribeResult {
   result_value: Option<TRegistered>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceSubscribeResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<TRegistered> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -11310,7 +11270,6 @@ impl HQueueServiceSubscribeResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceSubscribeResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TRegistered> = None;
@@ -11343,7 +11302,6 @@ impl HQueueServiceSubscribeResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceSubscribeResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11366,12 +11324,12 @@ impl HQueueServiceSubscribeResult {
 // HQueueServiceRenewArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceRenewArgs {
   registration_i_d: i64,
 }
 
 impl HQueueServiceRenewArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceRenewArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<i64> = None;
@@ -11399,7 +11357,6 @@ impl HQueueServiceRenewArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("renew_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11415,12 +11372,12 @@ impl HQueueServiceRenewArgs {
 // HQueueServiceRenewResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceRenewResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceRenewResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -11428,7 +11385,6 @@ impl HQueueServiceRenewResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceRenewResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -11455,7 +11411,6 @@ impl HQueueServiceRenewResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceRenewResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11473,6 +11428,7 @@ impl HQueueServiceRenewResult {
 // HQueueServiceFetchArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceFetchArgs {
   queue_name: Text,
   partition_i_d: i16,
@@ -11480,7 +11436,6 @@ struct HQueueServiceFetchArgs {
 }
 
 impl HQueueServiceFetchArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceFetchArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -11522,7 +11477,6 @@ impl HQueueServiceFetchArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("fetch_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11544,13 +11498,13 @@ impl HQueueServiceFetchArgs {
 // HQueueServiceFetchResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceFetchResult {
   result_value: Option<TFetched>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceFetchResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<TFetched> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -11567,7 +11521,6 @@ impl HQueueServiceFetchResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceFetchResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TFetched> = None;
@@ -11600,7 +11553,6 @@ impl HQueueServiceFetchResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceFetchResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11623,6 +11575,7 @@ impl HQueueServiceFetchResult {
 // HQueueServiceCommitArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceCommitArgs {
   queue_name: Text,
   subscriber: Text,
@@ -11631,7 +11584,6 @@ struct HQueueServiceCommitArgs {
 }
 
 impl HQueueServiceCommitArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCommitArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -11680,7 +11632,6 @@ impl HQueueServiceCommitArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("commit_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11705,12 +11656,12 @@ impl HQueueServiceCommitArgs {
 // HQueueServiceCommitResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceCommitResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceCommitResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -11718,7 +11669,6 @@ impl HQueueServiceCommitResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCommitResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -11745,7 +11695,6 @@ impl HQueueServiceCommitResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceCommitResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11763,12 +11712,12 @@ impl HQueueServiceCommitResult {
 // HQueueServiceUnsubscribeArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceUnsubscribeArgs {
   registration_i_d: i64,
 }
 
 impl HQueueServiceUnsubscribeArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceUnsubscribeArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<i64> = None;
@@ -11796,7 +11745,6 @@ impl HQueueServiceUnsubscribeArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("unsubscribe_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11812,12 +11760,12 @@ impl HQueueServiceUnsubscribeArgs {
 // HQueueServiceUnsubscribeResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceUnsubscribeResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceUnsubscribeResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -11825,7 +11773,6 @@ impl HQueueServiceUnsubscribeResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceUnsubscribeResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -11852,7 +11799,6 @@ impl HQueueServiceUnsubscribeResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceUnsubscribeResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11870,12 +11816,12 @@ impl HQueueServiceUnsubscribeResult {
 // HQueueServiceMessageScannerReportArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerReportArgs {
   id: ScannerID,
 }
 
 impl HQueueServiceMessageScannerReportArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerReportArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<ScannerID> = None;
@@ -11903,7 +11849,6 @@ impl HQueueServiceMessageScannerReportArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("messageScannerReport_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11919,13 +11864,13 @@ impl HQueueServiceMessageScannerReportArgs {
 // HQueueServiceMessageScannerReportResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceMessageScannerReportResult {
   result_value: Option<TScanReport>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceMessageScannerReportResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<TScanReport> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -11942,7 +11887,6 @@ impl HQueueServiceMessageScannerReportResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceMessageScannerReportResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TScanReport> = None;
@@ -11975,7 +11919,6 @@ impl HQueueServiceMessageScannerReportResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceMessageScannerReportResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -11998,12 +11941,12 @@ impl HQueueServiceMessageScannerReportResult {
 // HQueueServiceAuthenticateArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceAuthenticateArgs {
   token: String,
 }
 
 impl HQueueServiceAuthenticateArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceAuthenticateArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<String> = None;
@@ -12031,7 +11974,6 @@ impl HQueueServiceAuthenticateArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("authenticate_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -12047,12 +11989,12 @@ impl HQueueServiceAuthenticateArgs {
 // HQueueServiceAuthenticateResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceAuthenticateResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceAuthenticateResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -12060,7 +12002,6 @@ impl HQueueServiceAuthenticateResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceAuthenticateResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -12087,7 +12028,6 @@ impl HQueueServiceAuthenticateResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceAuthenticateResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -12105,11 +12045,11 @@ impl HQueueServiceAuthenticateResult {
 // HQueueServicePingArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePingArgs {
 }
 
 impl HQueueServicePingArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePingArgs> {
     i_prot.read_struct_begin()?;
     loop {
@@ -12129,7 +12069,6 @@ impl HQueueServicePingArgs {
     let ret = HQueueServicePingArgs {};
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("ping_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -12142,12 +12081,12 @@ impl HQueueServicePingArgs {
 // HQueueServicePingResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePingResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServicePingResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -12155,7 +12094,6 @@ impl HQueueServicePingResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePingResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -12182,7 +12120,6 @@ impl HQueueServicePingResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServicePingResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -12200,13 +12137,13 @@ impl HQueueServicePingResult {
 // HQueueServicePublishArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePublishArgs {
   queue_name: Text,
   request: TPublishRequest,
 }
 
 impl HQueueServicePublishArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePublishArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -12241,7 +12178,6 @@ impl HQueueServicePublishArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("publish_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -12260,13 +12196,13 @@ impl HQueueServicePublishArgs {
 // HQueueServicePublishResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePublishResult {
   result_value: Option<TPublishResult>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServicePublishResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<TPublishResult> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -12283,7 +12219,6 @@ impl HQueueServicePublishResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePublishResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TPublishResult> = None;
@@ -12316,7 +12251,6 @@ impl HQueueServicePublishResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServicePublishResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -12339,6 +12273,7 @@ impl HQueueServicePublishResult {
 // HQueueServiceListDelayedArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceListDelayedArgs {
   queue_name: Text,
   after_handle: String,
@@ -12346,7 +12281,6 @@ struct HQueueServiceListDelayedArgs {
 }
 
 impl HQueueServiceListDelayedArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceListDelayedArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -12388,7 +12322,6 @@ impl HQueueServiceListDelayedArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("listDelayed_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -12410,13 +12343,13 @@ impl HQueueServiceListDelayedArgs {
 // HQueueServiceListDelayedResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceListDelayedResult {
   result_value: Option<Vec<TDelayedPut>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceListDelayedResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<TDelayedPut>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -12433,7 +12366,6 @@ impl HQueueServiceListDelayedResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceListDelayedResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<TDelayedPut>> = None;
@@ -12472,7 +12404,6 @@ impl HQueueServiceListDelayedResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceListDelayedResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -12499,13 +12430,13 @@ impl HQueueServiceListDelayedResult {
 // HQueueServiceCancelDelayedArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceCancelDelayedArgs {
   queue_name: Text,
   handle: String,
 }
 
 impl HQueueServiceCancelDelayedArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCancelDelayedArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -12540,7 +12471,6 @@ impl HQueueServiceCancelDelayedArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("cancelDelayed_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -12559,12 +12489,12 @@ impl HQueueServiceCancelDelayedArgs {
 // HQueueServiceCancelDelayedResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceCancelDelayedResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceCancelDelayedResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -12572,7 +12502,6 @@ impl HQueueServiceCancelDelayedResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCancelDelayedResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -12599,7 +12528,6 @@ impl HQueueServiceCancelDelayedResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceCancelDelayedResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -12617,6 +12545,7 @@ impl HQueueServiceCancelDelayedResult {
 // HQueueServiceCommitFetchedArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceCommitFetchedArgs {
   queue_name: Text,
   subscriber: Text,
@@ -12626,7 +12555,6 @@ struct HQueueServiceCommitFetchedArgs {
 }
 
 impl HQueueServiceCommitFetchedArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCommitFetchedArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -12682,7 +12610,6 @@ impl HQueueServiceCommitFetchedArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("commitFetched_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -12710,13 +12637,13 @@ impl HQueueServiceCommitFetchedArgs {
 // HQueueServiceCommitFetchedResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceCommitFetchedResult {
   result_value: Option<bool>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceCommitFetchedResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<bool> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -12733,7 +12660,6 @@ impl HQueueServiceCommitFetchedResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceCommitFetchedResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<bool> = None;
@@ -12766,7 +12692,6 @@ impl HQueueServiceCommitFetchedResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceCommitFetchedResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -12789,13 +12714,13 @@ impl HQueueServiceCommitFetchedResult {
 // HQueueServicePublishManyArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePublishManyArgs {
   queue_name: Text,
   requests: Vec<TPublishRequest>,
 }
 
 impl HQueueServicePublishManyArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePublishManyArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -12836,7 +12761,6 @@ impl HQueueServicePublishManyArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("publishMany_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -12859,13 +12783,13 @@ impl HQueueServicePublishManyArgs {
 // HQueueServicePublishManyResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePublishManyResult {
   result_value: Option<Vec<TPublishOutcome>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServicePublishManyResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<TPublishOutcome>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -12882,7 +12806,6 @@ impl HQueueServicePublishManyResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePublishManyResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<TPublishOutcome>> = None;
@@ -12921,7 +12844,6 @@ impl HQueueServicePublishManyResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServicePublishManyResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -12948,6 +12870,7 @@ impl HQueueServicePublishManyResult {
 // HQueueServiceAttachArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceAttachArgs {
   queue_name: Text,
   registration: TRegistration,
@@ -12955,7 +12878,6 @@ struct HQueueServiceAttachArgs {
 }
 
 impl HQueueServiceAttachArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceAttachArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -12997,7 +12919,6 @@ impl HQueueServiceAttachArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("attach_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -13019,13 +12940,13 @@ impl HQueueServiceAttachArgs {
 // HQueueServiceAttachResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceAttachResult {
   result_value: Option<TAttached>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceAttachResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<TAttached> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -13042,7 +12963,6 @@ impl HQueueServiceAttachResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceAttachResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TAttached> = None;
@@ -13075,7 +12995,6 @@ impl HQueueServiceAttachResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceAttachResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -13098,12 +13017,12 @@ impl HQueueServiceAttachResult {
 // HQueueServiceIdentifyArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceIdentifyArgs {
   queue_name: Text,
 }
 
 impl HQueueServiceIdentifyArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceIdentifyArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -13131,7 +13050,6 @@ impl HQueueServiceIdentifyArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("identify_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -13147,13 +13065,13 @@ impl HQueueServiceIdentifyArgs {
 // HQueueServiceIdentifyResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServiceIdentifyResult {
   result_value: Option<TIdentity>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServiceIdentifyResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<TIdentity> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -13170,7 +13088,6 @@ impl HQueueServiceIdentifyResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServiceIdentifyResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TIdentity> = None;
@@ -13203,7 +13120,6 @@ impl HQueueServiceIdentifyResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServiceIdentifyResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -13226,13 +13142,13 @@ impl HQueueServiceIdentifyResult {
 // HQueueServicePrepareSubscriberArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePrepareSubscriberArgs {
   queue_name: Text,
   registration: TRegistration,
 }
 
 impl HQueueServicePrepareSubscriberArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePrepareSubscriberArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -13267,7 +13183,6 @@ impl HQueueServicePrepareSubscriberArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("prepareSubscriber_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -13286,13 +13201,13 @@ impl HQueueServicePrepareSubscriberArgs {
 // HQueueServicePrepareSubscriberResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueServicePrepareSubscriberResult {
   result_value: Option<TPrepared>,
   error: Option<HQueueError>,
 }
 
 impl HQueueServicePrepareSubscriberResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<TPrepared> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -13309,7 +13224,6 @@ impl HQueueServicePrepareSubscriberResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueServicePrepareSubscriberResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TPrepared> = None;
@@ -13342,7 +13256,6 @@ impl HQueueServicePrepareSubscriberResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueServicePrepareSubscriberResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16250,12 +16163,12 @@ impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncPro
 // HQueueAdminServiceCreateQueueArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceCreateQueueArgs {
   spec: TQueueSpec,
 }
 
 impl HQueueAdminServiceCreateQueueArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceCreateQueueArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<TQueueSpec> = None;
@@ -16283,7 +16196,6 @@ impl HQueueAdminServiceCreateQueueArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("createQueue_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16299,13 +16211,13 @@ impl HQueueAdminServiceCreateQueueArgs {
 // HQueueAdminServiceCreateQueueResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceCreateQueueResult {
   result_value: Option<Vec<String>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceCreateQueueResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<String>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -16322,7 +16234,6 @@ impl HQueueAdminServiceCreateQueueResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceCreateQueueResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<String>> = None;
@@ -16361,7 +16272,6 @@ impl HQueueAdminServiceCreateQueueResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceCreateQueueResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16388,11 +16298,11 @@ impl HQueueAdminServiceCreateQueueResult {
 // HQueueAdminServiceListQueuesArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceListQueuesArgs {
 }
 
 impl HQueueAdminServiceListQueuesArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceListQueuesArgs> {
     i_prot.read_struct_begin()?;
     loop {
@@ -16412,7 +16322,6 @@ impl HQueueAdminServiceListQueuesArgs {
     let ret = HQueueAdminServiceListQueuesArgs {};
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("listQueues_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16425,13 +16334,13 @@ impl HQueueAdminServiceListQueuesArgs {
 // HQueueAdminServiceListQueuesResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceListQueuesResult {
   result_value: Option<Vec<TQueueDescription>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceListQueuesResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<TQueueDescription>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -16448,7 +16357,6 @@ impl HQueueAdminServiceListQueuesResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceListQueuesResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<TQueueDescription>> = None;
@@ -16487,7 +16395,6 @@ impl HQueueAdminServiceListQueuesResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceListQueuesResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16514,12 +16421,12 @@ impl HQueueAdminServiceListQueuesResult {
 // HQueueAdminServiceDescribeQueueArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDescribeQueueArgs {
   queue_name: Text,
 }
 
 impl HQueueAdminServiceDescribeQueueArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDescribeQueueArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -16547,7 +16454,6 @@ impl HQueueAdminServiceDescribeQueueArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("describeQueue_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16563,13 +16469,13 @@ impl HQueueAdminServiceDescribeQueueArgs {
 // HQueueAdminServiceDescribeQueueResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDescribeQueueResult {
   result_value: Option<TQueueDescription>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceDescribeQueueResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<TQueueDescription> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -16586,7 +16492,6 @@ impl HQueueAdminServiceDescribeQueueResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDescribeQueueResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TQueueDescription> = None;
@@ -16619,7 +16524,6 @@ impl HQueueAdminServiceDescribeQueueResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceDescribeQueueResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16642,12 +16546,12 @@ impl HQueueAdminServiceDescribeQueueResult {
 // HQueueAdminServiceDisableQueueArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDisableQueueArgs {
   queue_name: Text,
 }
 
 impl HQueueAdminServiceDisableQueueArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDisableQueueArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -16675,7 +16579,6 @@ impl HQueueAdminServiceDisableQueueArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("disableQueue_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16691,12 +16594,12 @@ impl HQueueAdminServiceDisableQueueArgs {
 // HQueueAdminServiceDisableQueueResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDisableQueueResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceDisableQueueResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -16704,7 +16607,6 @@ impl HQueueAdminServiceDisableQueueResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDisableQueueResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -16731,7 +16633,6 @@ impl HQueueAdminServiceDisableQueueResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceDisableQueueResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16749,12 +16650,12 @@ impl HQueueAdminServiceDisableQueueResult {
 // HQueueAdminServiceEnableQueueArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceEnableQueueArgs {
   queue_name: Text,
 }
 
 impl HQueueAdminServiceEnableQueueArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceEnableQueueArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -16782,7 +16683,6 @@ impl HQueueAdminServiceEnableQueueArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("enableQueue_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16798,12 +16698,12 @@ impl HQueueAdminServiceEnableQueueArgs {
 // HQueueAdminServiceEnableQueueResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceEnableQueueResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceEnableQueueResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -16811,7 +16711,6 @@ impl HQueueAdminServiceEnableQueueResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceEnableQueueResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -16838,7 +16737,6 @@ impl HQueueAdminServiceEnableQueueResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceEnableQueueResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16856,12 +16754,12 @@ impl HQueueAdminServiceEnableQueueResult {
 // HQueueAdminServiceDropQueueArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDropQueueArgs {
   queue_name: Text,
 }
 
 impl HQueueAdminServiceDropQueueArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDropQueueArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -16889,7 +16787,6 @@ impl HQueueAdminServiceDropQueueArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("dropQueue_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16905,12 +16802,12 @@ impl HQueueAdminServiceDropQueueArgs {
 // HQueueAdminServiceDropQueueResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDropQueueResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceDropQueueResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -16918,7 +16815,6 @@ impl HQueueAdminServiceDropQueueResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDropQueueResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -16945,7 +16841,6 @@ impl HQueueAdminServiceDropQueueResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceDropQueueResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -16963,12 +16858,12 @@ impl HQueueAdminServiceDropQueueResult {
 // HQueueAdminServiceTruncateQueueArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceTruncateQueueArgs {
   queue_name: Text,
 }
 
 impl HQueueAdminServiceTruncateQueueArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceTruncateQueueArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -16996,7 +16891,6 @@ impl HQueueAdminServiceTruncateQueueArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("truncateQueue_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17012,12 +16906,12 @@ impl HQueueAdminServiceTruncateQueueArgs {
 // HQueueAdminServiceTruncateQueueResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceTruncateQueueResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceTruncateQueueResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -17025,7 +16919,6 @@ impl HQueueAdminServiceTruncateQueueResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceTruncateQueueResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -17052,7 +16945,6 @@ impl HQueueAdminServiceTruncateQueueResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceTruncateQueueResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17070,13 +16962,13 @@ impl HQueueAdminServiceTruncateQueueResult {
 // HQueueAdminServiceAddSubscriberArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceAddSubscriberArgs {
   queue_name: Text,
   spec: TSubscriberSpec,
 }
 
 impl HQueueAdminServiceAddSubscriberArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceAddSubscriberArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -17111,7 +17003,6 @@ impl HQueueAdminServiceAddSubscriberArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("addSubscriber_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17130,12 +17021,12 @@ impl HQueueAdminServiceAddSubscriberArgs {
 // HQueueAdminServiceAddSubscriberResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceAddSubscriberResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceAddSubscriberResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -17143,7 +17034,6 @@ impl HQueueAdminServiceAddSubscriberResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceAddSubscriberResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -17170,7 +17060,6 @@ impl HQueueAdminServiceAddSubscriberResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceAddSubscriberResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17188,13 +17077,13 @@ impl HQueueAdminServiceAddSubscriberResult {
 // HQueueAdminServiceDeleteSubscriberArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDeleteSubscriberArgs {
   queue_name: Text,
   subscriber: Text,
 }
 
 impl HQueueAdminServiceDeleteSubscriberArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDeleteSubscriberArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -17229,7 +17118,6 @@ impl HQueueAdminServiceDeleteSubscriberArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("deleteSubscriber_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17248,12 +17136,12 @@ impl HQueueAdminServiceDeleteSubscriberArgs {
 // HQueueAdminServiceDeleteSubscriberResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDeleteSubscriberResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceDeleteSubscriberResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -17261,7 +17149,6 @@ impl HQueueAdminServiceDeleteSubscriberResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDeleteSubscriberResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -17288,7 +17175,6 @@ impl HQueueAdminServiceDeleteSubscriberResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceDeleteSubscriberResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17306,6 +17192,7 @@ impl HQueueAdminServiceDeleteSubscriberResult {
 // HQueueAdminServiceSetSubscriberArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceSetSubscriberArgs {
   queue_name: Text,
   subscriber: Text,
@@ -17313,7 +17200,6 @@ struct HQueueAdminServiceSetSubscriberArgs {
 }
 
 impl HQueueAdminServiceSetSubscriberArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSetSubscriberArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -17362,7 +17248,6 @@ impl HQueueAdminServiceSetSubscriberArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("setSubscriber_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17389,12 +17274,12 @@ impl HQueueAdminServiceSetSubscriberArgs {
 // HQueueAdminServiceSetSubscriberResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceSetSubscriberResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceSetSubscriberResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -17402,7 +17287,6 @@ impl HQueueAdminServiceSetSubscriberResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSetSubscriberResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -17429,7 +17313,6 @@ impl HQueueAdminServiceSetSubscriberResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceSetSubscriberResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17447,13 +17330,13 @@ impl HQueueAdminServiceSetSubscriberResult {
 // HQueueAdminServicePauseSubscriberArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServicePauseSubscriberArgs {
   queue_name: Text,
   subscriber: Text,
 }
 
 impl HQueueAdminServicePauseSubscriberArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServicePauseSubscriberArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -17488,7 +17371,6 @@ impl HQueueAdminServicePauseSubscriberArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("pauseSubscriber_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17507,12 +17389,12 @@ impl HQueueAdminServicePauseSubscriberArgs {
 // HQueueAdminServicePauseSubscriberResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServicePauseSubscriberResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServicePauseSubscriberResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -17520,7 +17402,6 @@ impl HQueueAdminServicePauseSubscriberResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServicePauseSubscriberResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -17547,7 +17428,6 @@ impl HQueueAdminServicePauseSubscriberResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServicePauseSubscriberResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17565,13 +17445,13 @@ impl HQueueAdminServicePauseSubscriberResult {
 // HQueueAdminServiceResumeSubscriberArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceResumeSubscriberArgs {
   queue_name: Text,
   subscriber: Text,
 }
 
 impl HQueueAdminServiceResumeSubscriberArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceResumeSubscriberArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -17606,7 +17486,6 @@ impl HQueueAdminServiceResumeSubscriberArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("resumeSubscriber_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17625,12 +17504,12 @@ impl HQueueAdminServiceResumeSubscriberArgs {
 // HQueueAdminServiceResumeSubscriberResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceResumeSubscriberResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceResumeSubscriberResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -17638,7 +17517,6 @@ impl HQueueAdminServiceResumeSubscriberResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceResumeSubscriberResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -17665,7 +17543,6 @@ impl HQueueAdminServiceResumeSubscriberResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceResumeSubscriberResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17683,6 +17560,7 @@ impl HQueueAdminServiceResumeSubscriberResult {
 // HQueueAdminServiceSeekSubscriberArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceSeekSubscriberArgs {
   queue_name: Text,
   subscriber: Text,
@@ -17691,7 +17569,6 @@ struct HQueueAdminServiceSeekSubscriberArgs {
 }
 
 impl HQueueAdminServiceSeekSubscriberArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSeekSubscriberArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -17746,7 +17623,6 @@ impl HQueueAdminServiceSeekSubscriberArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("seekSubscriber_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17775,12 +17651,12 @@ impl HQueueAdminServiceSeekSubscriberArgs {
 // HQueueAdminServiceSeekSubscriberResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceSeekSubscriberResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceSeekSubscriberResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -17788,7 +17664,6 @@ impl HQueueAdminServiceSeekSubscriberResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSeekSubscriberResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -17815,7 +17690,6 @@ impl HQueueAdminServiceSeekSubscriberResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceSeekSubscriberResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17833,6 +17707,7 @@ impl HQueueAdminServiceSeekSubscriberResult {
 // HQueueAdminServiceRedriveDeadLettersArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceRedriveDeadLettersArgs {
   queue_name: Text,
   subscriber: Text,
@@ -17840,7 +17715,6 @@ struct HQueueAdminServiceRedriveDeadLettersArgs {
 }
 
 impl HQueueAdminServiceRedriveDeadLettersArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceRedriveDeadLettersArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -17888,7 +17762,6 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("redriveDeadLetters_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17914,13 +17787,13 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
 // HQueueAdminServiceRedriveDeadLettersResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceRedriveDeadLettersResult {
   result_value: Option<TRedriven>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceRedriveDeadLettersResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<TRedriven> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -17937,7 +17810,6 @@ impl HQueueAdminServiceRedriveDeadLettersResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceRedriveDeadLettersResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TRedriven> = None;
@@ -17970,7 +17842,6 @@ impl HQueueAdminServiceRedriveDeadLettersResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceRedriveDeadLettersResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -17993,6 +17864,7 @@ impl HQueueAdminServiceRedriveDeadLettersResult {
 // HQueueAdminServiceDropDeadLettersArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDropDeadLettersArgs {
   queue_name: Text,
   subscriber: Text,
@@ -18000,7 +17872,6 @@ struct HQueueAdminServiceDropDeadLettersArgs {
 }
 
 impl HQueueAdminServiceDropDeadLettersArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDropDeadLettersArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -18048,7 +17919,6 @@ impl HQueueAdminServiceDropDeadLettersArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("dropDeadLetters_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18074,13 +17944,13 @@ impl HQueueAdminServiceDropDeadLettersArgs {
 // HQueueAdminServiceDropDeadLettersResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDropDeadLettersResult {
   result_value: Option<i32>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceDropDeadLettersResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<i32> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -18097,7 +17967,6 @@ impl HQueueAdminServiceDropDeadLettersResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDropDeadLettersResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<i32> = None;
@@ -18130,7 +17999,6 @@ impl HQueueAdminServiceDropDeadLettersResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceDropDeadLettersResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18153,6 +18021,7 @@ impl HQueueAdminServiceDropDeadLettersResult {
 // HQueueAdminServiceExplainMessageArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceExplainMessageArgs {
   queue_name: Text,
   partition_i_d: i16,
@@ -18161,7 +18030,6 @@ struct HQueueAdminServiceExplainMessageArgs {
 }
 
 impl HQueueAdminServiceExplainMessageArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceExplainMessageArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -18210,7 +18078,6 @@ impl HQueueAdminServiceExplainMessageArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("explainMessage_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18235,13 +18102,13 @@ impl HQueueAdminServiceExplainMessageArgs {
 // HQueueAdminServiceExplainMessageResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceExplainMessageResult {
   result_value: Option<TExplanation>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceExplainMessageResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<TExplanation> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -18258,7 +18125,6 @@ impl HQueueAdminServiceExplainMessageResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceExplainMessageResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TExplanation> = None;
@@ -18291,7 +18157,6 @@ impl HQueueAdminServiceExplainMessageResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceExplainMessageResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18314,12 +18179,12 @@ impl HQueueAdminServiceExplainMessageResult {
 // HQueueAdminServiceListSubscribersArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceListSubscribersArgs {
   queue_name: Text,
 }
 
 impl HQueueAdminServiceListSubscribersArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceListSubscribersArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -18347,7 +18212,6 @@ impl HQueueAdminServiceListSubscribersArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("listSubscribers_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18363,13 +18227,13 @@ impl HQueueAdminServiceListSubscribersArgs {
 // HQueueAdminServiceListSubscribersResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceListSubscribersResult {
   result_value: Option<Vec<TSubscriptionStatus>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceListSubscribersResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<TSubscriptionStatus>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -18386,7 +18250,6 @@ impl HQueueAdminServiceListSubscribersResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceListSubscribersResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<TSubscriptionStatus>> = None;
@@ -18425,7 +18288,6 @@ impl HQueueAdminServiceListSubscribersResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceListSubscribersResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18452,12 +18314,12 @@ impl HQueueAdminServiceListSubscribersResult {
 // HQueueAdminServiceQueueStatusArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceQueueStatusArgs {
   queue_name: Text,
 }
 
 impl HQueueAdminServiceQueueStatusArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceQueueStatusArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -18485,7 +18347,6 @@ impl HQueueAdminServiceQueueStatusArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("queueStatus_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18501,13 +18362,13 @@ impl HQueueAdminServiceQueueStatusArgs {
 // HQueueAdminServiceQueueStatusResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceQueueStatusResult {
   result_value: Option<TQueueStatus>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceQueueStatusResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<TQueueStatus> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -18524,7 +18385,6 @@ impl HQueueAdminServiceQueueStatusResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceQueueStatusResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TQueueStatus> = None;
@@ -18557,7 +18417,6 @@ impl HQueueAdminServiceQueueStatusResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceQueueStatusResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18580,11 +18439,11 @@ impl HQueueAdminServiceQueueStatusResult {
 // HQueueAdminServiceClusterStatusArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceClusterStatusArgs {
 }
 
 impl HQueueAdminServiceClusterStatusArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceClusterStatusArgs> {
     i_prot.read_struct_begin()?;
     loop {
@@ -18604,7 +18463,6 @@ impl HQueueAdminServiceClusterStatusArgs {
     let ret = HQueueAdminServiceClusterStatusArgs {};
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("clusterStatus_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18617,13 +18475,13 @@ impl HQueueAdminServiceClusterStatusArgs {
 // HQueueAdminServiceClusterStatusResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceClusterStatusResult {
   result_value: Option<TClusterStatus>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceClusterStatusResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<TClusterStatus> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -18640,7 +18498,6 @@ impl HQueueAdminServiceClusterStatusResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceClusterStatusResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TClusterStatus> = None;
@@ -18673,7 +18530,6 @@ impl HQueueAdminServiceClusterStatusResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceClusterStatusResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18696,6 +18552,7 @@ impl HQueueAdminServiceClusterStatusResult {
 // HQueueAdminServiceMovePartitionArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceMovePartitionArgs {
   queue_name: Text,
   partition_i_d: i16,
@@ -18703,7 +18560,6 @@ struct HQueueAdminServiceMovePartitionArgs {
 }
 
 impl HQueueAdminServiceMovePartitionArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceMovePartitionArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -18745,7 +18601,6 @@ impl HQueueAdminServiceMovePartitionArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("movePartition_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18767,12 +18622,12 @@ impl HQueueAdminServiceMovePartitionArgs {
 // HQueueAdminServiceMovePartitionResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceMovePartitionResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceMovePartitionResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -18780,7 +18635,6 @@ impl HQueueAdminServiceMovePartitionResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceMovePartitionResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -18807,7 +18661,6 @@ impl HQueueAdminServiceMovePartitionResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceMovePartitionResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18825,12 +18678,12 @@ impl HQueueAdminServiceMovePartitionResult {
 // HQueueAdminServiceSwitchBalancerArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceSwitchBalancerArgs {
   on: bool,
 }
 
 impl HQueueAdminServiceSwitchBalancerArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSwitchBalancerArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<bool> = None;
@@ -18858,7 +18711,6 @@ impl HQueueAdminServiceSwitchBalancerArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("switchBalancer_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18874,12 +18726,12 @@ impl HQueueAdminServiceSwitchBalancerArgs {
 // HQueueAdminServiceSwitchBalancerResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceSwitchBalancerResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceSwitchBalancerResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -18887,7 +18739,6 @@ impl HQueueAdminServiceSwitchBalancerResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSwitchBalancerResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -18914,7 +18765,6 @@ impl HQueueAdminServiceSwitchBalancerResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceSwitchBalancerResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18932,11 +18782,11 @@ impl HQueueAdminServiceSwitchBalancerResult {
 // HQueueAdminServiceIsBalancerOnArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceIsBalancerOnArgs {
 }
 
 impl HQueueAdminServiceIsBalancerOnArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceIsBalancerOnArgs> {
     i_prot.read_struct_begin()?;
     loop {
@@ -18956,7 +18806,6 @@ impl HQueueAdminServiceIsBalancerOnArgs {
     let ret = HQueueAdminServiceIsBalancerOnArgs {};
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("isBalancerOn_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -18969,13 +18818,13 @@ impl HQueueAdminServiceIsBalancerOnArgs {
 // HQueueAdminServiceIsBalancerOnResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceIsBalancerOnResult {
   result_value: Option<bool>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceIsBalancerOnResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<bool> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -18992,7 +18841,6 @@ impl HQueueAdminServiceIsBalancerOnResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceIsBalancerOnResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<bool> = None;
@@ -19025,7 +18873,6 @@ impl HQueueAdminServiceIsBalancerOnResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceIsBalancerOnResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -19048,13 +18895,13 @@ impl HQueueAdminServiceIsBalancerOnResult {
 // HQueueAdminServiceDecommissionBrokerArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDecommissionBrokerArgs {
   broker: String,
   dry_run: bool,
 }
 
 impl HQueueAdminServiceDecommissionBrokerArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDecommissionBrokerArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<String> = None;
@@ -19089,7 +18936,6 @@ impl HQueueAdminServiceDecommissionBrokerArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("decommissionBroker_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -19108,13 +18954,13 @@ impl HQueueAdminServiceDecommissionBrokerArgs {
 // HQueueAdminServiceDecommissionBrokerResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceDecommissionBrokerResult {
   result_value: Option<Vec<TLostPartitions>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceDecommissionBrokerResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<TLostPartitions>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -19131,7 +18977,6 @@ impl HQueueAdminServiceDecommissionBrokerResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceDecommissionBrokerResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<TLostPartitions>> = None;
@@ -19170,7 +19015,6 @@ impl HQueueAdminServiceDecommissionBrokerResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceDecommissionBrokerResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -19197,6 +19041,7 @@ impl HQueueAdminServiceDecommissionBrokerResult {
 // HQueueAdminServiceAlterQueueArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceAlterQueueArgs {
   queue_name: Text,
   changes: TQueueChanges,
@@ -19204,7 +19049,6 @@ struct HQueueAdminServiceAlterQueueArgs {
 }
 
 impl HQueueAdminServiceAlterQueueArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceAlterQueueArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -19246,7 +19090,6 @@ impl HQueueAdminServiceAlterQueueArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("alterQueue_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -19268,13 +19111,13 @@ impl HQueueAdminServiceAlterQueueArgs {
 // HQueueAdminServiceAlterQueueResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceAlterQueueResult {
   result_value: Option<Vec<String>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceAlterQueueResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<String>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -19291,7 +19134,6 @@ impl HQueueAdminServiceAlterQueueResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceAlterQueueResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<String>> = None;
@@ -19330,7 +19172,6 @@ impl HQueueAdminServiceAlterQueueResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceAlterQueueResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -19357,6 +19198,7 @@ impl HQueueAdminServiceAlterQueueResult {
 // HQueueAdminServiceUpdateSubscriberArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceUpdateSubscriberArgs {
   queue_name: Text,
   subscriber: Text,
@@ -19364,7 +19206,6 @@ struct HQueueAdminServiceUpdateSubscriberArgs {
 }
 
 impl HQueueAdminServiceUpdateSubscriberArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceUpdateSubscriberArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -19406,7 +19247,6 @@ impl HQueueAdminServiceUpdateSubscriberArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("updateSubscriber_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -19428,12 +19268,12 @@ impl HQueueAdminServiceUpdateSubscriberArgs {
 // HQueueAdminServiceUpdateSubscriberResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceUpdateSubscriberResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceUpdateSubscriberResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -19441,7 +19281,6 @@ impl HQueueAdminServiceUpdateSubscriberResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceUpdateSubscriberResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -19468,7 +19307,6 @@ impl HQueueAdminServiceUpdateSubscriberResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceUpdateSubscriberResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -19486,6 +19324,7 @@ impl HQueueAdminServiceUpdateSubscriberResult {
 // HQueueAdminServicePreviewSeekArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServicePreviewSeekArgs {
   queue_name: Text,
   subscriber: Text,
@@ -19494,7 +19333,6 @@ struct HQueueAdminServicePreviewSeekArgs {
 }
 
 impl HQueueAdminServicePreviewSeekArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServicePreviewSeekArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -19549,7 +19387,6 @@ impl HQueueAdminServicePreviewSeekArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("previewSeek_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -19578,13 +19415,13 @@ impl HQueueAdminServicePreviewSeekArgs {
 // HQueueAdminServicePreviewSeekResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServicePreviewSeekResult {
   result_value: Option<TSeekPreview>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServicePreviewSeekResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<TSeekPreview> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -19601,7 +19438,6 @@ impl HQueueAdminServicePreviewSeekResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServicePreviewSeekResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TSeekPreview> = None;
@@ -19634,7 +19470,6 @@ impl HQueueAdminServicePreviewSeekResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServicePreviewSeekResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -19657,6 +19492,7 @@ impl HQueueAdminServicePreviewSeekResult {
 // HQueueAdminServiceContinueRedriveArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceContinueRedriveArgs {
   queue_name: Text,
   subscriber: Text,
@@ -19665,7 +19501,6 @@ struct HQueueAdminServiceContinueRedriveArgs {
 }
 
 impl HQueueAdminServiceContinueRedriveArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceContinueRedriveArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -19720,7 +19555,6 @@ impl HQueueAdminServiceContinueRedriveArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("continueRedrive_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -19749,13 +19583,13 @@ impl HQueueAdminServiceContinueRedriveArgs {
 // HQueueAdminServiceContinueRedriveResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceContinueRedriveResult {
   result_value: Option<TRedriven>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceContinueRedriveResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<TRedriven> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -19772,7 +19606,6 @@ impl HQueueAdminServiceContinueRedriveResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceContinueRedriveResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TRedriven> = None;
@@ -19805,7 +19638,6 @@ impl HQueueAdminServiceContinueRedriveResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceContinueRedriveResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -19828,6 +19660,7 @@ impl HQueueAdminServiceContinueRedriveResult {
 // HQueueAdminServiceSkipMessageArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceSkipMessageArgs {
   queue_name: Text,
   subscriber: Text,
@@ -19837,7 +19670,6 @@ struct HQueueAdminServiceSkipMessageArgs {
 }
 
 impl HQueueAdminServiceSkipMessageArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSkipMessageArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -19893,7 +19725,6 @@ impl HQueueAdminServiceSkipMessageArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("skipMessage_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -19921,13 +19752,13 @@ impl HQueueAdminServiceSkipMessageArgs {
 // HQueueAdminServiceSkipMessageResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceSkipMessageResult {
   result_value: Option<TMessageID>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceSkipMessageResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<TMessageID> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -19944,7 +19775,6 @@ impl HQueueAdminServiceSkipMessageResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSkipMessageResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<TMessageID> = None;
@@ -19977,7 +19807,6 @@ impl HQueueAdminServiceSkipMessageResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceSkipMessageResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -20000,6 +19829,7 @@ impl HQueueAdminServiceSkipMessageResult {
 // HQueueAdminServiceLocateDeadLettersArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceLocateDeadLettersArgs {
   queue_name: Text,
   subscriber: Text,
@@ -20007,7 +19837,6 @@ struct HQueueAdminServiceLocateDeadLettersArgs {
 }
 
 impl HQueueAdminServiceLocateDeadLettersArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceLocateDeadLettersArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -20055,7 +19884,6 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("locateDeadLetters_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -20081,13 +19909,13 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
 // HQueueAdminServiceLocateDeadLettersResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueAdminServiceLocateDeadLettersResult {
   result_value: Option<Vec<TDeadLetterID>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueAdminServiceLocateDeadLettersResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<TDeadLetterID>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -20104,7 +19932,6 @@ impl HQueueAdminServiceLocateDeadLettersResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceLocateDeadLettersResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<TDeadLetterID>> = None;
@@ -20143,7 +19970,6 @@ impl HQueueAdminServiceLocateDeadLettersResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceLocateDeadLettersResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -20636,13 +20462,13 @@ impl <H: HQueueBrokerServiceSyncHandler> TProcessor for HQueueBrokerServiceSyncP
 // HQueueBrokerServiceAddDeadLetterArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueBrokerServiceAddDeadLetterArgs {
   queue_name: Text,
   letter: TMessage,
 }
 
 impl HQueueBrokerServiceAddDeadLetterArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceAddDeadLetterArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -20677,7 +20503,6 @@ impl HQueueBrokerServiceAddDeadLetterArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("addDeadLetter_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -20696,12 +20521,12 @@ impl HQueueBrokerServiceAddDeadLetterArgs {
 // HQueueBrokerServiceAddDeadLetterResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueBrokerServiceAddDeadLetterResult {
   error: Option<HQueueError>,
 }
 
 impl HQueueBrokerServiceAddDeadLetterResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<()> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -20709,7 +20534,6 @@ impl HQueueBrokerServiceAddDeadLetterResult {
       Ok(())
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceAddDeadLetterResult> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<HQueueError> = None;
@@ -20736,7 +20560,6 @@ impl HQueueBrokerServiceAddDeadLetterResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueBrokerServiceAddDeadLetterResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -20754,6 +20577,7 @@ impl HQueueBrokerServiceAddDeadLetterResult {
 // HQueueBrokerServiceRedeliverArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueBrokerServiceRedeliverArgs {
   queue_name: Text,
   subscriber: Text,
@@ -20762,7 +20586,6 @@ struct HQueueBrokerServiceRedeliverArgs {
 }
 
 impl HQueueBrokerServiceRedeliverArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceRedeliverArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -20817,7 +20640,6 @@ impl HQueueBrokerServiceRedeliverArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("redeliver_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -20846,13 +20668,13 @@ impl HQueueBrokerServiceRedeliverArgs {
 // HQueueBrokerServiceRedeliverResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueBrokerServiceRedeliverResult {
   result_value: Option<i32>,
   error: Option<HQueueError>,
 }
 
 impl HQueueBrokerServiceRedeliverResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<i32> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -20869,7 +20691,6 @@ impl HQueueBrokerServiceRedeliverResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceRedeliverResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<i32> = None;
@@ -20902,7 +20723,6 @@ impl HQueueBrokerServiceRedeliverResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueBrokerServiceRedeliverResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -20925,6 +20745,7 @@ impl HQueueBrokerServiceRedeliverResult {
 // HQueueBrokerServiceFindDeadLettersArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueBrokerServiceFindDeadLettersArgs {
   queue_name: Text,
   partition_i_d: i16,
@@ -20932,7 +20753,6 @@ struct HQueueBrokerServiceFindDeadLettersArgs {
 }
 
 impl HQueueBrokerServiceFindDeadLettersArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceFindDeadLettersArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -20974,7 +20794,6 @@ impl HQueueBrokerServiceFindDeadLettersArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("findDeadLetters_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -20996,13 +20815,13 @@ impl HQueueBrokerServiceFindDeadLettersArgs {
 // HQueueBrokerServiceFindDeadLettersResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueBrokerServiceFindDeadLettersResult {
   result_value: Option<Vec<TKeptLetter>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueBrokerServiceFindDeadLettersResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<TKeptLetter>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -21019,7 +20838,6 @@ impl HQueueBrokerServiceFindDeadLettersResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceFindDeadLettersResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<TKeptLetter>> = None;
@@ -21058,7 +20876,6 @@ impl HQueueBrokerServiceFindDeadLettersResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueBrokerServiceFindDeadLettersResult");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -21085,6 +20902,7 @@ impl HQueueBrokerServiceFindDeadLettersResult {
 // HQueueBrokerServiceSeekOwnedArgs
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueBrokerServiceSeekOwnedArgs {
   queue_name: Text,
   subscriber: Text,
@@ -21093,7 +20911,6 @@ struct HQueueBrokerServiceSeekOwnedArgs {
 }
 
 impl HQueueBrokerServiceSeekOwnedArgs {
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceSeekOwnedArgs> {
     i_prot.read_struct_begin()?;
     let mut f_1: Option<Text> = None;
@@ -21148,7 +20965,6 @@ impl HQueueBrokerServiceSeekOwnedArgs {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("seekOwned_args");
     o_prot.write_struct_begin(&struct_ident)?;
@@ -21177,13 +20993,13 @@ impl HQueueBrokerServiceSeekOwnedArgs {
 // HQueueBrokerServiceSeekOwnedResult
 //
 
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 struct HQueueBrokerServiceSeekOwnedResult {
   result_value: Option<Vec<i16>>,
   error: Option<HQueueError>,
 }
 
 impl HQueueBrokerServiceSeekOwnedResult {
-  #[inline]
   fn ok_or(self) -> thrift::Result<Vec<i16>> {
     if self.error.is_some() {
       Err(thrift::Error::User(Box::new(self.error.unwrap())))
@@ -21200,7 +21016,6 @@ impl HQueueBrokerServiceSeekOwnedResult {
       )
     }
   }
-  #[inline]
   fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueBrokerServiceSeekOwnedResult> {
     i_prot.read_struct_begin()?;
     let mut f_0: Option<Vec<i16>> = None;
@@ -21239,7 +21054,6 @@ impl HQueueBrokerServiceSeekOwnedResult {
     };
     Ok(ret)
   }
-  #[inline]
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueBrokerServiceSeekOwnedResult");
     o_prot.write_struct_begin(&struct_ident)?;
