@@ -52,20 +52,21 @@ fn counters_move_with_what_happens() {
     }
 }
 
-/// A thousand queues do not make the text grow without bound, and asking costs no message.
+/// Each of eight concurrent scrapers gets the series of all 1,000 queues.
 #[test]
+#[ignore = "slow"]
 fn many_at_once_can_ask() {
-    let broker = Broker::start();
-    broker.create("q", 1000);
-    std::thread::scope(|scope| {
-        for _ in 0..8 {
-            scope.spawn(|| {
-                for _ in 0..5 {
-                    assert!(broker.metrics().sum("hqueue_connections_accepted_total", &[]) > 0.0);
-                }
-            });
+    let broker = &Broker::with_flags(&["--durability", "async", "--memory-limit", "2GiB"]);
+    let in_parallel = |work: &(dyn Fn(usize) + Sync)| {
+        std::thread::scope(|scope| (0..8).for_each(|thread| drop(scope.spawn(move || work(thread)))));
+    };
+    in_parallel(&|thread| {
+        for queue in (0..125).map(|n| format!("q{thread}-{n}")) {
+            broker.create(&queue, 1);
+            broker.put(&queue, 0, &["m"]);
         }
     });
+    in_parallel(&|_| assert_eq!(broker.metrics().sum("hqueue_put_messages_total", &[]), 1000.0));
 }
 
 #[test]

@@ -8,54 +8,52 @@ use hqueue_tests::order::check_order;
 use hqueue_tests::silent::{BlackHole, HangsUp, NeverReads};
 use hqueue_tests::{Answer, Broker, Consumer, PATIENCE, free_port, wait};
 
-/// How long puts and their delivery to a healthy subscriber take.
-struct Pace {
-    /// Those that took as long as a call to a dead subscriber.
-    slow_puts: usize,
-    delivered: Duration,
+/// Endpoints that fail in every way that a network can.
+struct Dead {
+    frozen: Consumer,
+    _listeners: (BlackHole, NeverReads, HangsUp),
 }
 
-fn pace(broker: &Broker, healthy: &Consumer, puts: usize) -> Pace {
-    let before = healthy.count();
-    let mut gateway = broker.gateway();
-    let began = Instant::now();
-    let mut slow_puts = 0;
-    for n in 0..puts {
-        let put = Instant::now();
-        let messages = (0..5).map(|_| to_put("t", vec![b'x'; 1000])).collect();
-        gateway.put_messages_with_pid("q".into(), (n % 4) as i16, messages).unwrap();
-        slow_puts += usize::from(put.elapsed() >= Duration::from_millis(900));
+impl Dead {
+    fn subscribe(broker: &Broker, options: &[(&str, &str)]) -> Self {
+        let (hole, silent, rude, frozen) = (BlackHole::listen(), NeverReads::listen(), HangsUp::listen(), Consumer::start());
+        frozen.freeze();
+        for n in 0..5 {
+            let nobody = format!("127.0.0.1:{}", free_port());
+            for (kind, address) in
+                [("refuses", nobody), ("hole", hole.address()), ("silent", silent.address()), ("rude", rude.address())]
+            {
+                broker.subscribe("q", &format!("{kind}{n}"), &address, options);
+            }
+        }
+        broker.subscribe("q", "frozen", &frozen.address(), options);
+        Self { frozen, _listeners: (hole, silent, rude) }
     }
-    wait("the healthy subscriber has all", PATIENCE, || healthy.count() >= before + puts * 5);
-    Pace { slow_puts, delivered: began.elapsed() }
+}
+
+/// Their calls and backoffs last an hour, so the test fails if one put or delivery waits for either.
+#[test]
+fn the_dead_do_not_slow_the_living() {
+    let broker = Broker::start();
+    broker.create("q", 4);
+    let hour =
+        [("retry-min", "1h"), ("retry-max", "1h"), ("call-timeout", "1h"), ("transport", "buffered"), ("protocol", "binary")];
+    let (_dead, healthy) = (Dead::subscribe(&broker, &hour), Consumer::start());
+    broker.subscribe("q", "healthy", &healthy.address(), &[]);
+    for n in 1..=200 {
+        broker.put("q", (n % 4) as i16, &vec!["x".repeat(1000); 5]);
+        wait("the healthy subscriber has the put", PATIENCE, || healthy.count() == n * 5);
+    }
+    assert!(broker.subscription("q", "silent0").0.in_flight > Some(0), "a call to a dead subscriber is still waiting");
 }
 
 #[test]
-fn the_dead_do_not_slow_the_living() {
+fn the_dead_are_reported_and_miss_nothing() {
     let mut broker = Broker::start();
     broker.create("q", 4);
-    let healthy = Consumer::start();
-    broker.subscribe("q", "healthy", &healthy.address(), &[]);
-    let alone = pace(&broker, &healthy, 200);
-
-    let (hole, silent, rude) = (BlackHole::listen(), NeverReads::listen(), HangsUp::listen());
-    let frozen = Consumer::start();
-    frozen.freeze();
-    for n in 0..5 {
-        let nobody = format!("127.0.0.1:{}", free_port());
-        for (kind, address) in
-            [("refuses", nobody), ("hole", hole.address()), ("silent", silent.address()), ("rude", rude.address())]
-        {
-            broker.subscribe("q", &format!("{kind}{n}"), &address, &[("retry-min", "100ms"), ("call-timeout", "1s")]);
-        }
-    }
-    broker.subscribe("q", "frozen", &frozen.address(), &[("retry-min", "100ms"), ("retry-max", "200ms"), ("call-timeout", "1s")]);
-    let crowded = pace(&broker, &healthy, 200);
-    println!("delivered in {:?} alone, in {:?} beside 21 dead subscribers", alone.delivered, crowded.delivered);
-
-    // Not a measurement: a wait for one of the dead would be their timeout, a second or more, many times.
-    assert!(crowded.delivered < alone.delivered * 10 + Duration::from_secs(20));
-    assert!(crowded.slow_puts <= 5, "{} slow puts", crowded.slow_puts);
+    (0..4).for_each(|partition| drop(broker.put("q", partition, &vec!["x".repeat(1000); 500])));
+    let Dead { frozen, _listeners } =
+        Dead::subscribe(&broker, &[("retry-min", "100ms"), ("retry-max", "200ms"), ("call-timeout", "1s")]);
     for dead in ["refuses0", "hole0", "silent0", "rude0", "frozen"] {
         wait("what is wrong is shown", PATIENCE, || !broker.subscription("q", dead).last_error().is_empty());
         let status = broker.subscription("q", dead);
