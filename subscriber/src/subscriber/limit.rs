@@ -1,20 +1,22 @@
 //! Limits how many listeners the subscribers of a client run at a time.
 //!
 //! The broker's call timeout runs while a push waits for a permit. The push therefore waits for only a part of that time, and is then
-//! answered busy, which costs no attempt. Its subscriber keeps its place in line for the retry, so that it cannot starve.
+//! answered busy, which costs no attempt. So that its subscriber cannot starve, the retry goes ahead of other pushes. If permits come
+//! free more rarely than a push can wait, one is also reserved until the retry is due.
 
-use std::collections::HashMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hqueue_protocol::duration;
 use hqueue_protocol::rpc::{ListSubscribers, ListSubscribersArgs};
 use parking_lot::Mutex;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::admin::Admin;
 
@@ -22,8 +24,8 @@ use crate::admin::Admin;
 const TIMEOUT_DIVISOR: u32 = 10;
 /// The wait until the call timeout is known.
 const FIRST_WAIT: Duration = Duration::from_millis(50);
-/// The retry may go to another process, so a place is given up after the broker's default maximum backoff.
-const PLACE_LIFETIME: Duration = Duration::from_secs(60);
+/// The retry may go to another process, so a reservation ends. The upper bound is the broker's default maximum backoff.
+const RESERVE_FOR: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60));
 
 /// The semaphore assigns a permit to a place in line even while nobody polls it.
 type Place = BoxFuture<'static, Result<OwnedSemaphorePermit, AcquireError>>;
@@ -31,14 +33,15 @@ type Place = BoxFuture<'static, Result<OwnedSemaphorePermit, AcquireError>>;
 pub(crate) struct Limit {
     pub(super) listeners: u16,
     permits: Arc<Semaphore>,
-    /// At most one for each share.
-    places: Mutex<HashMap<u64, (Instant, Place)>>,
-    shares: AtomicU64,
+    /// Pushes that were not turned away before wait here, so that only one of them is in line for a permit.
+    turnstile: tokio::sync::Mutex<()>,
+    /// How many permits have been handed out.
+    grants: AtomicU64,
 }
 
 impl Limit {
     pub(crate) fn new(listeners: u16) -> Self {
-        Self { listeners, permits: Semaphore::new(listeners.into()).into(), places: Mutex::default(), shares: 0.into() }
+        Self { listeners, permits: Semaphore::new(listeners.into()).into(), turnstile: ().into(), grants: 0.into() }
     }
 }
 
@@ -48,17 +51,31 @@ impl fmt::Debug for Limit {
     }
 }
 
+/// A place in line that outlasts its push, and the timer that ends it.
+struct Reservation {
+    place: Place,
+    _expiry: AbortOnDropHandle<()>,
+}
+
+impl fmt::Debug for Reservation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Reservation")
+    }
+}
+
 /// One subscriber's access to the limit.
 #[derive(Debug)]
 pub(super) struct Share {
     limit: Arc<Limit>,
-    id: u64,
+    /// When it was first and last turned away, if nothing has run since.
+    starved: Mutex<Option<(Instant, Instant)>>,
+    reservation: Arc<Mutex<Option<Reservation>>>,
     wait: Mutex<Duration>,
 }
 
 impl Share {
     pub(super) fn new(limit: Arc<Limit>) -> Self {
-        Self { id: limit.shares.fetch_add(1, Ordering::Relaxed), limit, wait: FIRST_WAIT.into() }
+        Self { limit, starved: Mutex::default(), reservation: Arc::default(), wait: FIRST_WAIT.into() }
     }
 
     /// If this fails, pushes keep their short wait, which is safe.
@@ -72,22 +89,51 @@ impl Share {
 
     /// Returns `None` if the push has to be answered busy.
     pub(super) async fn acquire(&self) -> Option<OwnedSemaphorePermit> {
-        let Limit { permits, places, .. } = &*self.limit;
-        let (kept, wait) = (places.lock().remove(&self.id), *self.wait.lock());
-        places.lock().retain(|_, (since, _)| since.elapsed() < PLACE_LIFETIME);
-        let mut place: Place = match kept {
-            Some((_, place)) => place,
-            None => Box::pin(Arc::clone(permits).acquire_owned()),
+        let Limit { permits, turnstile, grants, .. } = &*self.limit;
+        let (wait, granted, is_starved) = (*self.wait.lock(), grants.load(Ordering::Relaxed), self.starved.lock().is_some());
+        let reserved = self.reservation.lock().take().map(|reservation| reservation.place);
+        let goes_ahead = is_starved || reserved.is_some();
+        let mut place = reserved.unwrap_or_else(|| Box::pin(Arc::clone(permits).acquire_owned()));
+        let in_turn = async {
+            let _turn = if goes_ahead { None } else { Some(turnstile.lock().await) };
+            (&mut place).await
         };
-        let acquired = timeout(wait, &mut place).await;
-        if acquired.is_err() {
-            places.lock().entry(self.id).or_insert((Instant::now(), place));
+        // The last poll also puts a push in line that has not passed the turnstile.
+        let waited = timeout(wait, in_turn).await.ok();
+        if let Some(permit) = waited.or_else(|| (&mut place).now_or_never()) {
+            grants.fetch_add(1, Ordering::Relaxed);
+            *self.starved.lock() = None;
+            return permit.ok();
         }
-        acquired.ok()?.ok()
+        let starved_for = self.turn_away(wait);
+        if grants.load(Ordering::Relaxed) == granted {
+            // The broker's backoff doubles, so the retry comes within about the time that has passed so far.
+            self.reserve(place, (RESERVE_FOR.0 + starved_for * 3 / 2).min(RESERVE_FOR.1));
+        }
+        None
+    }
+
+    /// Returns for how long this subscriber's pushes have been turned away.
+    fn turn_away(&self, wait: Duration) -> Duration {
+        let (mut starved, now) = (self.starved.lock(), Instant::now());
+        let first = starved.filter(|(_, last)| now - *last < 2 * RESERVE_FOR.1 + wait).map_or(now, |(first, _)| first);
+        *starved = Some((first, now));
+        now - first
+    }
+
+    fn reserve(&self, place: Place, lifetime: Duration) {
+        let reservation = Arc::clone(&self.reservation);
+        let expire = async move {
+            sleep(lifetime).await;
+            *reservation.lock() = None;
+        };
+        self.reservation
+            .lock()
+            .get_or_insert_with(|| Reservation { place, _expiry: AbortOnDropHandle::new(tokio::spawn(expire)) });
     }
 
     pub(super) fn give_up_place(&self) {
-        self.limit.places.lock().remove(&self.id);
+        *self.reservation.lock() = None;
     }
 }
 
@@ -100,6 +146,17 @@ impl Drop for Share {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_reservation_ends_if_the_retry_goes_elsewhere() {
+        let limit = Arc::new(Limit::new(1));
+        let [first, second] = [Arc::clone(&limit), limit].map(Share::new);
+        let permit = first.acquire().await.unwrap();
+        assert!(second.acquire().await.is_none());
+        drop(permit);
+        *first.wait.lock() = RESERVE_FOR.1 / 2;
+        assert!(first.acquire().await.is_some());
+    }
 
     #[tokio::test]
     async fn a_subscriber_that_was_answered_busy_is_next_unless_it_stops() {

@@ -104,8 +104,15 @@ impl Group {
             _ = shutdown => "the client is shutting down",
             () = failure => "a subscriber of the client has failed",
         };
-        let members: Vec<_> = self.members.lock().iter().filter_map(Weak::upgrade).collect();
-        join_all(members.iter().map(|member| member.stop(reason))).await;
+        // A listener may start another subscriber while it drains.
+        loop {
+            let mut members: Vec<_> = self.members.lock().iter().filter_map(Weak::upgrade).collect();
+            join_all(members.iter().map(|member| member.stop(reason))).await;
+            members = self.members.lock().iter().filter_map(Weak::upgrade).collect();
+            if members.iter().all(|member| member.abort.is_cancelled()) {
+                break;
+            }
+        }
         self.failure.lock().take().map_or(Ok(()), Err)
     }
 }
