@@ -2,6 +2,7 @@
 
 use std::ops::{Deref, DerefMut, Not};
 
+use hqueue_protocol::key::key_hash;
 use serde::{Deserialize, Serialize};
 
 use crate::record::{Record, from_json};
@@ -15,8 +16,9 @@ use crate::topics::TopicsRecord;
 pub struct SubscriberRecord {
     #[serde(flatten)]
     pub subscription: SubscriptionRecord,
-    #[serde(skip_serializing_if = "Not::not")]
-    operator_topics: bool,
+    /// Set if the operator has chosen topics. It is a hash of `topics`, so it becomes void if an older broker changes them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    operator_topics: Option<String>,
     #[serde(skip_serializing_if = "Not::not")]
     operator_partitions: bool,
     /// The operator's topics, while `topics` holds those of a process.
@@ -40,21 +42,23 @@ impl SubscriberRecord {
 
     /// A record whose topics and partitions apply to every process that names none.
     pub fn from_operator(subscription: SubscriptionRecord) -> Self {
-        let (operator_topics, operator_partitions) = (!subscription.topics.is_empty(), !subscription.partitions.is_empty());
+        let (operator_topics, operator_partitions) = (seal(&subscription.topics), !subscription.partitions.is_empty());
         Self { subscription, operator_topics, operator_partitions, ..Self::default() }
     }
 
     /// Replaces the operator's topics, and forgets what processes have asked for.
     pub fn set_operator_topics(&mut self, topics: Vec<Vec<u8>>) {
-        (self.operator_topics, self.overridden_topics, self.warning) = (!topics.is_empty(), None, None);
+        (self.operator_topics, self.overridden_topics, self.warning) = (seal(&topics), None, None);
         (self.topics, self.retained_topics) = (topics, None);
     }
 
     /// Makes `topics` what a process receives that has named these. If it has named none, it gets the operator's.
     pub fn set_consumer_topics(&mut self, named: &[Vec<u8>]) {
         let current = std::mem::take(&mut self.topics);
-        let of_operator = self.overridden_topics.take().map(|topics| topics.0).or(self.operator_topics.then_some(current));
+        let is_sealed = self.operator_topics.is_some() && self.operator_topics == seal(&current);
+        let of_operator = is_sealed.then(|| self.overridden_topics.take().map_or(current, |topics| topics.0));
         self.topics = if named.is_empty() { of_operator.clone().unwrap_or_default() } else { named.to_vec() };
+        self.operator_topics = seal(&self.topics).filter(|_| is_sealed);
         self.overridden_topics = of_operator.filter(|topics| *topics != self.topics).map(TopicsRecord);
     }
 
@@ -71,6 +75,11 @@ impl SubscriberRecord {
     pub fn set_warning(&mut self, text: String, until: i64) {
         self.warning = Some(Warning { text, until });
     }
+}
+
+/// `None` for the empty list, which is no filter.
+fn seal(topics: &[Vec<u8>]) -> Option<String> {
+    topics.iter().map(|topic| key_hash(topic)).reduce(u64::wrapping_add).map(|hash| format!("{hash:x}"))
 }
 
 impl Deref for SubscriberRecord {
@@ -110,7 +119,10 @@ mod tests {
 
     #[test]
     fn only_the_topics_of_the_operator_outlast_a_registration() {
-        assert_eq!(received(r#"{"topics": ["a"], "operator_topics": true}"#, ["", "b", "c", ""]), ["a", "b", "c", "a"]);
+        let of_operator = r#"{"topics": ["a"], "operator_topics": "af63dc4c8601ec8c"}"#;
+        assert_eq!(received(of_operator, ["", "b", "c", ""]), ["a", "b", "c", "a"]);
+        let changed_by_older_broker = of_operator.replace(r#"["a"]"#, r#"["d"]"#);
+        assert_eq!(received(&changed_by_older_broker, ["", "b", "c", ""]), ["", "b", "c", ""]);
         assert_eq!(received(r#"{"topics": ["a"]}"#, ["", "b", "c", ""]), ["", "b", "c", ""]);
     }
 }

@@ -1,6 +1,6 @@
 //! A process that subscribes keeps what the operator has set, and is told what it skips.
 
-use hqueue_protocol::generated::{THQueueServiceSyncClient, TRegistered, TRegistration};
+use hqueue_protocol::generated::{TFetch, THQueueServiceSyncClient, TRegistered, TRegistration};
 use hqueue_tests::gateway::registration;
 use hqueue_tests::{Broker, Consumer};
 
@@ -90,4 +90,15 @@ fn a_queue_that_was_created_again_is_consumed_from_its_start_with_the_same_optio
     broker.put("q", 0, &["first"]);
     assert_eq!(consume(&broker, again).0, ["first"]);
     assert_eq!(broker.subscription("q", "s").0.options.unwrap()["ordering"], "key");
+}
+
+#[test]
+fn a_pull_of_fewer_topics_stays_in_status() {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    run(&broker, "add_subscriber q s");
+    run(&broker, "put q --topic paid a");
+    broker.gateway().fetch("q".into(), 0, TFetch::new(None, b"s".to_vec(), 1, 0, vec![b"paid".to_vec()], None)).unwrap();
+    run(&broker, "pause q s");
+    assert!(warnings(&broker).iter().any(|warning| warning.contains("pulls fewer topics")));
 }

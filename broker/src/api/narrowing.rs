@@ -30,7 +30,7 @@ pub(super) fn note_pull(queue: &Queue, fetch: &TFetch) {
     let Ok(subscription) = queue.subscription(&String::from_utf8_lossy(name)) else { return };
     if leaves_out(subscription.filter().topics(), named) {
         let text = "a process pulls fewer topics than the subscriber has, so its commits skip the messages of the others";
-        subscription.reporter().set_notice(Some((text.to_owned(), shown_until())));
+        subscription.reporter().pull_notice.set(Some((text.to_owned(), shown_until())));
     }
 }
 

@@ -139,7 +139,7 @@ impl<'a> Subscriber<'a> {
         let Some(subscription) = self.subscription_for(&record).await else { return Ok(()) };
         self.is_configured |= is_stored || (is_readable && !members.requests().is_empty());
         subscription.set_record_stored(is_stored);
-        subscription.reporter().set_notice(notice);
+        subscription.reporter().stored_notice.set(notice);
         subscription.set_paused(record.paused);
         // Topics come before endpoints, so that nothing unwanted is pushed.
         let (retain, warning) = self.apply_topics(&subscription, &members, retained.clone());

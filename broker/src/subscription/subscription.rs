@@ -203,6 +203,7 @@ impl Subscription {
         let next = self.filter().with_topics(topics.to_vec());
         let before = std::mem::replace(&mut *self.context.filter.lock(), next.clone());
         if before != next {
+            self.reporter().pull_notice.set(None);
             self.reporter().calls.note(None, What::Topics { before: Arc::clone(before.topics()) });
             self.workers().iter().for_each(SubscriptionWorker::rescan);
         }
@@ -350,7 +351,8 @@ impl Subscription {
     pub fn warnings(&self) -> Vec<String> {
         let partitions = self.summaries();
         let of_partitions = warnings::of_partitions(self.reporter(), self.options().max_span, &partitions);
-        let stored = self.warnings.lock().clone().into_iter().chain(self.reporter().notice());
+        let notices = self.reporter().stored_notice.get().into_iter().chain(self.reporter().pull_notice.get());
+        let stored = self.warnings.lock().clone().into_iter().chain(notices);
         let endpoints = self.group().endpoints();
         let unserved = if endpoints.is_empty() { None } else { warnings::of_unserved(self.unserved(&partitions)) };
         let filter = warnings::of_topics(self.filter().topics(), self.reporter());

@@ -21,6 +21,20 @@ pub struct LastError {
     pub at: Moment,
 }
 
+/// A warning about something that has happened, and until when `status` shows it.
+#[derive(Debug, Default)]
+pub struct Notice(Mutex<Option<(String, Moment)>>);
+
+impl Notice {
+    pub fn set(&self, notice: Option<(String, Moment)>) {
+        *self.0.lock() = notice;
+    }
+
+    pub fn get(&self) -> Option<String> {
+        self.0.lock().as_ref().filter(|(_, until)| Moment::now() < *until).map(|(text, _)| text.clone())
+    }
+}
+
 #[derive(Debug)]
 pub struct Reporter {
     pub queue: String,
@@ -28,7 +42,9 @@ pub struct Reporter {
     pub counters: Counters,
     pub calls: Calls,
     last_error: Mutex<Option<LastError>>,
-    notice: Mutex<Option<(String, Moment)>>,
+    /// The warning in the subscriber's record.
+    pub stored_notice: Notice,
+    pub pull_notice: Notice,
     error_lines: LogGate,
 }
 
@@ -40,7 +56,8 @@ impl Reporter {
             counters: Counters::default(),
             calls,
             last_error: Mutex::default(),
-            notice: Mutex::default(),
+            stored_notice: Notice::default(),
+            pull_notice: Notice::default(),
             error_lines: LogGate::new(LOG_INTERVAL),
         }
     }
@@ -53,15 +70,6 @@ impl Reporter {
         if damaged > 0 {
             tracing::error!(queue, subscriber, partition, "{damaged} messages are damaged and are not delivered");
         }
-    }
-
-    /// Sets a warning about something that has happened, and until when `status` shows it.
-    pub fn set_notice(&self, notice: Option<(String, Moment)>) {
-        *self.notice.lock() = notice;
-    }
-
-    pub fn notice(&self) -> Option<String> {
-        self.notice.lock().as_ref().filter(|(_, until)| Moment::now() < *until).map(|(text, _)| text.clone())
     }
 
     pub fn last_error(&self) -> Option<LastError> {
