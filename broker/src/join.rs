@@ -38,6 +38,7 @@ impl Applicant<'_> {
         cluster.own_address.check_unused(&cluster.peers).await.map_err(AdvertiseError::Taken)?;
         scope.spawn(Arc::clone(&cluster.members).run(scope.stop.clone()));
         cluster.members.registered().await;
+        cluster.peers.trust.doubt_present_members();
         scope.spawn(Arc::clone(&cluster.balancer).run(scope.stop.clone()));
         let (tracked, (first_round, greeted)) = (Arc::clone(&cluster), oneshot::channel());
         scope.spawn_until_stop(async move {
@@ -51,8 +52,9 @@ impl Applicant<'_> {
         let Self { identity: BrokerIdentity { name, address, cluster_id, .. }, record, is_address_given, folder, access } = self;
         let book = Arc::new(SessionBook::open(folder));
         let record = MemberRecord::new(BrokerRecord { starting: is_shared, ..record }, is_shared.then_some(true));
-        let members = Arc::new(Members::new(Arc::clone(coordinator), Arc::clone(&book), name.clone(), record));
-        let trust = Trust::new(cluster_id.clone(), Arc::clone(&members));
+        let members =
+            Arc::new(Members::new(Arc::clone(coordinator), Arc::clone(&book), cluster_id.clone(), name.clone(), record));
+        let trust = Trust::new(Arc::clone(&members));
         let tls = access.security().map(|security| security.broker_connector().clone());
         Cluster {
             balancer: Arc::new(Balancer::new(Arc::clone(coordinator), Arc::clone(&members), Arc::clone(&book), is_shared)),

@@ -27,14 +27,33 @@ fn a_former_member_accepts_neither_an_empty_database_nor_a_new_cluster() {
 }
 
 #[test]
+fn a_running_broker_does_not_join_a_cluster_that_replaces_its_own() {
+    let server = Postgres::start();
+    let [mut old] = start([&server.url()], "3s");
+    old.create("before", 1);
+    old.freeze();
+    server.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'hqueue'; DROP SCHEMA hqueue CASCADE");
+    let newcomer = start([&server.url()], "10s");
+    old.thaw();
+    wait("it says why it is not ready", PATIENCE, || http_get(old.http_port(), "/readyz").1.contains("is now that of"));
+    newcomer[0].create("q", 4);
+    wait_until_even(&newcomer, "q");
+    assert!(old.gateway().put_message("q".into(), hqueue_tests::message::to_put("t", "lost")).is_err());
+    old.stop();
+}
+
+#[test]
 fn a_restored_copy_sends_neither_puts_nor_clients_to_the_original() {
     let (server, drill) = (Postgres::start(), Postgres::start());
     let [original] = start([&server.url()], "60s");
     original.create("q", 1);
     let dump = drill.write("dump.sql", &server.run("pg_dump", &["--schema", "hqueue", &server.url()]));
     drill.run("psql", &["-Xq", "-f", dump.to_str().unwrap(), &drill.url()]);
+    // A member that does not answer at the start is not trusted either.
+    original.freeze();
     let copy = Broker::with(setup(&drill.url(), "10s"));
     assert_eq!(copy.gateway().get_queue_locations("q".into()).unwrap(), [b""]);
+    original.thaw();
     wait("status explains it", PATIENCE, || copy.run(&["status"]).err.contains("restored copy"));
     assert!(copy.gateway().put_message_with_pid("q".into(), 0, hqueue_tests::message::to_put("t", "drill")).is_err());
     assert!(original.scan("q", 0).is_empty());

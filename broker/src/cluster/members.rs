@@ -1,9 +1,9 @@
 //! The brokers that are there, ourselves included.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use hqueue_coordination::{Claim, CoordinationError, SharedCoordinator, Watched, claim, create_all};
@@ -42,7 +42,9 @@ pub struct Members {
     name: String,
     record: Mutex<MemberRecord>,
     is_misaddressed: AtomicBool,
-    cluster_id: Mutex<Option<String>>,
+    pub(super) cluster_id: String,
+    /// Set, with an explanation, once the metadata has turned out to be that of another cluster.
+    pub(super) replaced: OnceLock<String>,
     /// Has our node looked at although nothing has changed in coordination.
     nudge: Notify,
     brokers: watch::Sender<Arc<Brokers>>,
@@ -52,7 +54,13 @@ pub struct Members {
 
 impl Members {
     #[must_use]
-    pub fn new(coordinator: SharedCoordinator, book: Arc<SessionBook>, name: String, record: MemberRecord) -> Self {
+    pub fn new(
+        coordinator: SharedCoordinator,
+        book: Arc<SessionBook>,
+        cluster_id: String,
+        name: String,
+        record: MemberRecord,
+    ) -> Self {
         let lease = Lease::new(&*coordinator);
         let record = Mutex::new(record);
         let (brokers, registered) = (watch::Sender::new(Arc::default()), watch::Sender::new(None));
@@ -63,7 +71,8 @@ impl Members {
             name,
             record,
             is_misaddressed: false.into(),
-            cluster_id: Mutex::default(),
+            cluster_id,
+            replaced: OnceLock::new(),
             nudge: Notify::new(),
             brokers,
             registered,
@@ -110,11 +119,6 @@ impl Members {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
-    }
-
-    /// The id that the metadata had when it was last read.
-    pub(super) fn cluster_id(&self) -> Option<String> {
-        self.cluster_id.lock().clone()
     }
 
     /// The session in which this broker is registered, if that is certain to be alive.
@@ -185,8 +189,11 @@ impl Members {
             }
         };
         let root = watched.node(paths::BROKERS).await.map_err(|_| CoordinationError::Closed)?;
-        *self.cluster_id.lock() =
-            root.map(|node| String::from_utf8_lossy(&node.payload).trim().to_owned()).filter(|id| !id.is_empty());
+        let found = root.map(|node| String::from_utf8_lossy(&node.payload).trim().to_owned());
+        if let Some(found) = found.filter(|id| !id.is_empty() && *id != self.cluster_id) {
+            self.abandon(&found).await;
+            return Err(CoordinationError::Closed);
+        }
         names.iter().for_each(|name| watched.expect_node(&paths::broker(name)));
         let mut brokers = Brokers::new();
         for name in names {
@@ -218,6 +225,15 @@ impl Members {
         }
         self.registered.send_replace(Some(session));
         Ok(())
+    }
+
+    /// Ends the session for good, so that this broker takes no part in a cluster that has replaced its own.
+    async fn abandon(&self, found: &str) {
+        let (name, ours) = (&self.name, &self.cluster_id);
+        let reason = format!("{name} belongs to cluster {ours}, but the metadata is now that of {found}: see docs/recovery.md");
+        tracing::error!("{}", self.replaced.get_or_init(|| reason));
+        self.brokers.send_replace(Arc::default());
+        self.coordinator.close().await;
     }
 
     fn say_changes(&self, before: &Brokers, now: &Brokers) {

@@ -42,7 +42,7 @@ pub use balancer::Balancer;
 pub use claims::{Claimed, Claims, release};
 pub use clock::ClockKeeper;
 pub use features::Feature;
-pub use greetings::{Greet, greet_members};
+pub use greetings::greet_members;
 pub use lease::Lease;
 pub use lines::Lines;
 pub use load::{Traffic, report_load};
@@ -52,7 +52,7 @@ pub use own_address::OwnAddress;
 pub use ownership::{Ownership, Stay};
 pub use pace::{Pace, retry_startup};
 pub use peers::Peers;
-pub use trust::Trust;
+pub use trust::{Greet, Trust};
 pub use versions::Versions;
 
 /// What a broker among others works with.
@@ -69,10 +69,6 @@ pub struct Cluster {
 impl Cluster {
     /// Explains it if another broker has this one's name or address, or another cluster has replaced the metadata.
     pub fn conflict(&self) -> Option<String> {
-        let (name, ours) = (self.members.name(), &self.peers.trust.cluster_id);
-        let replaced = self.members.cluster_id().filter(|found| found != ours).map(|found| {
-            format!("{name} belongs to cluster {ours}, but the metadata is now that of {found}: see docs/recovery.md")
-        });
-        replaced.or_else(|| self.members.name_conflict()).or_else(|| self.own_address.conflict())
+        self.members.replaced.get().cloned().or_else(|| self.members.name_conflict()).or_else(|| self.own_address.conflict())
     }
 }

@@ -27,15 +27,16 @@ pub struct OwnAddress {
     /// `None` if the broker advertises an address that it listens on.
     address: Option<String>,
     is_reached: AtomicBool,
+    has_reached_itself: AtomicBool,
     conflict: Mutex<Option<String>>,
 }
 
 impl OwnAddress {
     pub fn new(address: Option<String>) -> Self {
-        Self { address, is_reached: AtomicBool::new(false), conflict: Mutex::default() }
+        Self { address, is_reached: false.into(), has_reached_itself: false.into(), conflict: Mutex::default() }
     }
 
-    /// Notes that another broker has reached this one. That outweighs an outsider that answers when this broker dials itself.
+    /// Notes that another broker has reached this one. That outweighs an outsider, if this broker has never been able to dial itself.
     pub fn set_reached(&self) {
         self.is_reached.store(true, Ordering::Relaxed);
     }
@@ -54,11 +55,14 @@ impl OwnAddress {
 
     /// Updates the conflict.
     pub async fn check(&self, members: &Members, peers: &Peers) {
+        let is_excused = self.is_reached.load(Ordering::Relaxed) && !self.has_reached_itself.load(Ordering::Relaxed);
         let other = match self.probe(peers).await {
             Some(Answerer::Member(name)) if name != members.name() => Some(format!("{name:?}")),
-            Some(Answerer::Outsider) if !self.is_reached.load(Ordering::Relaxed) => {
-                Some("of another cluster or release".to_owned())
+            Some(Answerer::Member(_)) => {
+                self.has_reached_itself.store(true, Ordering::Relaxed);
+                None
             }
+            Some(Answerer::Outsider) if !is_excused => Some("of another cluster or release".to_owned()),
             _ => None,
         };
         let conflict = other.map(|other| self.describe(members.name(), &other));
@@ -84,7 +88,7 @@ impl OwnAddress {
 
     async fn probe(&self, peers: &Peers) -> Option<Answerer> {
         match peers.probe(self.address.as_ref()?).with_call_timeout(PROBE_TIMEOUT).call::<Identify>(&ANY_QUEUE).await {
-            Ok(found) if found.cluster_i_d.as_ref() == Some(&peers.trust.cluster_id) => found.broker.map(Answerer::Member),
+            Ok(found) if found.cluster_i_d.as_deref() == Some(peers.trust.cluster_id()) => found.broker.map(Answerer::Member),
             Ok(_) => Some(Answerer::Outsider),
             Err(error) => error.is_unknown_method().then_some(Answerer::Outsider),
         }
