@@ -74,6 +74,7 @@ async fn an_oversize_message_fails_alone_and_later_batches_stay_in_order() {
         pending.push((n, send(&producer, if n == 9 { "x".repeat(5 << 20) } else { n.to_string() }).await));
     }
     assert_eq!(pending.remove(9).1.placed().await.unwrap_err().code(), Some(ErrorCode::TooLarge));
+    producer.flush().await.unwrap();
     let mut scanner = queue.partition_scanner(0, Scan::all());
     for (n, pending) in pending {
         let (placed, stored) = (pending.placed().await.unwrap(), scanner.next().await.unwrap().unwrap());
