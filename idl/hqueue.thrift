@@ -591,7 +591,7 @@ struct TMessageStanding {
    */
   2: string state,
   /**
-   * Why it waits: disabled, paused, broken, changing, dead_letter_queue, blocked, no_endpoint, endpoint_away (unreachable), failing, retrying,
+   * Why it waits: disabled, paused, held, broken, changing, dead_letter_queue, blocked, no_endpoint, endpoint_away (unreachable), failing, retrying,
    * busy, rate_limit, linger, call, span, window, messages (others are ahead of it) or next. New values may be added. Absent: it does not wait.
    */
   3: optional string reason,
@@ -641,9 +641,35 @@ struct TCheckpoint {
   2: string id
 }
 
+/** A key that has a large backlog or is held back. */
+struct TKeyStatus {
+  /** Empty for the messages without a key. */
+  1: binary key,
+  /** Its unfinished messages. */
+  2: i64 backlog,
+  /** False: backlog is a lower bound. */
+  3: bool backlogExact,
+  /** Why it is held back: failing, deferred or rate. New values may be added. */
+  4: optional string held,
+  /** The time until its next message may be sent, if that is known. */
+  5: optional i64 waitMs
+}
+
+/** A partition in which a message waits for resume or skip. */
+struct TBlockedPartition {
+  1: i16 partition,
+  /** The oldest such message. */
+  2: string id,
+  3: i32 attempts,
+  /** The error of its last attempt. */
+  4: string cause,
+  /** The number of such messages. With ordering by partition, it is 1. */
+  5: i64 messages
+}
+
 struct TSubscriptionStatus {
   1: Text name,
-  /** active, waiting (a partition has no consumer), retrying, failing (on every message), blocked (by a message), paused or broken. */
+  /** active, waiting (a partition has no consumer), retrying, failing (on every message), blocked (by a message), paused, held (by --hold-delivery) or broken. */
   2: string state,
   3: list<string> endpoints,
   4: list<binary> topics,
@@ -675,7 +701,10 @@ struct TSubscriptionStatus {
   /** The average duration of recent calls, in milliseconds. */
   21: optional double callLatencyMs,
   /** The endpoints that were configured, as opposed to registered. */
-  22: optional list<string> addresses
+  22: optional list<string> addresses,
+  /** With ordering by key: up to 20 keys that are held back and up to 10 others, the largest backlog first. */
+  23: optional list<TKeyStatus> keys,
+  24: optional list<TBlockedPartition> blockedPartitions
 }
 
 struct TPartitionStatus {
@@ -731,7 +760,7 @@ struct TQueueSummary {
   /** Messages stored and delivered since the brokers opened the queue. Sample them to get rates. */
   6: optional i64 putMessages,
   7: optional i64 deliveredMessages,
-  /** Subscriptions that need attention, without their checkpoints. */
+  /** Subscriptions that need attention, without their checkpoints, keys and blocked partitions. */
   8: optional list<TSubscriptionStatus> unhealthy,
   /** As in TQueueStatus. */
   9: optional map<string, i64> deadLetters,

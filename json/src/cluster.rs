@@ -73,6 +73,9 @@ pub struct QueueSummary {
     offline: i32,
     subscriptions: i32,
     lag_messages: i64,
+    /// Stored dead letters, for each subscriber that has any.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    dead_letters: BTreeMap<String, i64>,
 }
 
 impl From<TQueueSummary> for QueueSummary {
@@ -83,6 +86,7 @@ impl From<TQueueSummary> for QueueSummary {
             offline: queue.offline.unwrap_or_default(),
             subscriptions: queue.subscriptions.unwrap_or_default(),
             lag_messages: queue.lag_messages.unwrap_or_default(),
+            dead_letters: queue.dead_letters.unwrap_or_default(),
         }
     }
 }
@@ -121,7 +125,8 @@ pub struct QueueOverview {
     delivered_messages: i64,
     /// Stored dead letters by subscriber.
     dead_letters: BTreeMap<String, i64>,
-    /// Subscribers that need attention, with the figures of the brokers on which they do. Checkpoints are omitted.
+    /// Subscribers that need attention, with the figures of the brokers on which they do. `checkpoints`, `keys` and
+    /// `blocked_partitions` are omitted.
     unhealthy: Vec<Subscription>,
     #[serde(flatten)]
     summary: QueueSummary,

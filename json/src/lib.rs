@@ -6,6 +6,7 @@ mod cluster;
 mod explanation;
 mod message;
 mod new_message;
+mod obstacles;
 mod options;
 mod patch;
 mod queue;

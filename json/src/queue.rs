@@ -84,6 +84,9 @@ pub struct QueueStatus {
     state: String,
     partitions: Vec<Partition>,
     subscriptions: Vec<Subscription>,
+    /// Stored dead letters, for each subscriber that has any.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    dead_letters: BTreeMap<String, i64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -99,6 +102,7 @@ impl From<TQueueStatus> for QueueStatus {
             state: queue.state.unwrap_or_default(),
             partitions: list(queue.partitions),
             subscriptions: list(queue.subscriptions),
+            dead_letters: queue.dead_letters.unwrap_or_default(),
             warnings: queue.warnings.unwrap_or_default(),
             delayed_messages: queue.delayed_messages.filter(|count| *count > 0),
             delayed_bytes: queue.delayed_bytes.filter(|bytes| *bytes > 0),

@@ -7,6 +7,7 @@ use hqueue_protocol::generated::{
 };
 use serde::{Deserialize, Serialize};
 
+use crate::obstacles::{BlockedPartition, KeyStatus};
 use crate::options::{self, OptionValue, header_lines};
 use crate::patch::not_null;
 use crate::text::{escaped, list, name};
@@ -28,7 +29,7 @@ impl From<Vec<TSubscriptionStatus>> for SubscriberList {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Subscription {
     name: String,
-    /// `active`, `waiting`, `retrying`, `failing`, `blocked`, `paused` or `broken`
+    /// `active`, `waiting`, `retrying`, `failing`, `blocked`, `paused`, `held` or `broken`
     state: String,
     endpoints: Vec<String>,
     /// Empty means all. Backslashes and unprintable bytes are escaped.
@@ -52,6 +53,11 @@ pub struct Subscription {
     connections: Option<i32>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     blocked_keys: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    blocked_partitions: Vec<BlockedPartition>,
+    /// With ordering by key: up to 20 keys that are held back and up to 10 others, the largest backlog first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    keys: Vec<KeyStatus>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
 }
@@ -77,6 +83,8 @@ impl From<TSubscriptionStatus> for Subscription {
             checkpoints: list(status.checkpoints),
             connections: status.connections,
             blocked_keys: escape_all(status.blocked_keys),
+            blocked_partitions: list(status.blocked_partitions),
+            keys: list(status.keys),
             warnings: status.warnings.unwrap_or_default(),
         }
     }

@@ -186,9 +186,10 @@ pub use hqueue_protocol::position::{BadPosition, Position};
 pub use hqueue_protocol::tls;
 
 pub use self::admin::{
-    Admin, BrokerStatus, CallDetails, ClusterReport, ClusterStatus, CreateOptions, DelayedPut, Explanation, MessageStanding,
-    PartitionReport, PartitionStatus, QueueChanges, QueueDescription, QueueReport, QueueSpec, QueueStatus, QueueSummary,
-    RedriveReport, Redriven, SubscriberChanges, SubscriberSpec, SubscriptionReport, SubscriptionStatus, WhenFull,
+    Admin, BlockedPartition, BrokerStatus, CallDetails, ClusterReport, ClusterStatus, CreateOptions, DelayedPut, Explanation,
+    KeyReport, MessageStanding, PartitionReport, PartitionStatus, QueueChanges, QueueDescription, QueueReport, QueueSpec,
+    QueueStatus, QueueSummary, RedriveReport, Redriven, SubscriberChanges, SubscriberSpec, SubscriptionReport,
+    SubscriptionStatus, WhenFull,
 };
 pub use self::background::BackgroundError;
 pub use self::consume_error::{BatchError, ConsumeError};

@@ -31,5 +31,7 @@ pub struct Context {
     pub router: Arc<Router>,
     pub store: Arc<dyn StoreAdmin>,
     pub checkpoints: Arc<CheckpointUpdater>,
+    /// The broker was started with `--hold-delivery`.
+    pub hold_delivery: bool,
     pub scope: TaskScope,
 }

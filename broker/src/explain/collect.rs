@@ -176,6 +176,8 @@ fn held(subscription: &Subscription, partition: i16, is_served: bool) -> Option<
         Some(Held::Paused)
     } else if !is_served && subscription.status().state() == SubscriptionState::Broken {
         Some(Held::Broken)
+    } else if subscription.gate().is_held() {
+        Some(Held::ByBroker)
     } else {
         subscription.worker(partition)?.awaits_rescan().then_some(Held::Changing)
     }

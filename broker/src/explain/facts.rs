@@ -68,6 +68,8 @@ pub(super) enum Held {
     /// Its queue is.
     Disabled,
     Paused,
+    /// The broker was started with `--hold-delivery`.
+    ByBroker,
     /// What coordination has of it cannot be read.
     Broken,
     /// Other options are about to count.

@@ -73,6 +73,7 @@ pub(super) struct Wait {
 pub(super) enum Reason {
     Disabled,
     Paused,
+    Held,
     Broken,
     Changing,
     /// A dead letter has to be kept first.
@@ -213,6 +214,7 @@ fn by_order(facts: &Facts) -> Option<Wait> {
     Some(Wait::for_all(match facts.held? {
         Held::Disabled => Reason::Disabled,
         Held::Paused => Reason::Paused,
+        Held::ByBroker => Reason::Held,
         Held::Broken => Reason::Broken,
         Held::Changing => Reason::Changing,
     }))

@@ -82,6 +82,7 @@ impl Reason {
         match self {
             Self::Disabled => "disabled",
             Self::Paused => "paused",
+            Self::Held => "held",
             Self::Broken => "broken",
             Self::Changing => "changing",
             Self::DeadLetterQueue => "dead_letter_queue",
@@ -272,6 +273,7 @@ fn waiting(facts: &Facts, wait: &Wait) -> String {
     let mut text = match (wait.reason, wait.behind) {
         (Reason::Disabled, _) => "waits: its queue is disabled".to_owned(),
         (Reason::Paused, _) => "waits: the subscription is paused".to_owned(),
+        (Reason::Held, _) => "waits: the broker was started with --hold-delivery".to_owned(),
         (Reason::Broken, _) => "waits: the subscription's metadata cannot be read".to_owned(),
         (Reason::Changing, _) => "waits: new options apply after the calls in flight".to_owned(),
         (Reason::DeadLetterQueue, None) => "waits to be dead-lettered".to_owned(),

@@ -19,6 +19,8 @@ const SUBSCRIBER_BYTES: usize = 8 << 10;
 const WORKER_BYTES: usize = 6 << 10;
 /// What a command assumes for a connection to an endpoint: that of a webhook.
 const ENDPOINT_BYTES: usize = 32 << 10;
+/// How full the budget is when `status` starts to warn.
+const WARNING_PERCENT: usize = 80;
 
 /// An estimate, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -65,6 +67,17 @@ impl Footprint {
     /// An empty charge, for something that exists already.
     pub fn charge(&self) -> Charge {
         Charge(self.0.count(Tenant::BROKER, 0))
+    }
+
+    /// Warns that commands will soon be refused.
+    pub fn warning(&self) -> Option<String> {
+        let percent = self.0.used().saturating_mul(100) / self.0.capacity().max(1);
+        (percent >= WARNING_PERCENT).then(|| {
+            format!(
+                "queues and subscribers take {percent}% of the memory for them, and no more can be added at 100%: remove some, \
+                 or raise --memory-limit"
+            )
+        })
     }
 
     /// Reserves room for `what` a command is about to store, until the reconciler counts it.

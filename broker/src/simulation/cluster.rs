@@ -159,8 +159,12 @@ impl Broker {
         };
         let placement = applicant.join(&coordinator, true, &scope).await.unwrap();
         let memory = MemoryBudgets::new(Some(MIN_MEMORY_LIMIT), DEFAULT_TAIL_CACHE, MAX_MESSAGE_BYTES);
-        let services =
-            Services::start(Foundation { identity, access, metadata, store, placement, push, scope }, &memory).await.unwrap();
+        let services = Services::start(
+            Foundation { identity, access, metadata, store, placement, push, hold_delivery: false, scope },
+            &memory,
+        )
+        .await
+        .unwrap();
         let (server, mut listeners) = (services.thrift_server(&memory, MAX_MESSAGE_BYTES).unwrap(), Listeners::default());
         let (arrivals, closed) = (cluster.switch.listen(&host, address(number)), listeners.close.clone().cancelled_owned());
         listeners.spawn("the server", server.run_simulated(arrivals, closed).map(drop));

@@ -178,7 +178,9 @@ async fn start_services(
         Placement::Standalone
     };
     let push = config.push_dial([Some(address), http_address, identity.address.parse().ok()]);
-    let services = Services::start(Foundation { identity, access, metadata, store, placement, push, scope }, memory).await?;
+    let foundation =
+        Foundation { identity, access, metadata, store, placement, push, hold_delivery: config.hold_delivery, scope };
+    let services = Services::start(foundation, memory).await?;
     let api = Arc::clone(&services.api);
     services.context.scope.spawn_until_stop(async move { api.figures().record_history().await });
     services.reconciler.loaded(LISTEN_DELAY).await;

@@ -35,6 +35,7 @@ pub struct Foundation {
     pub placement: Placement,
     /// How subscribers are dialed.
     pub push: DialOptions,
+    pub hold_delivery: bool,
     pub scope: TaskScope,
 }
 
@@ -48,7 +49,7 @@ pub struct Services {
 impl Services {
     /// Starts the background tasks. Queues are opened after this returns.
     pub async fn start(foundation: Foundation, memory: &MemoryBudgets) -> Result<Self, CoordinationError> {
-        let Foundation { identity, access, metadata, store, placement, push, ref scope } = foundation;
+        let Foundation { identity, access, metadata, store, placement, push, hold_delivery, ref scope } = foundation;
         retry_startup(|| metadata.create_node(paths::QUEUES, &[])).await?;
         if let Some(clock) = store.clock() {
             let local_to = matches!(placement, Placement::Pinned(_)).then_some(identity.name.as_str());
@@ -70,6 +71,7 @@ impl Services {
             calls: Arc::default(),
             transports: Arc::new(Network { dial: push, attached: Arc::clone(&attached) }),
             attached: Arc::clone(&attached),
+            hold_delivery,
             scope: scope.clone(),
         };
         scope.spawn_until_stop(memory.balance(Arc::clone(&store)));
@@ -83,8 +85,17 @@ impl Services {
             releases,
             scope.clone(),
         );
-        let context =
-            Arc::new(Context { identity, access, metadata, registry, router, store, checkpoints, scope: scope.clone() });
+        let context = Arc::new(Context {
+            identity,
+            access,
+            metadata,
+            registry,
+            router,
+            store,
+            checkpoints,
+            hold_delivery,
+            scope: scope.clone(),
+        });
         let api = Arc::new(Api::new(&context, memory, allow, attached));
         Ok(Self { context, api, reconciler })
     }

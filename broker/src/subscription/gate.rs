@@ -12,12 +12,13 @@ pub struct Gate {
     pub ownership: Arc<Ownership>,
     queue_disabled: Arc<AtomicBool>,
     paused: AtomicBool,
+    is_held: bool,
     stop: CancellationToken,
 }
 
 impl Gate {
-    pub const fn new(ownership: Arc<Ownership>, queue_disabled: Arc<AtomicBool>, stop: CancellationToken) -> Self {
-        Self { ownership, queue_disabled, paused: AtomicBool::new(false), stop }
+    pub const fn new(ownership: Arc<Ownership>, queue_disabled: Arc<AtomicBool>, is_held: bool, stop: CancellationToken) -> Self {
+        Self { ownership, queue_disabled, paused: AtomicBool::new(false), is_held, stop }
     }
 
     pub fn is_disabled(&self) -> bool {
@@ -26,6 +27,11 @@ impl Gate {
 
     pub fn is_paused(&self) -> bool {
         self.paused.load(Ordering::Acquire)
+    }
+
+    /// The broker was started with `--hold-delivery`.
+    pub const fn is_held(&self) -> bool {
+        self.is_held
     }
 
     /// Returns the previous value.
@@ -39,6 +45,6 @@ impl Gate {
     }
 
     pub fn is_open(&self, partition: i16) -> bool {
-        !(self.is_disabled() || self.is_paused() || self.is_leaving(partition))
+        !(self.is_held || self.is_disabled() || self.is_paused() || self.is_leaving(partition))
     }
 }

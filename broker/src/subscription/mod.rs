@@ -48,7 +48,7 @@ mod warnings;
 mod worker;
 
 pub use checkpoint::{CheckpointUpdater, Checkpointed, Readers, Unread};
-pub use delivery::{MessageState, Obstacle};
+pub use delivery::{Held, KeyStanding, MessageState, Obstacle};
 pub use endpoint::Owners;
 pub use health::Evidence;
 pub use letter::{DeadLetter, DeadLetterBox};

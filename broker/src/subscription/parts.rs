@@ -28,6 +28,7 @@ pub struct BrokerParts {
     pub calls: Arc<CallLog>,
     pub transports: Arc<dyn Transports>,
     pub attached: Arc<AttachedConsumers>,
+    pub hold_delivery: bool,
     /// Set in a cluster.
     pub owners: Option<Arc<dyn Owners>>,
     pub scope: TaskScope,

@@ -27,6 +27,8 @@ pub enum SubscriptionState {
     Blocked,
     /// It is paused, or its queue is disabled.
     Paused,
+    /// The broker was started with `--hold-delivery`.
+    Held,
     /// One of its znodes is invalid.
     Broken,
 }
@@ -41,6 +43,7 @@ impl SubscriptionState {
             Self::Failing => "failing",
             Self::Blocked => "blocked",
             Self::Paused => "paused",
+            Self::Held => "held",
             Self::Broken => "broken",
         }
     }
@@ -165,6 +168,8 @@ impl Status<'_> {
             SubscriptionState::Paused
         } else if self.has_faults() {
             SubscriptionState::Broken
+        } else if self.context.gate.is_held() {
+            SubscriptionState::Held
         } else if workers().flat_map(|worker| &worker.obstacles).any(|obstacle| obstacle.state == MessageState::Blocked) {
             SubscriptionState::Blocked
         } else if self.is_failing() {

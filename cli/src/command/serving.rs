@@ -64,6 +64,10 @@ pub(crate) struct Serving {
     /// comma-separated [default: any address]
     #[arg(long, value_name = "RULE", value_delimiter = ',')]
     push_allow: Vec<AllowRule>,
+    /// Push nothing, connect to no subscriber and relay no outbox, so that a restored copy does not reach production. Puts, scans and
+    /// polls still work.
+    #[arg(long)]
+    hold_delivery: bool,
     #[command(flatten)]
     security: SecurityFlags,
     /// Check the options and the --security directory, and exit without starting a broker.
@@ -137,6 +141,7 @@ impl Serving {
         process.memory_limit = self.memory_limit;
         process.dropped_log_lines = Some(crate::stderr::dropped_lines);
         process.push_allow.clone_from(&self.push_allow);
+        process.hold_delivery = self.hold_delivery;
         process.hbase_own_tables = self.hbase_own_tables;
         process.http_api = match self.http_api {
             ServeApi::Auto => HttpApi::Auto,
@@ -188,6 +193,9 @@ impl Serving {
             }
         };
         say(format_args!("hqueue: serving on {}, data in {}; stop with ^C", broker.address(), self.data.display()));
+        if self.hold_delivery {
+            say(format_args!("hqueue: delivery is held until a start without --hold-delivery"));
+        }
         if let Some(http) = broker.http_address() {
             say(format_args!("hqueue: metrics on {scheme}://{http}/metrics"));
         }

@@ -7,7 +7,7 @@ use hqueue_protocol::rpc;
 
 use crate::connection::Connection;
 use crate::failure::Failure;
-use crate::output::{Subscribers, print_cluster_text, print_json, print_queue_status};
+use crate::output::{Subscribers, cluster_problems, print_cluster_text, print_json, print_queue_status, queue_problems};
 use crate::values;
 
 /// Queues that are asked after at once.
@@ -16,12 +16,15 @@ const AT_ONCE: usize = 16;
 /// Show brokers and queues, or the partitions and subscriptions of one queue.
 ///
 /// Problems are listed at the end: partitions that are offline or reject puts; subscribers that are blocked, failing, broken,
-/// retrying or have a backlog but no endpoint, with their last error; blocked keys; dead letters; and warnings. DEAD-LETTERED
-/// counts since the brokers started.
+/// retrying or have a backlog but no endpoint, with their last error; blocked partitions and keys; stored dead letters; and
+/// warnings. DEAD-LETTERED counts since the brokers started.
 #[derive(Args, Debug)]
 pub(crate) struct Status {
     #[arg(value_parser = values::queue)]
     queue: Option<String>,
+    /// Exit with 1 if there is any problem.
+    #[arg(long)]
+    check: bool,
     #[command(flatten)]
     connection: Connection,
 }
@@ -30,17 +33,41 @@ impl Status {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let hqueue = self.connection.open().await?;
         let admin = hqueue.admin();
-        if self.connection.is_json() {
-            return print_status_json(&admin, self.queue).await;
+        let is_json = self.connection.is_json();
+        if is_json {
+            self.keep_checking(print_status_json(&admin, self.queue.clone()).await)?;
+            if !self.check {
+                return Ok(());
+            }
         }
-        if let Some(queue) = &self.queue {
+        let problems = if let Some(queue) = &self.queue {
             let status = admin.queue_report(queue).await?;
             let ttl_seconds = admin.describe_queue(queue).await.ok().map(|queue| queue.ttl_seconds);
-            return print_queue_status(&status, ttl_seconds);
+            if !is_json {
+                self.keep_checking(print_queue_status(&status, ttl_seconds))?;
+            }
+            queue_problems(&status, ttl_seconds)
+        } else {
+            let status = admin.cluster_report().await?;
+            let subscribers = subscribers(&admin, &status.status).await;
+            if !is_json {
+                self.keep_checking(print_cluster_text(&status, &subscribers))?;
+            }
+            status.status.trouble.iter().cloned().chain(cluster_problems(&status, &subscribers)).collect()
+        };
+        match problems.as_slice() {
+            [only] if self.check => Err(Failure::failed(format!("1 problem: {only}"))),
+            [first, ..] if self.check => Err(Failure::failed(format!("{} problems, starting with: {first}", problems.len()))),
+            _ => Ok(()),
         }
-        let status = admin.cluster_report().await?;
-        let subscribers = subscribers(&admin, &status.status).await;
-        print_cluster_text(&status, &subscribers)
+    }
+
+    /// A closed pipe normally ends a command with success, which must not happen to a check.
+    fn keep_checking(&self, printed: Result<(), Failure>) -> Result<(), Failure> {
+        match printed {
+            Err(Failure::OutputClosed) if self.check => Ok(()),
+            other => other,
+        }
     }
 }
 
@@ -54,7 +81,7 @@ async fn print_status_json(admin: &Admin, queue: Option<String>) -> Result<(), F
 }
 
 /// Those of every queue that has any.
-async fn subscribers(admin: &Admin, status: &ClusterStatus) -> Vec<Subscribers> {
+async fn subscribers(admin: &Admin, status: &ClusterStatus) -> Subscribers {
     let queues = status.queues.iter().filter(|queue| queue.subscriptions > 0).map(|queue| queue.name.clone());
     let asked = queues.map(|queue| async move {
         let known = admin.subscription_reports(&queue).await;

@@ -14,7 +14,8 @@ pub(crate) use self::explanation::print_explanation;
 pub(crate) use self::message::{write_dead_letter, write_message, write_placed};
 pub(crate) use self::ranges::partitions;
 pub(crate) use self::status::{
-    Subscribers, print_cluster_text, print_description, print_queue_status, print_queues, print_subscribers,
+    Subscribers, cluster_problems, print_cluster_text, print_description, print_queue_status, print_queues, print_subscribers,
+    queue_problems,
 };
 pub(crate) use self::table::Table;
 pub(crate) use self::trouble::whose;

@@ -1,5 +1,6 @@
 //! Queues and subscriptions, as tables.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use hqueue::{ClusterReport, Error, MessageId, QueueDescription, QueueReport, SubscriptionReport};
@@ -40,11 +41,11 @@ pub(crate) fn print_description(queue: &QueueDescription, dedup_window_ms: Optio
     Ok(())
 }
 
-/// The subscribers of a queue, or why they are not known.
-pub(crate) type Subscribers = (String, Result<Vec<SubscriptionReport>, Error>);
+/// The subscribers of each queue, or why they are not known.
+pub(crate) type Subscribers = BTreeMap<String, Result<Vec<SubscriptionReport>, Error>>;
 
 /// `status` without a queue.
-pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &[Subscribers]) -> Result<(), Failure> {
+pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &Subscribers) -> Result<(), Failure> {
     let status = &report.status;
     let mut out = io::stdout().lock();
     if let Some(trouble) = &status.trouble {
@@ -60,29 +61,54 @@ pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &[Subscrib
     }
     brokers.write(&mut out)?;
     let mut queues = Table::new(&["QUEUE", ">PARTITIONS", ">OFFLINE", ">SUBSCRIPTIONS", ">IN TROUBLE", ">LAG", ">DEAD-LETTERED"]);
-    let mut lines = trouble::of_cluster(status);
-    lines.extend(trouble::of_warnings(&report.warnings));
     for q in &status.queues {
         let [partitions, offline, subscriptions] = [q.partitions, q.offline, q.subscriptions].map(|n| n.to_string());
-        let known = subscribers.iter().find(|(queue, _)| *queue == q.name).map(|(_, known)| known);
-        let (in_trouble, dead_lettered) = match known {
+        let (in_trouble, dead_lettered) = match subscribers.get(&q.name) {
             None => ("0".to_owned(), "0".to_owned()),
             Some(Ok(all)) => {
-                lines.extend(trouble::of_subscribers(all, &format!(" of queue {}", q.name)));
-                let in_trouble = all.iter().filter(|s| trouble::is_in_trouble(s)).count();
+                let has_letters = |name| report.dead_letters.get(&q.name).is_some_and(|counts| counts.contains_key(name));
+                let in_trouble = all.iter().filter(|s| trouble::is_in_trouble(s) || has_letters(&s.status.name)).count();
                 (in_trouble.to_string(), all.iter().map(|s| s.status.dead_lettered).sum::<i64>().to_string())
             }
-            Some(Err(error)) => {
-                lines.push(format!("queue {}: cannot list its subscribers: {}", q.name, escaped(error.to_string().as_bytes())));
-                ("?".to_owned(), "?".to_owned())
-            }
+            Some(Err(_)) => ("?".to_owned(), "?".to_owned()),
         };
         let lag = q.lag_messages.to_string();
         queues.row(vec![q.name.clone(), partitions, offline, subscriptions, in_trouble, lag, dead_lettered]);
     }
     writeln!(out)?;
     queues.write(&mut out)?;
-    Ok(trouble::write(&mut out, &lines)?)
+    Ok(trouble::write(&mut out, &cluster_problems(report, subscribers))?)
+}
+
+/// What `status` lists as trouble.
+pub(crate) fn cluster_problems(report: &ClusterReport, subscribers: &Subscribers) -> Vec<String> {
+    let mut lines = trouble::of_cluster(&report.status);
+    lines.extend(trouble::of_warnings(&report.warnings));
+    for (queue, known) in subscribers {
+        match known {
+            Ok(all) => lines.extend(trouble::of_subscribers(all, &format!(" of queue {queue}"))),
+            Err(error) => {
+                lines.push(format!("queue {queue}: cannot list its subscribers: {}", escaped(error.to_string().as_bytes())))
+            }
+        }
+    }
+    for (queue, counts) in &report.dead_letters {
+        for (name, count) in counts {
+            lines.push(format!(
+                "subscriber {name} of queue {queue}: has dead letters, see dlq list {queue} {name}; {count} stored"
+            ));
+        }
+    }
+    lines
+}
+
+/// What `status QUEUE` lists as trouble.
+pub(crate) fn queue_problems(queue: &QueueReport, ttl_seconds: Option<i64>) -> Vec<String> {
+    let mut lines = trouble::of_partitions(&queue.partitions);
+    lines.extend(trouble::of_warnings(&queue.warnings));
+    lines.extend(trouble::of_subscribers(&queue.subscriptions, ""));
+    lines.extend(trouble::of_letters(queue, ttl_seconds));
+    lines
 }
 
 /// `status QUEUE`.
@@ -103,26 +129,15 @@ pub(crate) fn print_queue_status(queue: &QueueReport, ttl_seconds: Option<i64>) 
     }
     table.write(&mut out)?;
     writeln!(out)?;
-    Ok(write_subscriptions(
-        &mut out,
-        &queue.subscriptions,
-        [trouble::of_partitions(&queue.partitions), trouble::of_warnings(&queue.warnings)].concat(),
-        trouble::of_letters(queue, ttl_seconds),
-    )?)
+    Ok(write_subscriptions(&mut out, &queue.subscriptions, &queue_problems(queue, ttl_seconds))?)
 }
 
 /// `list_subscribers`.
 pub(crate) fn print_subscribers(subscribers: &[SubscriptionReport]) -> Result<(), Failure> {
-    Ok(write_subscriptions(&mut io::stdout().lock(), subscribers, Vec::new(), Vec::new())?)
+    Ok(write_subscriptions(&mut io::stdout().lock(), subscribers, &trouble::of_subscribers(subscribers, ""))?)
 }
 
-/// What else is wrong stands before and behind what is wrong with them.
-fn write_subscriptions(
-    out: &mut impl Write,
-    subscriptions: &[SubscriptionReport],
-    before: Vec<String>,
-    behind: Vec<String>,
-) -> io::Result<()> {
+fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionReport], problems: &[String]) -> io::Result<()> {
     let mut table = Table::new(&[
         "SUBSCRIBER",
         "STATE",
@@ -163,7 +178,28 @@ fn write_subscriptions(
             writeln!(out, "last error of {}, {}: {}", s.name, trouble::time_of_error(s), super::error_text(error))?;
         }
     }
-    trouble::write(out, &[before, trouble::of_subscribers(subscriptions, ""), behind].concat())
+    write_keys(out, subscriptions)?;
+    trouble::write(out, problems)
+}
+
+fn write_keys(out: &mut impl Write, subscriptions: &[SubscriptionReport]) -> io::Result<()> {
+    if subscriptions.iter().all(|report| report.keys.is_empty()) {
+        return Ok(());
+    }
+    let mut table = Table::new(&["SUBSCRIBER", "KEY", ">BACKLOG", "HELD BACK", ">NEXT IN"]);
+    for report in subscriptions {
+        for key in &report.keys {
+            table.row(vec![
+                report.status.name.clone(),
+                trouble::key_name(&key.key),
+                format!("{}{}", key.backlog, if key.backlog_exact { "" } else { "+" }),
+                or_dash(key.held.as_deref().unwrap_or_default()),
+                key.wait.map_or_else(|| "-".to_owned(), |wait| format!("{:.1} s", wait.as_secs_f64())),
+            ]);
+        }
+    }
+    writeln!(out)?;
+    table.write(out)
 }
 
 fn or_dash(text: &str) -> String {

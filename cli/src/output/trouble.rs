@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
-use hqueue::{ClusterStatus, PartitionReport, QueueReport, SubscriptionReport, SubscriptionStatus};
+use hqueue::{BlockedPartition, ClusterStatus, PartitionReport, QueueReport, SubscriptionReport, SubscriptionStatus};
 use hqueue_json::rfc3339;
 
 use super::{escaped, partitions};
@@ -57,22 +57,35 @@ pub(super) fn of_subscribers(subscribers: &[SubscriptionReport], place: &str) ->
 }
 
 fn problems(report: &SubscriptionReport) -> impl Iterator<Item = String> {
-    let keys: Vec<_> =
-        report.blocked_keys.iter().map(|key| if key.is_empty() { "(no key)".into() } else { escaped(key) }).collect();
+    let keys: Vec<_> = report.blocked_keys.iter().map(|key| key_name(key)).collect();
     let blocked = (!keys.is_empty()).then(|| format!("blocked keys: {}", keys.join(", ")));
-    of_state(&report.status).into_iter().chain(blocked).chain(of_warnings(&report.warnings))
+    let partitions = report.blocked_partitions.iter().map(of_blocked_partition);
+    of_state(&report.status).into_iter().chain(partitions).chain(blocked).chain(of_warnings(&report.warnings))
+}
+
+pub(super) fn key_name(key: &[u8]) -> String {
+    if key.is_empty() { "(no key)".into() } else { escaped(key).into_owned() }
+}
+
+fn of_blocked_partition(BlockedPartition { partition, id, cause, messages, .. }: &BlockedPartition) -> String {
+    let others = if *messages > 1 { format!(" (and {} more)", messages - 1) } else { String::new() };
+    format!("partition {partition} is blocked by message {id}{others}: {}", super::error_text(cause))
 }
 
 /// Dead letters, which wait for somebody to redrive or to drop them.
 pub(super) fn of_letters(queue: &QueueReport, ttl_seconds: Option<i64>) -> Vec<String> {
-    let line = |name: &String| {
+    let line = |(name, count): (&String, &i64)| {
         let oldest = queue.oldest_dead_letters.get(name).map(|since| {
             let expiry = ttl_seconds.map(|ttl| format!(" (expires {})", rfc3339(since.saturating_add(ttl.saturating_mul(1000)))));
             format!("; the oldest since {}{}", rfc3339(*since), expiry.unwrap_or_default())
         });
-        format!("subscriber {name}: has dead letters, see dlq list {} {name}{}", queue.name, oldest.unwrap_or_default())
+        format!(
+            "subscriber {name}: has dead letters, see dlq list {} {name}{}; {count} stored",
+            queue.name,
+            oldest.unwrap_or_default()
+        )
     };
-    queue.dead_letters.keys().map(line).collect()
+    queue.dead_letters.iter().map(line).collect()
 }
 
 /// Whether the subscriber needs an operator's attention.

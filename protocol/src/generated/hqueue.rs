@@ -4353,7 +4353,7 @@ pub struct TMessageStanding {
   /// before_start (of the subscription), not_read (the subscription does not read the partition); or expired, truncated, dropped or damaged
   /// before delivery. New values may be added.
   pub state: Option<String>,
-  /// Why it waits: disabled, paused, broken, changing, dead_letter_queue, blocked, no_endpoint, endpoint_away (unreachable), failing, retrying,
+  /// Why it waits: disabled, paused, held, broken, changing, dead_letter_queue, blocked, no_endpoint, endpoint_away (unreachable), failing, retrying,
   /// busy, rate_limit, linger, call, span, window, messages (others are ahead of it) or next. New values may be added. Absent: it does not wait.
   pub reason: Option<String>,
   /// A human-readable summary.
@@ -4846,13 +4846,265 @@ impl Default for TCheckpoint {
 }
 
 //
+// TKeyStatus
+//
+
+/// A key that has a large backlog or is held back.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TKeyStatus {
+  /// Empty for the messages without a key.
+  pub key: Option<Vec<u8>>,
+  /// Its unfinished messages.
+  pub backlog: Option<i64>,
+  /// False: backlog is a lower bound.
+  pub backlog_exact: Option<bool>,
+  /// Why it is held back: failing, deferred or rate. New values may be added.
+  pub held: Option<String>,
+  /// The time until its next message may be sent, if that is known.
+  pub wait_ms: Option<i64>,
+}
+
+impl TKeyStatus {
+  pub fn new<F1, F2, F3, F4, F5>(key: F1, backlog: F2, backlog_exact: F3, held: F4, wait_ms: F5) -> TKeyStatus where F1: Into<Option<Vec<u8>>>, F2: Into<Option<i64>>, F3: Into<Option<bool>>, F4: Into<Option<String>>, F5: Into<Option<i64>> {
+    TKeyStatus {
+      key: key.into(),
+      backlog: backlog.into(),
+      backlog_exact: backlog_exact.into(),
+      held: held.into(),
+      wait_ms: wait_ms.into(),
+    }
+  }
+}
+
+impl TSerializable for TKeyStatus {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TKeyStatus> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Vec<u8>> = Some(Vec::new());
+    let mut f_2: Option<i64> = Some(0);
+    let mut f_3: Option<bool> = Some(false);
+    let mut f_4: Option<String> = None;
+    let mut f_5: Option<i64> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i64()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_bool()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_string()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_i64()?;
+          f_5 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TKeyStatus {
+      key: f_1,
+      backlog: f_2,
+      backlog_exact: f_3,
+      held: f_4,
+      wait_ms: f_5,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TKeyStatus");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.key {
+      o_prot.write_field_begin(&TFieldIdentifier::new("key", TType::String, 1))?;
+      o_prot.write_bytes(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.backlog {
+      o_prot.write_field_begin(&TFieldIdentifier::new("backlog", TType::I64, 2))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.backlog_exact {
+      o_prot.write_field_begin(&TFieldIdentifier::new("backlogExact", TType::Bool, 3))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.held {
+      o_prot.write_field_begin(&TFieldIdentifier::new("held", TType::String, 4))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.wait_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("waitMs", TType::I64, 5))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TKeyStatus {
+  fn default() -> Self {
+    TKeyStatus{
+      key: Some(Vec::new()),
+      backlog: Some(0),
+      backlog_exact: Some(false),
+      held: Some("".to_owned()),
+      wait_ms: Some(0),
+    }
+  }
+}
+
+//
+// TBlockedPartition
+//
+
+/// A partition in which a message waits for resume or skip.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TBlockedPartition {
+  pub partition: Option<i16>,
+  /// The oldest such message.
+  pub id: Option<String>,
+  pub attempts: Option<i32>,
+  /// The error of its last attempt.
+  pub cause: Option<String>,
+  /// The number of such messages. With ordering by partition, it is 1.
+  pub messages: Option<i64>,
+}
+
+impl TBlockedPartition {
+  pub fn new<F1, F2, F3, F4, F5>(partition: F1, id: F2, attempts: F3, cause: F4, messages: F5) -> TBlockedPartition where F1: Into<Option<i16>>, F2: Into<Option<String>>, F3: Into<Option<i32>>, F4: Into<Option<String>>, F5: Into<Option<i64>> {
+    TBlockedPartition {
+      partition: partition.into(),
+      id: id.into(),
+      attempts: attempts.into(),
+      cause: cause.into(),
+      messages: messages.into(),
+    }
+  }
+}
+
+impl TSerializable for TBlockedPartition {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TBlockedPartition> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<i16> = Some(0);
+    let mut f_2: Option<String> = Some("".to_owned());
+    let mut f_3: Option<i32> = Some(0);
+    let mut f_4: Option<String> = Some("".to_owned());
+    let mut f_5: Option<i64> = Some(0);
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_i16()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_string()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i32()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_string()?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_i64()?;
+          f_5 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TBlockedPartition {
+      partition: f_1,
+      id: f_2,
+      attempts: f_3,
+      cause: f_4,
+      messages: f_5,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TBlockedPartition");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.partition {
+      o_prot.write_field_begin(&TFieldIdentifier::new("partition", TType::I16, 1))?;
+      o_prot.write_i16(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.id {
+      o_prot.write_field_begin(&TFieldIdentifier::new("id", TType::String, 2))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.attempts {
+      o_prot.write_field_begin(&TFieldIdentifier::new("attempts", TType::I32, 3))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.cause {
+      o_prot.write_field_begin(&TFieldIdentifier::new("cause", TType::String, 4))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.messages {
+      o_prot.write_field_begin(&TFieldIdentifier::new("messages", TType::I64, 5))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TBlockedPartition {
+  fn default() -> Self {
+    TBlockedPartition{
+      partition: Some(0),
+      id: Some("".to_owned()),
+      attempts: Some(0),
+      cause: Some("".to_owned()),
+      messages: Some(0),
+    }
+  }
+}
+
+//
 // TSubscriptionStatus
 //
 
 #[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub struct TSubscriptionStatus {
   pub name: Option<Text>,
-  /// active, waiting (a partition has no consumer), retrying, failing (on every message), blocked (by a message), paused or broken.
+  /// active, waiting (a partition has no consumer), retrying, failing (on every message), blocked (by a message), paused, held (by --hold-delivery) or broken.
   pub state: Option<String>,
   pub endpoints: Option<Vec<String>>,
   pub topics: Option<Vec<Vec<u8>>>,
@@ -4885,10 +5137,13 @@ pub struct TSubscriptionStatus {
   pub call_latency_ms: Option<OrderedFloat<f64>>,
   /// The endpoints that were configured, as opposed to registered.
   pub addresses: Option<Vec<String>>,
+  /// With ordering by key: up to 20 keys that are held back and up to 10 others, the largest backlog first.
+  pub keys: Option<Vec<TKeyStatus>>,
+  pub blocked_partitions: Option<Vec<TBlockedPartition>>,
 }
 
 impl TSubscriptionStatus {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20, F21, F22>(name: F1, state: F2, endpoints: F3, topics: F4, lag_messages: F5, lag_exact: F6, lag_seconds: F7, in_flight: F8, attempts: F9, delivered: F10, failed: F11, expired_messages: F12, dead_lettered: F13, last_error: F14, last_error_time: F15, checkpoints: F16, warnings: F17, blocked_keys: F18, connections: F19, options: F20, call_latency_ms: F21, addresses: F22) -> TSubscriptionStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<Vec<Vec<u8>>>>, F5: Into<Option<i64>>, F6: Into<Option<bool>>, F7: Into<Option<OrderedFloat<f64>>>, F8: Into<Option<i64>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<i64>>, F13: Into<Option<i64>>, F14: Into<Option<String>>, F15: Into<Option<String>>, F16: Into<Option<Vec<TCheckpoint>>>, F17: Into<Option<Vec<String>>>, F18: Into<Option<Vec<Vec<u8>>>>, F19: Into<Option<i32>>, F20: Into<Option<BTreeMap<String, String>>>, F21: Into<Option<OrderedFloat<f64>>>, F22: Into<Option<Vec<String>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20, F21, F22, F23, F24>(name: F1, state: F2, endpoints: F3, topics: F4, lag_messages: F5, lag_exact: F6, lag_seconds: F7, in_flight: F8, attempts: F9, delivered: F10, failed: F11, expired_messages: F12, dead_lettered: F13, last_error: F14, last_error_time: F15, checkpoints: F16, warnings: F17, blocked_keys: F18, connections: F19, options: F20, call_latency_ms: F21, addresses: F22, keys: F23, blocked_partitions: F24) -> TSubscriptionStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<Vec<Vec<u8>>>>, F5: Into<Option<i64>>, F6: Into<Option<bool>>, F7: Into<Option<OrderedFloat<f64>>>, F8: Into<Option<i64>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<i64>>, F13: Into<Option<i64>>, F14: Into<Option<String>>, F15: Into<Option<String>>, F16: Into<Option<Vec<TCheckpoint>>>, F17: Into<Option<Vec<String>>>, F18: Into<Option<Vec<Vec<u8>>>>, F19: Into<Option<i32>>, F20: Into<Option<BTreeMap<String, String>>>, F21: Into<Option<OrderedFloat<f64>>>, F22: Into<Option<Vec<String>>>, F23: Into<Option<Vec<TKeyStatus>>>, F24: Into<Option<Vec<TBlockedPartition>>> {
     TSubscriptionStatus {
       name: name.into(),
       state: state.into(),
@@ -4912,6 +5167,8 @@ impl TSubscriptionStatus {
       options: options.into(),
       call_latency_ms: call_latency_ms.into(),
       addresses: addresses.into(),
+      keys: keys.into(),
+      blocked_partitions: blocked_partitions.into(),
     }
   }
 }
@@ -4941,6 +5198,8 @@ impl TSerializable for TSubscriptionStatus {
     let mut f_20: Option<BTreeMap<String, String>> = None;
     let mut f_21: Option<OrderedFloat<f64>> = None;
     let mut f_22: Option<Vec<String>> = None;
+    let mut f_23: Option<Vec<TKeyStatus>> = None;
+    let mut f_24: Option<Vec<TBlockedPartition>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -5079,6 +5338,26 @@ impl TSerializable for TSubscriptionStatus {
           i_prot.read_list_end()?;
           f_22 = Some(val);
         },
+        23 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TKeyStatus> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_52 = TKeyStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_52);
+          }
+          i_prot.read_list_end()?;
+          f_23 = Some(val);
+        },
+        24 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TBlockedPartition> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_53 = TBlockedPartition::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_53);
+          }
+          i_prot.read_list_end()?;
+          f_24 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -5109,6 +5388,8 @@ impl TSerializable for TSubscriptionStatus {
       options: f_20,
       call_latency_ms: f_21,
       addresses: f_22,
+      keys: f_23,
+      blocked_partitions: f_24,
     };
     Ok(ret)
   }
@@ -5254,6 +5535,24 @@ impl TSerializable for TSubscriptionStatus {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.keys {
+      o_prot.write_field_begin(&TFieldIdentifier::new("keys", TType::List, 23))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.blocked_partitions {
+      o_prot.write_field_begin(&TFieldIdentifier::new("blockedPartitions", TType::List, 24))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -5284,6 +5583,8 @@ impl Default for TSubscriptionStatus {
       options: Some(BTreeMap::new()),
       call_latency_ms: Some(OrderedFloat::from(0.0)),
       addresses: Some(Vec::new()),
+      keys: Some(Vec::new()),
+      blocked_partitions: Some(Vec::new()),
     }
   }
 }
@@ -5521,8 +5822,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPartitionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_52 = TPartitionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_52);
+            let list_elem_54 = TPartitionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_54);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -5531,8 +5832,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_53 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_53);
+            let list_elem_55 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_55);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -5541,8 +5842,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_54 = i_prot.read_string()?;
-            val.push(list_elem_54);
+            let list_elem_56 = i_prot.read_string()?;
+            val.push(list_elem_56);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -5559,9 +5860,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_55 = i_prot.read_string()?;
-            let map_val_56 = i_prot.read_i64()?;
-            val.insert(map_key_55, map_val_56);
+            let map_key_57 = i_prot.read_string()?;
+            let map_val_58 = i_prot.read_i64()?;
+            val.insert(map_key_57, map_val_58);
           }
           i_prot.read_map_end()?;
           f_8 = Some(val);
@@ -5570,9 +5871,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_57 = i_prot.read_string()?;
-            let map_val_58 = i_prot.read_i64()?;
-            val.insert(map_key_57, map_val_58);
+            let map_key_59 = i_prot.read_string()?;
+            let map_val_60 = i_prot.read_i64()?;
+            val.insert(map_key_59, map_val_60);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -5856,7 +6157,7 @@ pub struct TQueueSummary {
   /// Messages stored and delivered since the brokers opened the queue. Sample them to get rates.
   pub put_messages: Option<i64>,
   pub delivered_messages: Option<i64>,
-  /// Subscriptions that need attention, without their checkpoints.
+  /// Subscriptions that need attention, without their checkpoints, keys and blocked partitions.
   pub unhealthy: Option<Vec<TSubscriptionStatus>>,
   /// As in TQueueStatus.
   pub dead_letters: Option<BTreeMap<String, i64>>,
@@ -5937,8 +6238,8 @@ impl TSerializable for TQueueSummary {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_59 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_59);
+            let list_elem_61 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_61);
           }
           i_prot.read_list_end()?;
           f_8 = Some(val);
@@ -5947,9 +6248,9 @@ impl TSerializable for TQueueSummary {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_60 = i_prot.read_string()?;
-            let map_val_61 = i_prot.read_i64()?;
-            val.insert(map_key_60, map_val_61);
+            let map_key_62 = i_prot.read_string()?;
+            let map_val_63 = i_prot.read_i64()?;
+            val.insert(map_key_62, map_val_63);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -6117,8 +6418,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBrokerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_62 = TBrokerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_62);
+            let list_elem_64 = TBrokerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_64);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -6127,8 +6428,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueSummary> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_63 = TQueueSummary::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_63);
+            let list_elem_65 = TQueueSummary::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_65);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -6141,8 +6442,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_64 = i_prot.read_string()?;
-            val.push(list_elem_64);
+            let list_elem_66 = i_prot.read_string()?;
+            val.push(list_elem_66);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -6253,8 +6554,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_65 = i_prot.read_i16()?;
-            val.push(list_elem_65);
+            let list_elem_67 = i_prot.read_i16()?;
+            val.push(list_elem_67);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -6483,8 +6784,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_66 = i_prot.read_string()?;
-            val.push(list_elem_66);
+            let list_elem_68 = i_prot.read_string()?;
+            val.push(list_elem_68);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -6493,8 +6794,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_67 = i_prot.read_bytes()?;
-            val.push(list_elem_67);
+            let list_elem_69 = i_prot.read_bytes()?;
+            val.push(list_elem_69);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -6503,9 +6804,9 @@ impl TSerializable for TSubscriberChanges {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_68 = i_prot.read_string()?;
-            let map_val_69 = i_prot.read_string()?;
-            val.insert(map_key_68, map_val_69);
+            let map_key_70 = i_prot.read_string()?;
+            let map_val_71 = i_prot.read_string()?;
+            val.insert(map_key_70, map_val_71);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -6514,8 +6815,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_70 = i_prot.read_string()?;
-            val.push(list_elem_70);
+            let list_elem_72 = i_prot.read_string()?;
+            val.push(list_elem_72);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -6982,8 +7283,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_71 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_71);
+            let list_elem_73 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_73);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -10394,8 +10695,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_72 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_72);
+            let list_elem_74 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_74);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -10688,8 +10989,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_73 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_73);
+            let list_elem_75 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_75);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -10945,8 +11246,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_74 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_74);
+            let list_elem_76 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_76);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -11135,8 +11436,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_75 = i_prot.read_bytes()?;
-            val.push(list_elem_75);
+            let list_elem_77 = i_prot.read_bytes()?;
+            val.push(list_elem_77);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -11270,8 +11571,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_76 = i_prot.read_bytes()?;
-            val.push(list_elem_76);
+            let list_elem_78 = i_prot.read_bytes()?;
+            val.push(list_elem_78);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -11351,8 +11652,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_77 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_77);
+            let list_elem_79 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_79);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -12669,8 +12970,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_78 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_78);
+            let list_elem_80 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_80);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -13028,8 +13329,8 @@ impl HQueueServicePublishManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_79 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_79);
+            let list_elem_81 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_81);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -13109,8 +13410,8 @@ impl HQueueServicePublishManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_80 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_80);
+            let list_elem_82 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_82);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -16537,8 +16838,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_81 = i_prot.read_string()?;
-            val.push(list_elem_81);
+            let list_elem_83 = i_prot.read_string()?;
+            val.push(list_elem_83);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -16660,8 +16961,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_82 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_82);
+            let list_elem_84 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_84);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -17512,9 +17813,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_83 = i_prot.read_string()?;
-            let map_val_84 = i_prot.read_string()?;
-            val.insert(map_key_83, map_val_84);
+            let map_key_85 = i_prot.read_string()?;
+            let map_val_86 = i_prot.read_string()?;
+            val.insert(map_key_85, map_val_86);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -17886,8 +18187,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_85 = i_prot.read_i16()?;
-            val.push(list_elem_85);
+            let list_elem_87 = i_prot.read_i16()?;
+            val.push(list_elem_87);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -18027,8 +18328,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_86 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_86);
+            let list_elem_88 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_88);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -18184,8 +18485,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_87 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_87);
+            let list_elem_89 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_89);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -18553,8 +18854,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_88 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_88);
+            let list_elem_90 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_90);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -19280,8 +19581,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_89 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_89);
+            let list_elem_91 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_91);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -19437,8 +19738,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_90 = i_prot.read_string()?;
-            val.push(list_elem_90);
+            let list_elem_92 = i_prot.read_string()?;
+            val.push(list_elem_92);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -19650,8 +19951,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_91 = i_prot.read_i16()?;
-            val.push(list_elem_91);
+            let list_elem_93 = i_prot.read_i16()?;
+            val.push(list_elem_93);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -19814,8 +20115,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_92 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_92);
+            let list_elem_94 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_94);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -20149,8 +20450,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_93 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_93);
+            let list_elem_95 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_95);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -20235,8 +20536,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_94 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_94);
+            let list_elem_96 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_96);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20903,8 +21204,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_95 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_95);
+            let list_elem_97 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_97);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -21141,8 +21442,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_96 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_96);
+            let list_elem_98 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_98);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -21228,8 +21529,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_97 = i_prot.read_i16()?;
-            val.push(list_elem_97);
+            let list_elem_99 = i_prot.read_i16()?;
+            val.push(list_elem_99);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -21319,8 +21620,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_98 = i_prot.read_i16()?;
-            val.push(list_elem_98);
+            let list_elem_100 = i_prot.read_i16()?;
+            val.push(list_elem_100);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);

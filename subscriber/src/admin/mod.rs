@@ -24,7 +24,7 @@ pub use self::dead_letters::{RedriveReport, Redriven};
 pub use self::delayed::DelayedPut;
 pub use self::description::QueueDescription;
 pub use self::explanation::{CallDetails, Explanation, MessageStanding};
-pub use self::report::{ClusterReport, PartitionReport, QueueReport, SubscriptionReport};
+pub use self::report::{BlockedPartition, ClusterReport, KeyReport, PartitionReport, QueueReport, SubscriptionReport};
 pub use self::spec::{CreateOptions, QueueSpec, SubscriberSpec, WhenFull};
 pub use self::status::{BrokerStatus, ClusterStatus, PartitionStatus, QueueStatus, QueueSummary, SubscriptionStatus};
 use crate::error::{Error, ErrorCode};

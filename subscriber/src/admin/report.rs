@@ -1,11 +1,15 @@
 //! Status together with its diagnostics: warnings, offline reasons and blocked keys.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use bytes::Bytes;
-use hqueue_protocol::generated::{TClusterStatus, TPartitionStatus, TQueueStatus, TSubscriptionStatus};
+use hqueue_protocol::generated::{
+    TBlockedPartition, TClusterStatus, TKeyStatus, TPartitionStatus, TQueueStatus, TSubscriptionStatus,
+};
+use hqueue_protocol::id::MessageId;
 
-use super::status::{ClusterStatus, PartitionStatus, QueueStatus, SubscriptionStatus};
+use super::status::{ClusterStatus, PartitionStatus, QueueStatus, SubscriptionStatus, id};
 use super::text;
 use crate::error::Error;
 
@@ -16,6 +20,8 @@ pub struct ClusterReport {
     pub status: ClusterStatus,
     /// The release that each online broker runs, by the broker's name.
     pub versions: BTreeMap<String, String>,
+    /// The number of stored dead letters, by queue and subscriber.
+    pub dead_letters: BTreeMap<String, BTreeMap<String, i64>>,
     /// Conditions that need an operator's attention.
     pub warnings: Vec<String>,
 }
@@ -58,14 +64,49 @@ pub struct SubscriptionReport {
     pub warnings: Vec<String>,
     /// With ordering by key: keys whose oldest message is failing. The list may be truncated.
     pub blocked_keys: Vec<Bytes>,
+    pub blocked_partitions: Vec<BlockedPartition>,
+    /// With ordering by key: up to 20 keys that are held back and up to 10 others, the largest backlog first.
+    pub keys: Vec<KeyReport>,
     /// Connections in use, over all endpoints. `None` if the broker does not report them.
     pub connections: Option<i32>,
+}
+
+/// A partition in which a message waits to be resumed or skipped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct BlockedPartition {
+    pub partition: i16,
+    /// The oldest such message.
+    pub id: MessageId,
+    pub attempts: i32,
+    /// The error of its last attempt.
+    pub cause: String,
+    /// The number of such messages.
+    pub messages: i64,
+}
+
+/// A key that has a large backlog or is held back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeyReport {
+    /// Empty for the messages without a key.
+    pub key: Bytes,
+    /// Its unfinished messages.
+    pub backlog: i64,
+    /// If false, `backlog` is a lower bound.
+    pub backlog_exact: bool,
+    /// Why it is held back: `failing`, `deferred` or `rate`. New values may be added.
+    pub held: Option<String>,
+    /// The time until its next message may be sent, if that is known.
+    pub wait: Option<Duration>,
 }
 
 impl ClusterReport {
     pub(super) fn read(mut status: TClusterStatus) -> Self {
         let versions = status.brokers.iter().flatten().filter_map(|b| b.name.clone().zip(b.version.clone())).collect();
-        Self { versions, warnings: status.warnings.take().unwrap_or_default(), status: status.into() }
+        let queues = status.queues.iter_mut().flatten();
+        let dead_letters = queues.filter_map(|queue| Some((text(queue.name.clone()), queue.dead_letters.take()?))).collect();
+        Self { versions, dead_letters, warnings: status.warnings.take().unwrap_or_default(), status: status.into() }
     }
 }
 
@@ -109,8 +150,40 @@ impl SubscriptionReport {
         Ok(Self {
             warnings: status.warnings.take().unwrap_or_default(),
             blocked_keys: status.blocked_keys.take().unwrap_or_default().into_iter().map(Bytes::from).collect(),
+            blocked_partitions: status
+                .blocked_partitions
+                .take()
+                .into_iter()
+                .flatten()
+                .map(BlockedPartition::read)
+                .collect::<Result<_, _>>()?,
+            keys: status.keys.take().into_iter().flatten().map(KeyReport::read).collect(),
             connections: status.connections,
             status: SubscriptionStatus::read(status)?,
         })
+    }
+}
+
+impl BlockedPartition {
+    fn read(blocked: TBlockedPartition) -> Result<Self, Error> {
+        Ok(Self {
+            id: id(&blocked.id.unwrap_or_default())?,
+            partition: blocked.partition.unwrap_or_default(),
+            attempts: blocked.attempts.unwrap_or_default(),
+            cause: blocked.cause.unwrap_or_default(),
+            messages: blocked.messages.unwrap_or_default(),
+        })
+    }
+}
+
+impl KeyReport {
+    fn read(status: TKeyStatus) -> Self {
+        Self {
+            key: status.key.unwrap_or_default().into(),
+            backlog: status.backlog.unwrap_or_default(),
+            backlog_exact: status.backlog_exact.unwrap_or_default(),
+            held: status.held,
+            wait: status.wait_ms.map(|ms| Duration::from_millis(ms.unsigned_abs())),
+        }
     }
 }

@@ -173,6 +173,6 @@ impl SubscriptionStatus {
     }
 }
 
-fn id(text: &str) -> Result<MessageId, Error> {
+pub(super) fn id(text: &str) -> Result<MessageId, Error> {
     text.parse().map_err(|error| Error::bad_reply("a status", error))
 }

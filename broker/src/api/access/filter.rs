@@ -57,11 +57,15 @@ impl Filter<TExplanation> for rpc::ExplainMessageArgs {
     }
 }
 
-/// Keeps the number of blocked keys.
+/// Keeps the number of keys, and their figures.
 fn hide_content(principal: &Principal, queue: &[u8], subscriptions: &mut [TSubscriptionStatus]) {
     if !principal.may(Action::Consume, queue, None) {
-        subscriptions.iter_mut().filter_map(|status| status.blocked_keys.as_mut()).for_each(|keys| keys.fill("(hidden)".into()));
-        subscriptions.iter_mut().filter_map(|status| status.last_error.as_mut()).for_each(hide_excerpt);
+        for status in subscriptions {
+            let keys = status.keys.iter_mut().flatten().filter_map(|entry| entry.key.as_mut());
+            keys.chain(status.blocked_keys.iter_mut().flatten()).for_each(|key| *key = "(hidden)".into());
+            let causes = status.blocked_partitions.iter_mut().flatten().filter_map(|blocked| blocked.cause.as_mut());
+            causes.chain(&mut status.last_error).for_each(hide_excerpt);
+        }
     }
 }
 

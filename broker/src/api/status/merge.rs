@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use hqueue_protocol::generated::{TPartitionStatus, TQueueStatus, TQueueSummary, TSubscriptionStatus};
 
+use super::keys;
+
 /// The worst first: what is shown when brokers see a subscription differently.
-const STATES: [&str; 8] = ["broken", "blocked", "failing", "retrying", "paused", "waiting", "active", ""];
+const STATES: [&str; 9] = ["broken", "blocked", "failing", "retrying", "paused", "held", "waiting", "active", ""];
 
 /// Adds what another broker says of a queue: each answers for its own partitions.
 pub fn merge_statuses(status: &mut TQueueStatus, broker: &str, other: TQueueStatus) {
@@ -96,6 +98,8 @@ fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatu
         },
         warnings: union(a.warnings, b.warnings),
         blocked_keys: union(a.blocked_keys, b.blocked_keys),
+        keys: Some(keys::merge(a.keys.into_iter().chain(b.keys).flatten())),
+        blocked_partitions: union(a.blocked_partitions, b.blocked_partitions),
         connections: a.connections.into_iter().chain(b.connections).reduce(i32::saturating_add),
         options: a.options.or(b.options),
         call_latency_ms: a.call_latency_ms.max(b.call_latency_ms),
@@ -113,7 +117,7 @@ pub fn union<T: Ord>(a: Option<Vec<T>>, b: Option<Vec<T>>) -> Option<Vec<T>> {
 
 #[cfg(test)]
 mod tests {
-    use hqueue_protocol::generated::TCheckpoint;
+    use hqueue_protocol::generated::{TBlockedPartition, TCheckpoint, TKeyStatus};
 
     use super::*;
 
@@ -155,6 +159,18 @@ mod tests {
         let mut merged = status(0, subscription("active", 0, Some(0)));
         merge_statuses(&mut merged, "b", status(1, subscription("waiting", 3, Some(1))));
         assert_eq!(merged.subscriptions.unwrap().remove(0).state.as_deref(), Some("waiting"));
+    }
+
+    #[test]
+    fn blocked_partitions_and_keys_come_from_every_broker() {
+        let blocked = |partition| TSubscriptionStatus {
+            blocked_partitions: Some(vec![TBlockedPartition { partition: Some(partition), ..Default::default() }]),
+            keys: Some(vec![TKeyStatus { backlog: Some(2), ..Default::default() }]),
+            ..subscription("blocked", 2, Some(partition))
+        };
+        let merged = merge_subscription(blocked(1), blocked(0));
+        assert!(merged.blocked_partitions.unwrap().iter().map(|blocked| blocked.partition.unwrap()).eq([0, 1]));
+        assert_eq!(merged.keys.unwrap()[0].backlog, Some(4));
     }
 
     #[test]

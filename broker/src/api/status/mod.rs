@@ -3,6 +3,7 @@
 pub mod diagnostics;
 pub mod figures;
 pub mod greeter;
+mod keys;
 pub mod merge;
 pub mod report;
 pub mod subscription_status;

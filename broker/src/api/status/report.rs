@@ -12,7 +12,7 @@ use hqueue_storage::store::PartitionStatistics;
 
 use super::diagnostics::{StoreProbe, queue_warnings, unserved_data};
 use super::merge::{is_online, merge_statuses, merge_summaries, union};
-use super::subscription_status::{lag, omits_partitions, or_default_if_unowned, with_lag};
+use super::subscription_status::{in_detail, lag, omits_partitions, or_default_if_unowned};
 use super::summary;
 use crate::api::RequestContext;
 use crate::api::context::{BrokerIdentity, Context};
@@ -93,7 +93,7 @@ impl Status {
                 partitions = probe.each((0..queue.partitions()).collect(), |p| self.partition(&queue, p, &probe)).await;
                 for subscription in queue.subscriptions() {
                     subscriptions
-                        .push(with_lag(&subscription, &probe.read(lag(&queue, &subscription)).await.unwrap_or_default()));
+                        .push(in_detail(&subscription, &probe.read(lag(&queue, &subscription)).await.unwrap_or_default()));
                 }
                 warnings.extend(self.open_queue_warnings(&queue).await);
                 queue.record().0.state
@@ -116,6 +116,7 @@ impl Status {
             }
         };
         warnings.extend(self.outage_warning());
+        warnings.extend(self.hold_warning());
         warnings.extend(self.broker.router.conflict());
         warnings.extend(probe.warning(&self.broker.identity.name));
         Ok(TQueueStatus {
@@ -158,6 +159,9 @@ impl Status {
         let (mut queues, probe) = (BTreeMap::new(), StoreProbe::new(&*self.broker.store));
         let mut warnings = unserved_data(&*self.broker.store, &self.broker.registry, &self.broker.identity.name, None).await;
         warnings.extend(self.broker.access.warnings().iter().map(|warning| format!("{}: {warning}", self.broker.identity.name)));
+        warnings
+            .extend(self.broker.registry.footprint.warning().map(|warning| format!("{}: {warning}", self.broker.identity.name)));
+        warnings.extend(self.hold_warning());
         for queue in self.broker.registry.unavailable() {
             queues.insert(queue.name.clone(), summary::unavailable(&queue));
             warnings.push(self.warning(&queue));
@@ -232,6 +236,11 @@ impl Status {
     fn session_warning(&self) -> Option<String> {
         let consequence = "it accepts no puts, and its view of other brokers may be stale";
         (!self.broker.router.has_session()).then(|| format!("{}: {consequence}", self.broker.router.lease().cut_off()))
+    }
+
+    fn hold_warning(&self) -> Option<String> {
+        let Context { hold_delivery, identity, .. } = &*self.broker;
+        hold_delivery.then(|| format!("{} pushes nothing, because it was started with --hold-delivery", identity.name))
     }
 
     fn outage_warning(&self) -> Option<String> {

@@ -6,9 +6,10 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use hqueue_protocol::generated::{TCheckpoint, TSubscriptionStatus};
+use hqueue_protocol::generated::{TBlockedPartition, TCheckpoint, TSubscriptionStatus};
 use hqueue_storage::store::StoreError;
 
+use super::keys;
 use crate::catalog::Queue;
 use crate::refusal::Refusal;
 use crate::subscription::{Subscription, SubscriptionWorker};
@@ -34,11 +35,31 @@ impl Lag {
     }
 }
 
-/// One subscription, as `status` and `list_subscribers` show it.
+/// One subscription, for the metrics.
 pub async fn subscription_status(queue: &Queue, subscription: &Subscription) -> Result<TSubscriptionStatus, Refusal> {
     Ok(with_lag(subscription, &lag(queue, subscription).await?))
 }
 
+/// One subscription, as `status` and `list_subscribers` show it.
+pub fn in_detail(subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus {
+    TSubscriptionStatus {
+        keys: Some(keys::of_subscription(subscription)),
+        blocked_partitions: Some(subscription.workers().iter().filter_map(|worker| blocked_partition(worker)).collect()),
+        ..with_lag(subscription, lag)
+    }
+}
+
+fn blocked_partition(worker: &SubscriptionWorker) -> Option<TBlockedPartition> {
+    worker.blockage().map(|blockage| TBlockedPartition {
+        partition: Some(worker.partition()),
+        id: Some(blockage.id.to_string()),
+        attempts: Some(to_i32(blockage.attempts)),
+        cause: Some(blockage.cause),
+        messages: Some(to_i64(blockage.messages)),
+    })
+}
+
+/// The same without the lists of keys and blocked partitions.
 pub fn with_lag(subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus {
     let reporter = subscription.reporter();
     let counters = &reporter.counters;
@@ -67,6 +88,8 @@ pub fn with_lag(subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus {
         checkpoints: Some(checkpoints),
         warnings: Some(subscription.status().warnings()),
         blocked_keys: Some(subscription.status().blocked_keys()),
+        keys: None,
+        blocked_partitions: None,
         connections: subscription.status().connections().try_into().ok(),
         options: Some(subscription.options().texts()),
         call_latency_ms: (!latency.is_zero()).then(|| (latency.as_secs_f64() * 1000.0).into()),

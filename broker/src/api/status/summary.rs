@@ -69,7 +69,7 @@ fn letter_summaries(registry: &QueueRegistry, queue: &[u8]) -> Vec<LetterSummary
 
 fn needs_attention(subscription: &Subscription, lag: &Lag) -> bool {
     let is_stalled = match subscription.status().state() {
-        SubscriptionState::Active => false,
+        SubscriptionState::Active | SubscriptionState::Held => false,
         SubscriptionState::Waiting | SubscriptionState::Paused => lag.messages > 0,
         _ => true,
     };

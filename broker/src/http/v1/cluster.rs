@@ -3,7 +3,9 @@
 use axum::Json;
 use axum::extract::Path;
 use axum::http::StatusCode;
-use hqueue_json::{BalancerState, ClusterStatus, Decommissioned, Overview};
+use futures_util::stream::{self, StreamExt};
+use hqueue_json::{BalancerState, ClusterStatus, Decommissioned, Overview, Subscription};
+use hqueue_protocol::generated::{TQueueSummary, TSubscriptionStatus};
 use hqueue_protocol::rpc;
 use serde::{Deserialize, Serialize};
 
@@ -13,10 +15,14 @@ use super::extract::{Client, DryRun, JsonBody, NoBody, NoQuery, Query, Result, c
 use super::invalid_body::Example;
 use crate::time::Moment;
 
+/// How many queues are asked for their subscribers at once.
+const CONCURRENT_QUEUES: usize = 8;
+
 routes! {
     "/session" => get(session),
     "/status" => get(cluster_status),
     "/overview" => get(overview),
+    "/subscribers" => get(all_subscribers),
     "/balancer" => get(balancer).put(switch_balancer),
     "/queues/{queue}/partitions/{partition}/move" => post(move_partition),
     "/brokers/{broker}/decommission" => post(decommission),
@@ -56,6 +62,58 @@ async fn cluster_status(client: Client, _: NoQuery) -> Result<Json<ClusterStatus
 #[cfg_attr(test, utoipa::path(get, path = "/overview", responses((status = 200, body = Overview))))]
 async fn overview(client: Client, _: NoQuery) -> Result<Json<Overview>> {
     Ok(Json(Overview::new(call!(client.status.cluster(rpc::ClusterStatusArgs {}))?, Moment::now().0)))
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+struct AllSubscribers {
+    subscribers: Vec<ListedSubscriber>,
+    /// Queues whose subscribers could not be listed.
+    unavailable: Vec<String>,
+}
+
+/// A subscriber's status without `checkpoints`, `keys` and `blocked_partitions`.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+struct ListedSubscriber {
+    queue: String,
+    /// Dead letters waiting to be redriven or dropped.
+    dead_letters: i64,
+    #[serde(flatten)]
+    status: Subscription,
+}
+
+/// List the subscribers of all queues that the caller may monitor
+#[cfg_attr(test, utoipa::path(get, path = "/subscribers", responses((status = 200, body = AllSubscribers))))]
+async fn all_subscribers(client: Client, _: NoQuery) -> Result<Json<AllSubscribers>> {
+    let mut queues = call!(client.status.cluster(rpc::ClusterStatusArgs {}))?.queues.unwrap_or_default();
+    // A queue that is not open reports no subscribers, although it may have some.
+    queues.retain(|queue| queue.subscriptions > Some(0) || queue.offline == queue.partitions);
+    let client = &client;
+    let list = |queue: TQueueSummary| async move {
+        let name = String::from_utf8_lossy(queue.name.as_deref().unwrap_or_default()).into_owned();
+        subscribers_of(client, &name, &queue).await.map_err(|_| name)
+    };
+    let mut results = stream::iter(queues).map(list).buffered(CONCURRENT_QUEUES);
+    let mut all = AllSubscribers { subscribers: Vec::new(), unavailable: Vec::new() };
+    while let Some(result) = results.next().await {
+        match result {
+            Ok(subscribers) => all.subscribers.extend(subscribers),
+            Err(queue) => all.unavailable.push(queue),
+        }
+    }
+    Ok(Json(all))
+}
+
+async fn subscribers_of(client: &Client, queue: &str, summary: &TQueueSummary) -> Result<Vec<ListedSubscriber>> {
+    let subscribers = call!(client.status.subscribers(rpc::ListSubscribersArgs { queue_name: queue.into() }))?;
+    let listed = |status: TSubscriptionStatus| {
+        let name = String::from_utf8_lossy(status.name.as_deref().unwrap_or_default());
+        let dead_letters = summary.dead_letters.as_ref().and_then(|counts| counts.get(&*name)).copied().unwrap_or_default();
+        let status = TSubscriptionStatus { checkpoints: None, keys: None, blocked_partitions: None, ..status }.into();
+        ListedSubscriber { queue: queue.to_owned(), dead_letters, status }
+    };
+    Ok(subscribers.into_iter().map(listed).collect())
 }
 
 /// Show whether the balancer is on (PostgreSQL or HBase)

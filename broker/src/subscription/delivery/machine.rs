@@ -217,13 +217,15 @@ impl Delivery {
     }
 
     /// The message that [`skip`](Self::skip) applies to: the oldest one that has led an unsuccessful call.
-    pub fn skippable(&self) -> Option<MessageId> {
-        self.pending.runs().iter().find(|run| run.trouble.is_some()).map(|run| run.first)
+    /// The `expected` message takes precedence if it is blocked.
+    pub fn skippable(&self, expected: Option<MessageId>) -> Option<MessageId> {
+        let blocked = expected.and_then(|id| self.pending.run_of(id)).filter(|run| run.state == MessageState::Blocked);
+        blocked.or_else(|| self.pending.runs().iter().find(|run| run.trouble.is_some())).map(|run| run.first)
     }
 
     /// Dead-letters that message, unless a call in flight consumes it.
-    pub fn skip(&mut self) {
-        let Some(run) = self.pending.runs_mut().iter_mut().find(|run| run.trouble.is_some()) else { return };
+    pub fn skip(&mut self, id: MessageId) {
+        let Some(run) = self.pending.runs_mut().iter_mut().find(|run| run.first == id) else { return };
         match run.state {
             MessageState::InFlight(_) => run.trouble.get_or_insert_default().must_skip = true,
             MessageState::DeadLettering => {}

@@ -24,4 +24,4 @@ pub use jobs::Unadopted;
 pub use key_set::key_of;
 pub use machine::{Delivery, Letter};
 pub use run::{MessageState, RUN_BYTES};
-pub use view::Obstacle;
+pub use view::{Held, KeyStanding, Obstacle};

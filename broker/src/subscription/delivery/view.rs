@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use hqueue_metadata::Progress;
 use hqueue_protocol::id::MessageId;
 use tokio::time::Instant;
@@ -26,6 +27,27 @@ pub struct Obstacle {
     pub wait: Option<Duration>,
     /// Its key, under key ordering.
     pub key: Option<Box<[u8]>>,
+}
+
+/// A key that has a large backlog or is held back.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyStanding {
+    pub key: Bytes,
+    /// Its unfinished messages.
+    pub backlog: u64,
+    /// Otherwise `backlog` is a lower bound.
+    pub is_exact: bool,
+    pub held: Option<Held>,
+    /// The time until its next message may be sent.
+    pub wait: Option<Duration>,
+}
+
+/// Why a key's next message is not sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Held {
+    Failing,
+    Deferred,
+    Rate,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -102,6 +124,15 @@ impl<'a> View<'a> {
     /// Every obstacle, starting with those that delay other messages, oldest first.
     pub fn obstacles(self, now: Instant) -> impl Iterator<Item = Obstacle> + 'a {
         self.pending.runs().iter().chain(self.pending.aside()).filter_map(move |run| self.as_obstacle(run, now))
+    }
+
+    /// The keys that `status` may name, in any order.
+    pub fn keys(&self, now: Instant) -> Vec<KeyStanding> {
+        let standing = |obstacle: Obstacle| {
+            let held = Some(if obstacle.is_deferred { Held::Deferred } else { Held::Failing });
+            Some(KeyStanding { key: obstacle.key?.into(), backlog: 1, is_exact: false, held, wait: obstacle.wait })
+        };
+        self.obstacles(now).filter(|obstacle| obstacle.state != MessageState::DeadLettering).filter_map(standing).collect()
     }
 
     /// The obstacle that delays a message, which may be the message itself.

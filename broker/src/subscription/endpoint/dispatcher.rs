@@ -37,6 +37,10 @@ impl Dispatcher {
     }
 
     fn start(self: &Arc<Self>, endpoint: &Arc<Endpoint>) {
+        // A paused subscription still greets its endpoints, but a held one must not even connect.
+        if self.context.gate.is_held() {
+            return;
+        }
         let Some(start) = endpoint.scheduler().dispatch() else { return };
         let (dispatcher, endpoint) = (Arc::clone(self), Arc::clone(endpoint));
         match start {

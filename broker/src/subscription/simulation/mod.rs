@@ -123,6 +123,7 @@ impl Simulation {
         let readers = |p| (p, Readers::from([(NAME, self.node(p).id.successor())]));
         unread.seen(&(0..self.partitions).map(readers).collect(), unread.stamp(), |_| false);
         let parts = BrokerParts {
+            hold_delivery: false,
             metadata: MetadataStore::new(Arc::new(incarnation.clone())),
             checkpoints: Arc::new(CheckpointUpdater::new(Arc::new(incarnation.clone()), true, scope.clone())),
             letters: Arc::new(incarnation.clone()),

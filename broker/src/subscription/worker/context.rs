@@ -88,6 +88,8 @@ impl WorkerContext {
             Some(format!("queue {queue} is disabled"))
         } else if self.gate.is_paused() {
             Some(format!("subscriber {name} of queue {queue} is paused"))
+        } else if self.gate.is_held() {
+            Some("the broker was started with --hold-delivery".to_owned())
         } else if self.gate.is_leaving(partition) {
             Some(format!("partition {partition} of queue {queue} is not owned by this broker"))
         } else {

@@ -1,6 +1,7 @@
 //! Connects each partition's `Delivery` state machine to the store, the endpoints, timers and the checkpoint updater.
 
 mod adoption;
+mod blockage;
 mod buffer;
 mod context;
 mod dead_letter;

@@ -114,6 +114,9 @@ impl Source for SubscriptionWorker {
             if effect == Some(Effect::Poison) && !state.is_closed {
                 self.context.group().with_ledger(|ledger| ledger.on_dead_letter((partition, first)));
             }
+            if let Some(Effect::Blocked(id)) = effect {
+                state.causes.record(id, error, |id| state.delivery.view().is_pending(id));
+            }
             if state.letters.are_delayed && !state.delivery.letters().is_empty() {
                 state.delay_letters();
             }

@@ -9,6 +9,7 @@ use hqueue_protocol::stored::StoredSlice;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use super::blockage::Causes;
 use super::hold::Hold;
 use super::letters::Letters;
 use super::pulls::Pulls;
@@ -67,6 +68,7 @@ pub(super) struct WorkerState {
     pub(super) timers: Timers,
     pub(super) hold: Hold,
     pub(super) letters: Letters,
+    pub(super) causes: Causes,
     pub(super) pulls: Option<Box<Pulls>>,
     pub(super) calls: Vec<(CallId, InFlightCall)>,
     pub(super) redelivery: Option<Box<(StoredSlice, oneshot::Sender<Redelivered>)>>,
@@ -95,6 +97,7 @@ impl WorkerState {
             timers: Timers::new(Instant::now()),
             letters: Letters { in_a_row: (dead_in_a_row > 0).then_some(dead_in_a_row), ..Letters::default() },
             hold,
+            causes: Causes::default(),
             pulls: None,
             calls: Vec::new(),
             redelivery: None,

@@ -11,13 +11,14 @@ use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::blockage::Blockage;
 use super::context::WorkerContext;
 use super::hold::Hold;
 use super::state::{Summary, Turn, Update, WorkerState};
 use super::{dead_letter, expiry};
 use crate::partition::{MissingCounts, TopicFilter, Wake};
 use crate::subscription::checkpoint::{CheckpointState, Checkpointed, Commit, Write};
-use crate::subscription::delivery::{Delivery, Event, key_of};
+use crate::subscription::delivery::{Delivery, Event, KeyStanding, key_of};
 use crate::subscription::flow::Lookahead;
 use crate::subscription::outcome::{Redelivered, Unaccepted};
 use crate::subscription::report::{Mover, Standing, What};
@@ -230,17 +231,17 @@ impl SubscriptionWorker {
 
     // Commands.
 
-    /// Dead-letters the oldest message that has failed or was deferred, unless it is not the `expected` one.
+    /// Dead-letters the oldest message that has failed or was deferred. An `expected` message must be that one, or be blocked.
     pub async fn skip(self: &Arc<Self>, expected: Option<MessageId>) -> Result<MessageId, Unskippable> {
         let (requester, reply) = oneshot::channel();
         let id = self.update(|state| {
-            let id = state.delivery.skippable().filter(|_| !state.is_closed).ok_or(Unskippable::NothingBlocks)?;
+            let id = state.delivery.skippable(expected).filter(|_| !state.is_closed).ok_or(Unskippable::NothingBlocks)?;
             if !self.context.can_dead_letter() {
                 return Err(Unskippable::NoDeadLetterQueue);
             } else if expected.is_some_and(|expected| expected != id) {
                 return Err(Unskippable::Other(id));
             }
-            state.delivery.skip();
+            state.delivery.skip(id);
             state.letters.skip = Some(Box::new((id, requester)));
             Ok(id)
         })?;
@@ -375,6 +376,15 @@ impl SubscriptionWorker {
     /// A new ordering or filter waits for the calls in flight.
     pub fn awaits_rescan(&self) -> bool {
         self.state.lock().delivery.awaits_rescan()
+    }
+
+    pub fn keys(&self) -> Vec<KeyStanding> {
+        self.state.lock().delivery.view().keys(Instant::now())
+    }
+
+    pub fn blockage(&self) -> Option<Blockage> {
+        let state = self.state.lock();
+        state.causes.blockage(state.delivery.view().obstacles(Instant::now()))
     }
 
     pub fn summary(&self) -> Summary {
