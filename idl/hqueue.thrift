@@ -508,7 +508,9 @@ struct TQueueSpec {
   /** Take over the stored messages of an earlier queue of this name whose metadata was lost. Absent: false. */
   8: optional bool adopt,
   /** How long an idempotency key is remembered, in milliseconds. Absent: 2 minutes. */
-  9: optional i64 dedupWindowMs
+  9: optional i64 dedupWindowMs,
+  /** How messages are stored: none or zstd. Absent: none, unless the configuration has hbase.hqueue.compression. */
+  10: optional string compression
 }
 
 struct TQueueDescription {
@@ -529,7 +531,8 @@ struct TQueueDescription {
   /** With HBase: the table, regions, TTL, compression and attributes. Only describeQueue sets it. */
   11: optional map<string, string> stored,
   /** As in TQueueSpec. */
-  12: optional i64 dedupWindowMs
+  12: optional i64 dedupWindowMs,
+  13: optional string compression
 }
 
 /** The settings of a new subscription. Absent options have the defaults that `hqueue add_subscriber --help` shows. */
@@ -794,7 +797,9 @@ struct TQueueChanges {
   3: optional i64 maxBytes,
   4: optional string whenFull,
   5: optional bool keepUnread,
-  6: optional i64 dedupWindowMs
+  6: optional i64 dedupWindowMs,
+  /** Applies to new messages. */
+  7: optional string compression
 }
 
 /** New settings for a subscriber, as in TSubscriberSpec. Absent fields keep their values; a list replaces the old one. */

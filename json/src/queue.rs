@@ -49,6 +49,9 @@ pub struct QueueDescription {
     queue: Queue,
     configuration: BTreeMap<String, String>,
     created: String,
+    /// `none` or `zstd`
+    #[serde(skip_serializing_if = "Option::is_none")]
+    compression: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     max_bytes: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -71,6 +74,7 @@ impl From<TQueueDescription> for QueueDescription {
             max_bytes: queue.max_bytes,
             when_full: queue.when_full,
             keep_unread: queue.keep_unread,
+            compression: queue.compression,
             stored: queue.stored.unwrap_or_default(),
             dedup_window_ms: queue.dedup_window_ms,
         }
@@ -178,6 +182,8 @@ pub struct NewQueue {
     keep_unread: Option<bool>,
     dedup_window_ms: Option<i64>,
     configuration: Option<BTreeMap<String, String>>,
+    /// `none` or `zstd`
+    compression: Option<String>,
     /// Restore the stored messages of an earlier queue of this name whose metadata was lost.
     adopt: Option<bool>,
 }
@@ -192,6 +198,7 @@ impl From<NewQueue> for TQueueSpec {
             max_bytes: queue.max_bytes,
             when_full: queue.when_full,
             keep_unread: queue.keep_unread,
+            compression: queue.compression,
             adopt: queue.adopt,
             dedup_window_ms: queue.dedup_window_ms,
         }
@@ -203,6 +210,10 @@ impl From<NewQueue> for TQueueSpec {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct QueueChanges {
+    /// `none` or `zstd`. It applies to new messages.
+    #[serde(default, deserialize_with = "not_null")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    compression: Option<String>,
     /// Can only grow.
     partitions: Option<i32>,
     ttl_seconds: Option<i64>,
@@ -218,8 +229,10 @@ pub struct QueueChanges {
 }
 
 impl From<QueueChanges> for TQueueChanges {
-    fn from(QueueChanges { partitions, ttl_seconds, max_bytes, when_full, keep_unread, dedup_window_ms }: QueueChanges) -> Self {
-        Self { partitions, ttl_seconds, max_bytes, when_full, keep_unread, dedup_window_ms }
+    fn from(
+        QueueChanges { partitions, ttl_seconds, max_bytes, when_full, keep_unread, dedup_window_ms, compression }: QueueChanges,
+    ) -> Self {
+        Self { partitions, ttl_seconds, max_bytes, when_full, keep_unread, dedup_window_ms, compression }
     }
 }
 

@@ -8,6 +8,7 @@ use crate::{FormerTtl, FullPolicy, QueueRecord, Retention, check_dedup_window};
 /// Validates the changes and returns the new record. Applying them a second time changes nothing.
 pub fn alter_queue(old: &QueueRecord, changes: &TQueueChanges, now_ms: i64) -> Result<QueueRecord, String> {
     let mut new = QueueRecord { retention: alter_retention(&old.retention, changes)?, ..old.clone() };
+    new.change_compression(changes.compression.as_deref())?;
     if let Some(count) = changes.partitions {
         let count = i16::try_from(count).ok().filter(|count| *count >= old.partitions).ok_or_else(|| {
             format!("{count} partitions: the queue has {}, and can only grow, up to {MAX_PARTITIONS}", old.partitions)
@@ -65,7 +66,7 @@ mod tests {
     }
 
     fn unchanged() -> TQueueChanges {
-        TQueueChanges::new(None, None, None, None, None, None)
+        TQueueChanges::new(None, None, None, None, None, None, None)
     }
 
     #[test]

@@ -8,7 +8,7 @@ use hqueue_protocol::{limits, text};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::Record;
+use crate::{Compression, Record};
 
 /// Configuration keys with a known effect. Any other key that starts with `hbase.` is stored too.
 const KNOWN_KEYS: [&str; 7] = [
@@ -25,6 +25,8 @@ const MAX_DEDUP_WINDOW_MS: i64 = 86_400_000;
 /// Covers brokers that see a change late, or whose clocks differ.
 const CHANGE_MARGIN_MS: i64 = 30_000;
 const CONFIGURATION_PREFIX: &str = "hbase.";
+/// The configuration key of [`Compression`]. It lacks the prefix, so no user of any release can have set it.
+const COMPRESSION_KEY: &str = "compression";
 const OUR_PREFIX: &str = "hbase.hqueue.";
 
 /// Whether a queue accepts puts and delivers messages.
@@ -168,7 +170,7 @@ impl QueueRecord {
         let retention = Retention::from_spec(spec)?;
         // Generated Rust code sends 0 for an unset field.
         let dedup_window_ms = spec.dedup_window_ms.filter(|ms| *ms != 0).map(check_dedup_window).transpose()?;
-        let record = Self {
+        let mut record = Self {
             uid: Uuid::new_v4(),
             partitions,
             ttl_seconds,
@@ -181,7 +183,34 @@ impl QueueRecord {
             dedup_window_ms,
             former_partitions: Vec::new(),
         };
+        record.change_compression(spec.compression.as_deref())?;
         Ok((name, record))
+    }
+
+    pub fn compression(&self) -> Compression {
+        self.configuration.get(COMPRESSION_KEY).and_then(|name| name.parse().ok()).unwrap_or_default()
+    }
+
+    pub fn set_compression(&mut self, compression: Compression) {
+        match compression {
+            Compression::None => self.configuration.remove(COMPRESSION_KEY),
+            Compression::Zstd => self.configuration.insert(COMPRESSION_KEY.to_owned(), compression.name().to_owned()),
+        };
+    }
+
+    /// Applies the field of a request. Generated Rust code sends an empty name for an unset field.
+    pub(crate) fn change_compression(&mut self, name: Option<&str>) -> Result<(), String> {
+        if let Some(name) = name.filter(|name| !name.is_empty()) {
+            self.set_compression(name.parse()?);
+        }
+        Ok(())
+    }
+
+    /// The configuration keys that the user gave.
+    pub fn attributes(&self) -> BTreeMap<String, String> {
+        let mut attributes = self.configuration.clone();
+        attributes.remove(COMPRESSION_KEY);
+        attributes
     }
 
     pub fn dedup_window_ms(&self) -> i64 {

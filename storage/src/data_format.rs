@@ -6,12 +6,18 @@ use std::path::Path;
 
 use crate::disk::{Disk, read_file, write_file_atomically};
 
-/// The version of a directory that this release has closed. Raise it before storing anything that a release of the current version
-/// would mishandle.
+/// The version of a directory that this release has closed, unless it has compressed blocks.
 pub const VERSION: u32 = 1;
 
-/// The version while the log has a journal, without which an older release would lose puts. The newest that this release reads.
-const JOURNAL_VERSION: u32 = 2;
+/// The newest version that this release reads.
+const MAX_VERSION: u32 = 4;
+
+/// Content that an older release would mishandle. The version is 1 plus the values of what the directory has.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Content {
+    Journal = 1,
+    CompressedBlocks = 2,
+}
 
 /// The file whose first line is the broker's name.
 pub const BROKER_NAME_FILE: &str = "broker-name";
@@ -35,11 +41,9 @@ pub fn check(disk: &dyn Disk, data: &Path) -> io::Result<u32> {
     };
     let text = String::from_utf8_lossy(&bytes);
     match text.trim_start_matches('\u{feff}').trim().parse() {
-        Ok(version @ 1..=JOURNAL_VERSION) => Ok(version),
+        Ok(version @ 1..=MAX_VERSION) => Ok(version),
         Ok(0) | Err(_) => Err(invalid(format!("{} must contain a format version, found {text:?}", path.display()))),
-        Ok(version) => {
-            Err(unsupported(format_args!("data directory format version {version} (supported: 1 to {JOURNAL_VERSION})")))
-        }
+        Ok(version) => Err(unsupported(format_args!("data directory format version {version} (supported: 1 to {MAX_VERSION})"))),
     }
 }
 
@@ -56,26 +60,20 @@ pub fn upgrade(disk: &dyn Disk, data: &Path, version: u32) -> io::Result<()> {
     write_file_atomically(disk, &data.join(FORMAT_FILE), format!("{version}\n").as_bytes())
 }
 
-/// Raises a directory that is already fenced, before its first journal file is created.
-pub(crate) fn begin_journal(disk: &dyn Disk, data: &Path) -> io::Result<()> {
-    if check(disk, data)? == JOURNAL_VERSION {
+/// Whether the directory's version says that it may have this content.
+pub(crate) fn has(disk: &dyn Disk, data: &Path, content: Content) -> io::Result<bool> {
+    Ok((check(disk, data)? - 1) & content as u32 != 0)
+}
+
+/// Durably changes the version, before `content` is first stored or after the last of it is deleted. Calls must not overlap.
+pub(crate) fn set(disk: &dyn Disk, data: &Path, content: Content, is_present: bool) -> io::Result<()> {
+    let (old, path) = (check(disk, data)? - 1, data.join(FORMAT_FILE));
+    match if is_present { old | content as u32 } else { old & !(content as u32) } {
         // An earlier attempt may have ended before this sync.
-        return disk.sync_dir(data);
+        new if new == old => disk.sync_dir(data),
+        0 => disk.remove_file(&path).and_then(|()| disk.sync_dir(data)),
+        new => write_file_atomically(disk, &path, format!("{}\n", new + 1).as_bytes()),
     }
-    write_file_atomically(disk, &data.join(FORMAT_FILE), format!("{JOURNAL_VERSION}\n").as_bytes())
-}
-
-/// Whether a journal has been begun and not ended.
-pub(crate) fn expects_journal(disk: &dyn Disk, data: &Path) -> io::Result<bool> {
-    Ok(check(disk, data)? == JOURNAL_VERSION)
-}
-
-/// Returns a directory to version 1, after its last journal file is durably deleted.
-pub(crate) fn end_journal(disk: &dyn Disk, data: &Path) -> io::Result<()> {
-    if check(disk, data)? == JOURNAL_VERSION {
-        disk.remove_file(&data.join(FORMAT_FILE))?;
-    }
-    disk.sync_dir(data)
 }
 
 /// Stops the first release from starting on a directory.
@@ -118,9 +116,21 @@ mod tests {
         };
         assert_eq!(check_text("\u{feff}1\r\n"), Ok(1));
         assert_eq!(check_text("2\n"), Ok(2));
-        assert!(check_text("3\n").unwrap_err().contains("version 3"));
+        assert!(check_text("5\n").unwrap_err().contains("version 5"));
         for text in ["", "0", "two"] {
             assert!(check_text(text).unwrap_err().contains("must contain"), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_journal_and_compression_count_independently() {
+        let (disk, data) = (SimulatedDisk::new(), Path::new("/"));
+        let (journal, blocks) = (Content::Journal, Content::CompressedBlocks);
+        for (content, is_present, version) in
+            [(journal, true, 2), (journal, false, 1), (blocks, true, 3), (journal, true, 4), (journal, false, 3)]
+        {
+            set(&disk, data, content, is_present).unwrap();
+            assert_eq!((check(&disk, data).unwrap(), has(&disk, data, content).unwrap()), (version, is_present));
         }
     }
 
@@ -130,11 +140,11 @@ mod tests {
             let (disk, data) = (SimulatedDisk::new(), Path::new("/"));
             write_file_atomically(&disk, &data.join(BROKER_NAME_FILE), b"one").unwrap();
             disk.cut_power_after(Some(cut));
-            let finished = upgrade(&disk, data, JOURNAL_VERSION + 1).is_ok();
+            let finished = upgrade(&disk, data, MAX_VERSION + 1).is_ok();
             let disk = disk.power_cut(PowerCut::Random(cut));
             if check(&disk, data).is_ok() {
                 assert!(!finished, "cut {cut}");
-                upgrade(&disk, data, JOURNAL_VERSION + 1).unwrap();
+                upgrade(&disk, data, MAX_VERSION + 1).unwrap();
             }
             assert_eq!(read_file(&disk, &data.join(BROKER_NAME_FILE), 200).unwrap(), [b"one", FENCE].concat(), "cut {cut}");
         }

@@ -1,6 +1,6 @@
 //! The settings of an open queue, which [`QueueStore::reconfigure`](crate::store::QueueStore::reconfigure) changes.
 
-use std::sync::atomic::{AtomicI16, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI16, Ordering};
 
 use parking_lot::RwLock;
 use uuid::Uuid;
@@ -23,6 +23,7 @@ pub struct FormerTtl {
 pub struct LiveSpec {
     pub name: String,
     pub uid: Uuid,
+    pub(crate) is_compressed: AtomicBool,
     partitions: AtomicI16,
     retention: RwLock<Retention>,
 }
@@ -40,7 +41,7 @@ impl LiveSpec {
     #[must_use]
     pub fn new(QueueSpec { name, uid, partitions, ttl_ms, limit }: QueueSpec) -> Self {
         let retention = RwLock::new(Retention { ttl_ms, former: None, limit, was_shortened: false });
-        Self { name, uid, partitions: partitions.into(), retention }
+        Self { name, uid, is_compressed: false.into(), partitions: partitions.into(), retention }
     }
 
     pub fn partitions(&self) -> i16 {

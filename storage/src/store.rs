@@ -178,6 +178,10 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
     /// Sets how many of the queue's partitions this store holds, initially all. It gets that fraction of the queue's size limit.
     fn set_share(&self, partitions: i16);
 
+    /// Sets whether further appends are compressed, if the store does that itself. Readers, statistics and size limits see no
+    /// difference. The setting is not stored, and is off after each open.
+    fn set_compressed(&self, _is_compressed: bool) {}
+
     /// Applies a new TTL, size limit and partition count without interrupting appends or reads. Partitions are never removed, and the
     /// [share](Self::set_share) stays the same fraction until it is set again. Nothing is stored: pass `former` again after each open.
     fn reconfigure(&self, spec: QueueSpec, _former: Option<FormerTtl>) -> BoxFuture<'_, Result<(), StoreError>> {

@@ -4,11 +4,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use fastrand::Rng;
+use hqueue_protocol::generated::{THQueueAdminServiceSyncClient, TQueueSpec};
 use hqueue_tests::acknowledged::Acknowledged;
 use hqueue_tests::gateway::put_for_ids;
 use hqueue_tests::message::to_put;
 use hqueue_tests::order::{check_order, check_rising};
-use hqueue_tests::{Broker, Consumer, Dialect, PATIENCE, scaled, seed, wait, wait_for};
+use hqueue_tests::{Broker, Consumer, Dialect, PATIENCE, queue_spec, scaled, seed, wait, wait_for};
 
 const PARTITIONS: i32 = 4;
 
@@ -20,13 +21,25 @@ pub(crate) fn wait_for_stored(broker: &Broker, text: &str) {
     wait(&format!("{text} is stored"), PATIENCE, || std::fs::read(&journal).is_ok_and(has_text));
 }
 
-/// Four putters and a subscriber while the broker is killed again and again.
 #[test]
 fn nothing_acknowledged_is_lost_by_kill() {
+    kill_under_load("none");
+}
+
+#[test]
+fn nothing_compressed_is_lost_by_kill() {
+    kill_under_load("zstd");
+}
+
+/// Four putters and a subscriber while the broker is killed again and again.
+fn kill_under_load(compression: &str) {
     let kills = scaled(3);
     let mut random = seed("nothing_acknowledged_is_lost_by_kill");
     let mut broker = Broker::start();
-    broker.create("q", PARTITIONS);
+    broker
+        .admin()
+        .create_queue(TQueueSpec { compression: Some(compression.to_owned()), ..queue_spec("q", PARTITIONS, 3600) })
+        .unwrap();
     let consumer = Consumer::start();
     broker.subscribe("q", "s", &consumer.address(), &[("retry-min", "20ms"), ("retry-max", "200ms"), ("batch-messages", "50")]);
     let acknowledged = Acknowledged::default();

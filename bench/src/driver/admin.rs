@@ -52,7 +52,7 @@ impl Admin {
 
     pub(crate) async fn set_ttl(&mut self, queue: &str, seconds: i64) -> Outcome<()> {
         // The generated `default` sets every optional field.
-        let changes = TQueueChanges::new(None, seconds, None, None, None, None);
+        let changes = TQueueChanges::new(None, seconds, None, None, None, None, None);
         self.call::<AlterQueue>(&AlterQueueArgs { queue_name: queue.into(), changes, dry_run: false }).await.map(drop)
     }
 

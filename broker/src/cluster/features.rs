@@ -71,6 +71,7 @@ impl Feature {
     pub const LONG_BACKOFF: Self = Self::new("a backoff of more than 1h", Release::V0_1_1);
     pub const TRACE_CONTEXT: Self = Self::new("retries with another trace context", Release::V0_1_1);
     pub const WEBHOOK_HEADERS: Self = Self::new("webhook headers", Release::V0_1_1);
+    pub const COMPRESSION: Self = Self::new("compression", Release::V0_1_2);
     pub const MAX_RUN_TIME: Self = Self::new("the max-run-time option", Release::V0_1_2);
     pub const UNLIMITED_CALLS: Self = Self::new("unlimited calls", Release::V0_1_2);
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use hqueue_coordination::{Node, Watched};
-use hqueue_metadata::{Assignment, QueueRecord, QueueState, Record, paths};
+use hqueue_metadata::{Assignment, Compression, QueueRecord, QueueState, Record, paths};
 use hqueue_protocol::names::QueueName;
 use hqueue_storage::live_spec::FormerTtl;
 use hqueue_storage::store::{QueueStore, StoreError};
@@ -194,7 +194,7 @@ impl<'a> QueueReconciler<'a> {
         let waiters = Arc::new(CommitWaiters::new(record.partitions));
         let log =
             store.open_configured(store_spec(&self.name, &record), &record.configuration, Arc::clone(&waiters) as _).await?;
-        if record.former_ttl.is_some() {
+        if record.former_ttl.is_some() || record.compression() != Compression::None {
             configure(&*log, &self.name, &record).await?;
         }
         let (inbox, releases) = (Arc::clone(&self.inbox), Arc::clone(&self.parent.releases));
@@ -266,5 +266,6 @@ impl<'a> QueueReconciler<'a> {
 async fn configure(store: &dyn QueueStore, name: &str, record: &QueueRecord) -> Result<(), StoreError> {
     let former =
         record.former_ttl.map(|former| FormerTtl { ttl_ms: former.seconds.saturating_mul(1000), until_ms: former.until });
+    store.set_compressed(record.compression() != Compression::None);
     store.reconfigure(store_spec(name, record), former).await
 }

@@ -79,7 +79,7 @@ pub async fn operate(cluster: &Cluster, queue: &str, mut partitions: i16, until:
         match fastrand::u8(..12) {
             0 => {
                 partitions += 1;
-                let changes = TQueueChanges::new(i32::from(partitions), None, None, None, None, None);
+                let changes = TQueueChanges::new(i32::from(partitions), None, None, None, None, None, None);
                 attempt::<rpc::AlterQueue>(cluster, rpc::AlterQueueArgs { queue_name, changes, dry_run: false }).await;
             }
             1 => {

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Args;
-use hqueue::QueueChanges;
+use hqueue::{Compression, QueueChanges};
 use hqueue_protocol::text::is_keyword;
 use serde_json::json;
 
@@ -41,6 +41,9 @@ pub(crate) struct Alter {
     /// How long idempotency keys are remembered.
     #[arg(long, value_name = "DURATION", value_parser = hqueue_protocol::duration::parse)]
     dedup_window: Option<Duration>,
+    /// How new messages are compressed on disk: none or zstd.
+    #[arg(long, value_name = "CODEC")]
+    compression: Option<Compression>,
     /// Print the consequences, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -59,6 +62,7 @@ impl Alter {
         changes.when_full = self.when_full.map(Into::into);
         changes.keep_unread = self.keep_unread;
         changes.dedup_window = self.dedup_window;
+        changes.compression = self.compression;
         if changes == QueueChanges::default() {
             return Err(Failure::usage("nothing to change: give at least one setting, such as --ttl 7d"));
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use hqueue::{CreateOptions, QueueSpec};
+use hqueue::{Compression, CreateOptions, QueueSpec};
 use hqueue_protocol::duration;
 
 use super::key_value;
@@ -45,6 +45,9 @@ pub(crate) struct Create {
     /// How long idempotency keys are remembered, 1s to 24h [default: 2m]
     #[arg(long, value_name = "DURATION", value_parser = values::length(Duration::from_secs(1), Duration::from_secs(86_400)))]
     dedup_window: Option<Duration>,
+    /// How messages are compressed on disk: none or zstd [default: none]
+    #[arg(long, value_name = "CODEC")]
+    compression: Option<Compression>,
     /// Restore the stored messages of an earlier queue of this name whose metadata was lost. Start all brokers first, and give
     /// --partitions and --ttl.
     #[arg(long, requires_all = ["partitions", "ttl"])]
@@ -96,6 +99,7 @@ impl Create {
         let admin = self.connection.open().await?.admin();
         let mut options = CreateOptions::default();
         (options.adopt, options.dedup_window) = (self.adopt, self.dedup_window);
+        options.compression = self.compression;
         let notices = tokio::select! {
             created = admin.create_queue_with(&spec, &options) => created?,
             Some(failure) = show_progress(&self.connection, &spec) => return Err(failure),

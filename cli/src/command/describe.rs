@@ -26,7 +26,7 @@ impl Describe {
         if self.connection.is_json() {
             return print_json(&hqueue_json::QueueDescription::from(queue));
         }
-        let dedup_window_ms = queue.dedup_window_ms;
-        print_description(&queue.into(), dedup_window_ms)
+        let (dedup_window_ms, compression) = (queue.dedup_window_ms, queue.compression.clone());
+        print_description(&queue.into(), dedup_window_ms, compression.as_deref())
     }
 }

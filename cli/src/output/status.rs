@@ -21,7 +21,11 @@ pub(crate) fn print_queues(queues: &[QueueDescription]) -> Result<(), Failure> {
 }
 
 /// `describe`.
-pub(crate) fn print_description(queue: &QueueDescription, dedup_window_ms: Option<i64>) -> Result<(), Failure> {
+pub(crate) fn print_description(
+    queue: &QueueDescription,
+    dedup_window_ms: Option<i64>,
+    compression: Option<&str>,
+) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     writeln!(out, "name         {}", queue.name)?;
     writeln!(out, "partitions   {}", queue.partitions)?;
@@ -30,6 +34,9 @@ pub(crate) fn print_description(queue: &QueueDescription, dedup_window_ms: Optio
     writeln!(out, "created      {}", rfc3339(queue.created_ms))?;
     if let Some(ms) = dedup_window_ms {
         writeln!(out, "dedup window {}", hqueue_protocol::duration::format(std::time::Duration::from_millis(ms.unsigned_abs())))?;
+    }
+    if let Some(codec) = compression.filter(|codec| *codec != "none") {
+        writeln!(out, "compression  {codec}")?;
     }
     if let Some(max_bytes) = queue.max_bytes {
         let kept = if queue.keep_unread == Some(true) { ", unread messages are kept" } else { "" };

@@ -3,7 +3,7 @@
 //! | key | goes to |
 //! |---|---|
 //! | `hbase.hqueue.partitionsPerRegion` | where the table is split |
-//! | `hbase.hqueue.compression` | the compression of the family `message` |
+//! | `hbase.hqueue.compression`, or else the queue's `compression` | the compression of the family `message` |
 //! | `hbase.hregion.memstore.flush.size` | the table's `MEMSTORE_FLUSHSIZE` |
 //! | any other that begins with `hbase.` | the table's attribute of that name, which HBase takes over its own configuration |
 
@@ -15,6 +15,8 @@ use crate::table::Compression;
 const OURS: &str = "hbase.hqueue.";
 const PARTITIONS_PER_REGION: &str = "hbase.hqueue.partitionsPerRegion";
 const COMPRESSION: &str = "hbase.hqueue.compression";
+/// The setting that all stores have. It sorts first, so the attribute overrides it.
+const QUEUE_COMPRESSION: &str = "compression";
 const FLUSH_SIZE: &str = "hbase.hregion.memstore.flush.size";
 const NUMBERS: [&str; 4] = [
     "hbase.hregion.majorcompaction",
@@ -27,7 +29,7 @@ const SMALLEST_FLUSH_SIZE: u64 = 1 << 20;
 
 /// The keys whose effect is known.
 pub(super) fn known_keys<'a>() -> impl Iterator<Item = &'a str> {
-    [PARTITIONS_PER_REGION, COMPRESSION, FLUSH_SIZE].into_iter().chain(NUMBERS)
+    [PARTITIONS_PER_REGION, COMPRESSION, QUEUE_COMPRESSION, FLUSH_SIZE].into_iter().chain(NUMBERS)
 }
 
 pub(super) fn no_size_limit(max_bytes: u64) -> String {
@@ -61,7 +63,7 @@ impl TableSettings {
                     settings.partitions_per_region =
                         Some(number.ok_or_else(|| format!("{key} is {value:?}: it must be a number from 1 to {}", i16::MAX))?);
                 }
-                COMPRESSION => {
+                COMPRESSION | QUEUE_COMPRESSION => {
                     let known = Compression::NAMES.iter().find(|(name, _)| name.eq_ignore_ascii_case(value));
                     let names = || Compression::NAMES.map(|(name, _)| name).join(", ");
                     let (_, compression) = known.ok_or_else(|| format!("{key} is {value:?}: it must be one of {}", names()))?;
@@ -96,6 +98,14 @@ mod tests {
 
     fn parse(pairs: &[(&str, &str)]) -> Result<TableSettings, String> {
         TableSettings::parse(&pairs.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect())
+    }
+
+    #[test]
+    fn the_attribute_overrides_the_compression_of_the_queue() {
+        let mut keys = BTreeMap::from([(QUEUE_COMPRESSION.to_owned(), "zstd".to_owned())]);
+        assert_eq!(TableSettings::parse(&keys), Ok(TableSettings { compression: Some(Compression::Zstd), ..Default::default() }));
+        keys.insert(COMPRESSION.to_owned(), "gz".to_owned());
+        assert_eq!(TableSettings::parse(&keys).unwrap().compression, Some(Compression::Gz));
     }
 
     #[test]

@@ -3368,10 +3368,12 @@ pub struct TQueueSpec {
   pub adopt: Option<bool>,
   /// How long an idempotency key is remembered, in milliseconds. Absent: 2 minutes.
   pub dedup_window_ms: Option<i64>,
+  /// How messages are stored: none or zstd. Absent: none, unless the configuration has hbase.hqueue.compression.
+  pub compression: Option<String>,
 }
 
 impl TQueueSpec {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9>(name: F1, partitions: F2, ttl_seconds: F3, configuration: F4, max_bytes: F5, when_full: F6, keep_unread: F7, adopt: F8, dedup_window_ms: F9) -> TQueueSpec where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i64>>, F4: Into<Option<BTreeMap<String, String>>>, F5: Into<Option<i64>>, F6: Into<Option<String>>, F7: Into<Option<bool>>, F8: Into<Option<bool>>, F9: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10>(name: F1, partitions: F2, ttl_seconds: F3, configuration: F4, max_bytes: F5, when_full: F6, keep_unread: F7, adopt: F8, dedup_window_ms: F9, compression: F10) -> TQueueSpec where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i64>>, F4: Into<Option<BTreeMap<String, String>>>, F5: Into<Option<i64>>, F6: Into<Option<String>>, F7: Into<Option<bool>>, F8: Into<Option<bool>>, F9: Into<Option<i64>>, F10: Into<Option<String>> {
     TQueueSpec {
       name: name.into(),
       partitions: partitions.into(),
@@ -3382,6 +3384,7 @@ impl TQueueSpec {
       keep_unread: keep_unread.into(),
       adopt: adopt.into(),
       dedup_window_ms: dedup_window_ms.into(),
+      compression: compression.into(),
     }
   }
 }
@@ -3398,6 +3401,7 @@ impl TSerializable for TQueueSpec {
     let mut f_7: Option<bool> = None;
     let mut f_8: Option<bool> = None;
     let mut f_9: Option<i64> = None;
+    let mut f_10: Option<String> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -3448,6 +3452,10 @@ impl TSerializable for TQueueSpec {
           let val = i_prot.read_i64()?;
           f_9 = Some(val);
         },
+        10 => {
+          let val = i_prot.read_string()?;
+          f_10 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -3465,6 +3473,7 @@ impl TSerializable for TQueueSpec {
       keep_unread: f_7,
       adopt: f_8,
       dedup_window_ms: f_9,
+      compression: f_10,
     };
     Ok(ret)
   }
@@ -3521,6 +3530,11 @@ impl TSerializable for TQueueSpec {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.compression {
+      o_prot.write_field_begin(&TFieldIdentifier::new("compression", TType::String, 10))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3538,6 +3552,7 @@ impl Default for TQueueSpec {
       keep_unread: Some(false),
       adopt: Some(false),
       dedup_window_ms: Some(0),
+      compression: Some("".to_owned()),
     }
   }
 }
@@ -3566,10 +3581,11 @@ pub struct TQueueDescription {
   pub stored: Option<BTreeMap<String, String>>,
   /// As in TQueueSpec.
   pub dedup_window_ms: Option<i64>,
+  pub compression: Option<String>,
 }
 
 impl TQueueDescription {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12>(name: F1, partitions: F2, ttl_seconds: F3, state: F4, configuration: F5, created_ms: F6, notices: F7, max_bytes: F8, when_full: F9, keep_unread: F10, stored: F11, dedup_window_ms: F12) -> TQueueDescription where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i64>>, F4: Into<Option<String>>, F5: Into<Option<BTreeMap<String, String>>>, F6: Into<Option<i64>>, F7: Into<Option<Vec<String>>>, F8: Into<Option<i64>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<BTreeMap<String, String>>>, F12: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13>(name: F1, partitions: F2, ttl_seconds: F3, state: F4, configuration: F5, created_ms: F6, notices: F7, max_bytes: F8, when_full: F9, keep_unread: F10, stored: F11, dedup_window_ms: F12, compression: F13) -> TQueueDescription where F1: Into<Option<Text>>, F2: Into<Option<i32>>, F3: Into<Option<i64>>, F4: Into<Option<String>>, F5: Into<Option<BTreeMap<String, String>>>, F6: Into<Option<i64>>, F7: Into<Option<Vec<String>>>, F8: Into<Option<i64>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<BTreeMap<String, String>>>, F12: Into<Option<i64>>, F13: Into<Option<String>> {
     TQueueDescription {
       name: name.into(),
       partitions: partitions.into(),
@@ -3583,6 +3599,7 @@ impl TQueueDescription {
       keep_unread: keep_unread.into(),
       stored: stored.into(),
       dedup_window_ms: dedup_window_ms.into(),
+      compression: compression.into(),
     }
   }
 }
@@ -3602,6 +3619,7 @@ impl TSerializable for TQueueDescription {
     let mut f_10: Option<bool> = None;
     let mut f_11: Option<BTreeMap<String, String>> = None;
     let mut f_12: Option<i64> = None;
+    let mut f_13: Option<String> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -3677,6 +3695,10 @@ impl TSerializable for TQueueDescription {
           let val = i_prot.read_i64()?;
           f_12 = Some(val);
         },
+        13 => {
+          let val = i_prot.read_string()?;
+          f_13 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -3697,6 +3719,7 @@ impl TSerializable for TQueueDescription {
       keep_unread: f_10,
       stored: f_11,
       dedup_window_ms: f_12,
+      compression: f_13,
     };
     Ok(ret)
   }
@@ -3777,6 +3800,11 @@ impl TSerializable for TQueueDescription {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.compression {
+      o_prot.write_field_begin(&TFieldIdentifier::new("compression", TType::String, 13))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3797,6 +3825,7 @@ impl Default for TQueueDescription {
       keep_unread: Some(false),
       stored: Some(BTreeMap::new()),
       dedup_window_ms: Some(0),
+      compression: Some("".to_owned()),
     }
   }
 }
@@ -6619,10 +6648,12 @@ pub struct TQueueChanges {
   pub when_full: Option<String>,
   pub keep_unread: Option<bool>,
   pub dedup_window_ms: Option<i64>,
+  /// Applies to new messages.
+  pub compression: Option<String>,
 }
 
 impl TQueueChanges {
-  pub fn new<F1, F2, F3, F4, F5, F6>(partitions: F1, ttl_seconds: F2, max_bytes: F3, when_full: F4, keep_unread: F5, dedup_window_ms: F6) -> TQueueChanges where F1: Into<Option<i32>>, F2: Into<Option<i64>>, F3: Into<Option<i64>>, F4: Into<Option<String>>, F5: Into<Option<bool>>, F6: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7>(partitions: F1, ttl_seconds: F2, max_bytes: F3, when_full: F4, keep_unread: F5, dedup_window_ms: F6, compression: F7) -> TQueueChanges where F1: Into<Option<i32>>, F2: Into<Option<i64>>, F3: Into<Option<i64>>, F4: Into<Option<String>>, F5: Into<Option<bool>>, F6: Into<Option<i64>>, F7: Into<Option<String>> {
     TQueueChanges {
       partitions: partitions.into(),
       ttl_seconds: ttl_seconds.into(),
@@ -6630,6 +6661,7 @@ impl TQueueChanges {
       when_full: when_full.into(),
       keep_unread: keep_unread.into(),
       dedup_window_ms: dedup_window_ms.into(),
+      compression: compression.into(),
     }
   }
 }
@@ -6643,6 +6675,7 @@ impl TSerializable for TQueueChanges {
     let mut f_4: Option<String> = None;
     let mut f_5: Option<bool> = None;
     let mut f_6: Option<i64> = None;
+    let mut f_7: Option<String> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -6674,6 +6707,10 @@ impl TSerializable for TQueueChanges {
           let val = i_prot.read_i64()?;
           f_6 = Some(val);
         },
+        7 => {
+          let val = i_prot.read_string()?;
+          f_7 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -6688,6 +6725,7 @@ impl TSerializable for TQueueChanges {
       when_full: f_4,
       keep_unread: f_5,
       dedup_window_ms: f_6,
+      compression: f_7,
     };
     Ok(ret)
   }
@@ -6724,6 +6762,11 @@ impl TSerializable for TQueueChanges {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.compression {
+      o_prot.write_field_begin(&TFieldIdentifier::new("compression", TType::String, 7))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -6738,6 +6781,7 @@ impl Default for TQueueChanges {
       when_full: Some("".to_owned()),
       keep_unread: Some(false),
       dedup_window_ms: Some(0),
+      compression: Some("".to_owned()),
     }
   }
 }

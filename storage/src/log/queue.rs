@@ -244,6 +244,10 @@ impl QueueStore for QueueHandle {
         self.log().committer.set_share(partitions);
     }
 
+    fn set_compressed(&self, is_compressed: bool) {
+        self.log().state.spec.is_compressed.store(is_compressed, Relaxed);
+    }
+
     fn reconfigure(&self, spec: QueueSpec, former: Option<FormerTtl>) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(std::future::ready(self.log_of(0).map(|log| {
             log.committer.grow(spec.partitions);

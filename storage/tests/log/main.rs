@@ -4,6 +4,7 @@
 
 mod at_once;
 mod commands;
+mod compression;
 mod conformance;
 mod damage;
 mod durability;

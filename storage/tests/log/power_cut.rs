@@ -53,9 +53,8 @@ async fn leave_unsynced(random: &mut fastrand::Rng, process: &ProcessDisk, opene
 }
 
 /// Some rounds of work, each ended by the end of the process or a power cut.
-async fn survive(seed: u64, rounds: usize, lie: Lie) -> Result<(), String> {
+async fn survive(lab: Lab, seed: u64, rounds: usize, lie: Lie) -> Result<(), String> {
     let mut random = fastrand::Rng::with_seed(seed);
-    let lab = Lab::new(PARTITIONS);
     let mut disk = lab.disk();
     let mut ledger = Ledger::new(&lab);
     for round in 0..rounds {
@@ -108,7 +107,12 @@ fn change_index(random: &mut fastrand::Rng, lab: &Lab) {
 
 #[test]
 fn what_was_acknowledged_survives_random_ends() {
-    with_seeds(30, |seed| run(survive(seed, 6, Lie::None)).unwrap());
+    with_seeds(30, |seed| run(survive(Lab::new(PARTITIONS), seed, 6, Lie::None)).unwrap());
+}
+
+#[test]
+fn compressed_puts_survive_random_ends() {
+    with_seeds(15, |seed| run(survive(Lab::new(PARTITIONS).compressed(), seed, 6, Lie::None)).unwrap());
 }
 
 /// The test can tell: on a disk that only says that it has synced, acknowledged messages are lost, and it notices.
@@ -124,6 +128,6 @@ fn a_disk_that_lies_about_names_is_found_out() {
 
 fn is_noticed(lie: Lie) -> bool {
     // An id that is given twice is noticed by a panic.
-    let is_fine = |seed| std::panic::catch_unwind(|| run(survive(seed, 4, lie)).is_ok()).unwrap_or(false);
+    let is_fine = |seed| std::panic::catch_unwind(|| run(survive(Lab::new(PARTITIONS), seed, 4, lie)).is_ok()).unwrap_or(false);
     !(0..10).all(is_fine)
 }

@@ -57,8 +57,16 @@ impl Life {
 
 #[test]
 fn at_every_change_of_the_disk() {
+    end_at_every_change(Lab::new(3));
+}
+
+#[test]
+fn at_every_change_of_a_compressed_log() {
+    end_at_every_change(Lab::new(3).compressed());
+}
+
+fn end_at_every_change(lab: Lab) {
     run(async {
-        let lab = Lab::new(3);
         let life = live(&lab, 12).await;
         for n in 0..life.changes.len() {
             life.check(&lab, n, None).await;
@@ -69,8 +77,16 @@ fn at_every_change_of_the_disk() {
 /// The last write (in the long form all) is cut at every byte.
 #[test]
 fn at_every_byte_of_a_write() {
+    end_at_every_byte(Lab::new(3));
+}
+
+#[test]
+fn at_every_byte_of_a_compressed_write() {
+    end_at_every_byte(Lab::new(3).compressed());
+}
+
+fn end_at_every_byte(lab: Lab) {
     run(async {
-        let lab = Lab::new(3);
         let life = live(&lab, 12).await;
         let writes = |n: &usize| matches!(life.changes[*n], Change::Write { .. });
         let mut writes: Vec<usize> = (0..life.changes.len()).filter(writes).collect();

@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hqueue_metadata::Compression;
 use hqueue_protocol::generated::{TQueueChanges, TSubscriberChanges};
 
 use super::WhenFull;
@@ -22,6 +23,8 @@ pub struct QueueChanges {
     pub keep_unread: Option<bool>,
     /// How long idempotency keys are remembered.
     pub dedup_window: Option<Duration>,
+    /// How new messages are stored.
+    pub compression: Option<Compression>,
 }
 
 impl QueueChanges {
@@ -32,6 +35,7 @@ impl QueueChanges {
             max_bytes: self.max_bytes,
             when_full: self.when_full.map(|policy| policy.name().to_owned()),
             keep_unread: self.keep_unread,
+            compression: self.compression.map(|compression| compression.name().to_owned()),
             dedup_window_ms: self.dedup_window.map(|window| i64::try_from(window.as_millis()).unwrap_or(i64::MAX)),
         }
     }

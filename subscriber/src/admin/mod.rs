@@ -12,6 +12,7 @@ mod status;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use hqueue_metadata::Compression;
 use hqueue_protocol::client::RpcClient;
 use hqueue_protocol::generated::{TMessageID, TQueueSpec, TSubscriberSpec};
 use hqueue_protocol::id::MessageId;
@@ -76,6 +77,7 @@ impl Admin {
     /// Like [`create_queue`](Self::create_queue), with further settings.
     pub async fn create_queue_with(&self, spec: &QueueSpec, options: &CreateOptions) -> Result<Vec<String>, Error> {
         let timeout = CALL_TIMEOUT + CREATE_TIMEOUT_PER_PARTITION * spec.partitions.unsigned_abs();
+        let name = &spec.name;
         let spec = TQueueSpec {
             name: Some(spec.name.clone().into_bytes()),
             partitions: Some(spec.partitions),
@@ -86,10 +88,20 @@ impl Admin {
             when_full: (spec.max_bytes.is_some() || spec.when_full != WhenFull::default())
                 .then(|| spec.when_full.name().to_owned()),
             keep_unread: spec.keep_unread.then_some(true),
+            compression: options.compression.map(|compression| compression.name().to_owned()),
             adopt: options.adopt.then_some(true),
             dedup_window_ms: options.dedup_window.map(|window| i64::try_from(window.as_millis()).unwrap_or(i64::MAX).max(1)),
         };
-        Ok(self.client.with_call_timeout(timeout).call::<rpc::CreateQueue>(&rpc::CreateQueueArgs { spec }).await?)
+        let mut notices = self.client.with_call_timeout(timeout).call::<rpc::CreateQueue>(&rpc::CreateQueueArgs { spec }).await?;
+        notices.extend(self.ignored_compression(name, options.compression).await);
+        Ok(notices)
+    }
+
+    /// Returns a notice if the broker is too old to know the setting, which it then skips without an error.
+    async fn ignored_compression(&self, queue: &str, wanted: Option<Compression>) -> Option<String> {
+        wanted.filter(|wanted| *wanted != Compression::None)?;
+        let queue = self.client.call::<rpc::DescribeQueue>(&rpc::DescribeQueueArgs { queue_name: queue.into() }).await.ok()?;
+        queue.compression.is_none().then(|| "The queue stays uncompressed, because this broker is older than 0.1.2.".to_owned())
     }
 
     /// Lists the queues.
@@ -136,7 +148,9 @@ impl Admin {
     async fn alter(&self, queue: &str, changes: &QueueChanges, dry_run: bool) -> Result<Vec<String>, Error> {
         let timeout = CALL_TIMEOUT * 2 + CREATE_TIMEOUT_PER_PARTITION * changes.partitions.map_or(0, i32::unsigned_abs);
         let args = rpc::AlterQueueArgs { queue_name: queue.into(), changes: changes.to_wire(), dry_run };
-        Ok(self.client.with_call_timeout(timeout).call::<rpc::AlterQueue>(&args).await?)
+        let mut consequences = self.client.with_call_timeout(timeout).call::<rpc::AlterQueue>(&args).await?;
+        consequences.extend(self.ignored_compression(queue, changes.compression).await);
+        Ok(consequences)
     }
 
     /// Lists up to `limit` (1 to 10,000) pending delayed puts, earliest first. `after` is the last handle of the previous page.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hqueue_metadata::Compression;
 use hqueue_protocol::generated::TSubscriberSpec;
 use hqueue_protocol::position::Position;
 
@@ -87,4 +88,6 @@ pub struct CreateOptions {
     pub adopt: bool,
     /// How long idempotency keys are remembered: 1 s to 24 h, by default 2 minutes.
     pub dedup_window: Option<Duration>,
+    /// How messages are stored. By default they are not compressed.
+    pub compression: Option<Compression>,
 }

@@ -203,6 +203,7 @@ fn queue_changes(changes: &hqueue_protocol::generated::TQueueChanges) -> String 
         changes.max_bytes.map(|value| format!("max-bytes={value}")),
         changes.when_full.as_ref().map(|value| format!("when-full={value}")),
         changes.keep_unread.map(|value| format!("keep-unread={value}")),
+        changes.compression.as_ref().map(|value| format!("compression={value}")),
         changes.dedup_window_ms.map(|value| format!("dedup-window={value}ms")),
     ];
     list(fields.into_iter().flatten())

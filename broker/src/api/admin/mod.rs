@@ -2,6 +2,7 @@
 
 pub mod alter;
 pub mod cluster;
+mod compression;
 pub mod delayed;
 pub mod leftovers;
 pub mod messages;

@@ -11,6 +11,7 @@ use hqueue_protocol::rpc;
 use hqueue_storage::admin::StoreAdmin;
 use uuid::Uuid;
 
+use super::compression;
 use super::leftovers::Leftovers;
 use crate::api::RequestContext;
 use crate::api::context::Context;
@@ -47,10 +48,11 @@ impl QueueAdmin {
 
     /// Creates a queue and returns notices about its configuration.
     pub async fn create(&self, _: RequestContext, args: rpc::CreateQueueArgs) -> Result<Vec<String>, Refusal> {
-        let (name, record) = QueueRecord::from_spec(&args.spec, Moment::now().0).map_err(Refusal::invalid)?;
+        let (name, mut record) = QueueRecord::from_spec(&args.spec, Moment::now().0).map_err(Refusal::invalid)?;
+        compression::select(&self.broker, &args.spec, &mut record).await?;
         check_size_limit(&*self.broker.store, &record)?;
         self.broker.store.check_settings(&record.configuration).map_err(Refusal::invalid)?;
-        let (name, mut notices) = (name.as_str(), self.broker.store.notices(&record.configuration));
+        let (name, mut notices) = (name.as_str(), compression::notices(&*self.broker.store, &record));
         if record.dedup_window_ms.is_some() {
             self.broker.router.placement().require(&[Feature::DEDUP_WINDOW]).await?;
         }
@@ -281,10 +283,11 @@ impl QueueAdmin {
             partitions: Some(record.partitions.into()),
             ttl_seconds: Some(record.ttl_seconds),
             state: Some(record.state.name().to_owned()),
-            notices: Some(self.broker.store.notices(&record.configuration)),
+            notices: Some(compression::notices(&*self.broker.store, &record)),
             created_ms: Some(record.created),
             dedup_window_ms: Some(record.dedup_window_ms()),
-            configuration: Some(record.configuration),
+            compression: Some(record.compression().name().to_owned()),
+            configuration: Some(record.attributes()),
             max_bytes: record.retention.max_bytes,
             when_full: record.retention.when_full.map(|policy| policy.name().to_owned()),
             keep_unread: record.retention.max_bytes.map(|_| record.retention.keep_unread),

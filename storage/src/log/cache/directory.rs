@@ -121,6 +121,7 @@ mod tests {
             header_len: 90,
             receipts: Vec::new(),
             body_len: 10,
+            original_len: None,
             body_crc: 0,
             in_group: 0,
             group: 1,

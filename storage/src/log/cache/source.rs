@@ -9,6 +9,7 @@ use super::buffers::Buffer;
 use super::open_files::FileKey;
 use super::read_cache::ReadCache;
 use crate::disk::DiskFile;
+use crate::log::format::compressed;
 
 /// Files are read in pieces that begin at a multiple of it. Bytes.
 pub(crate) const WINDOW: u64 = 1 << 20;
@@ -124,6 +125,12 @@ impl<'a> Source<'a> {
                 Ok(bytes)
             }
         }
+    }
+
+    /// Decompresses a body into a pooled buffer. Returns `None` if it is damaged.
+    pub(crate) fn decompress(&self, frame: &[u8], original_len: u32) -> Option<Bytes> {
+        let mut buffer = self.buffer(original_len as usize);
+        compressed::decompress(frame, buffer.as_mut()).then(|| Bytes::from_owner(buffer))
     }
 
     /// The window of that number, if it and its first `wanted` bytes are in memory.

@@ -6,7 +6,7 @@
 //!      4     4  CRC32C of the place (queue uid, segment epoch, offset of the block in its file) and of bytes 8 to the body
 //!      8     8  epoch of the segment
 //!     16     1  kind: 1 messages, 2 control record
-//!     17     1  flags: bit 0, the topics are noted
+//!     17     1  flags: bit 0, the topics are noted; bit 1, the body is compressed
 //!     18     2  length of this header: here the body begins
 //!     20     4  length of the body
 //!     24     4  CRC32C of the body
@@ -15,13 +15,14 @@
 //!     40     2  partition; -1 in control records
 //!     42     4  messages
 //!     46     8  running number of the first message
-//!     54     8  bytes of all earlier blocks' bodies of the partition
+//!     54     8  bytes of all earlier blocks' bodies of the partition, before compression
 //!     62    10  first id: timestamp, sequence
 //!     72    10  last id
 //!     82     8  arrival, ms since 1970 UTC
-//!     90     …  topics, if they are noted: how many (1), then for each its length (2), its bytes, its messages (4)
+//!     90     4  only if the body is compressed: its original length
+//!      …     …  topics, if they are noted: how many (1), then for each its length (2), its bytes, its messages (4)
 //!      …     …  to the end of the header: the receipts of tagged puts (`crate::dedup`). The first release skips them
-//!      …     …  body: the messages in stored form, or the control record
+//!      …     …  body: the messages in stored form, a zstd frame of them, or the control record
 //! ```
 //! The place is part of the first CRC, so that the bytes of a block pass for one nowhere else: not in another epoch of the file, and
 //! not inside a message that happens to carry a copy of a log file.
@@ -34,6 +35,7 @@ use hqueue_protocol::stored::{MAX_TOPICS, TopicTable};
 use uuid::Uuid;
 
 use super::bytes::{Taker, put_id};
+use super::compressed::ORIGINAL_BYTES;
 use super::table::Trim;
 use crate::dedup::Receipt;
 use crate::store::MissingReason;
@@ -52,7 +54,11 @@ pub(crate) const MAX_RECEIPT_BYTES: usize = 64 * Receipt::LEN;
 /// Control records belong to no partition.
 pub(crate) const NO_PARTITION: i16 = -1;
 
+/// What compression adds to a header.
+pub(crate) const ORIGINAL_LEN_BYTES: usize = 4;
+
 const TOPICS_NOTED: u8 = 1;
+const COMPRESSED: u8 = 2;
 
 /// No real log counts this far. A header above it is damaged, and continuing from it could overflow.
 const MAX_COUNTER: u64 = u64::MAX / 2;
@@ -69,6 +75,8 @@ pub(crate) struct BlockHeader {
     pub(crate) kind: Kind,
     pub(crate) header_len: usize,
     pub(crate) body_len: u32,
+    /// The length of the body before compression, if it is compressed.
+    pub(crate) original_len: Option<u32>,
     pub(crate) body_crc: u32,
     pub(crate) in_group: u32,
     pub(crate) group: u64,
@@ -90,6 +98,11 @@ impl BlockHeader {
         self.header_len as u64 + u64::from(self.body_len)
     }
 
+    /// The size of the messages as readers, statistics and size limits see them.
+    pub(crate) fn message_bytes(&self) -> u64 {
+        self.original_len.unwrap_or(self.body_len).into()
+    }
+
     /// The running number behind the last message.
     pub(crate) fn end_number(&self) -> u64 {
         self.number.saturating_add(u64::from(self.count))
@@ -109,7 +122,7 @@ impl BlockHeader {
 
     /// The front of the partition, if it is gone up to the end of this block.
     pub(crate) fn trim_behind(&self, why: MissingReason) -> Trim {
-        let bytes = self.bytes_before.saturating_add(u64::from(self.body_len));
+        let bytes = self.bytes_before.saturating_add(self.message_bytes());
         Trim { number: self.end_number(), last: Some(self.last), bytes, why }
     }
 }
@@ -138,7 +151,8 @@ impl Place {
     pub(crate) fn encode(&self, header: &BlockHeader, offset: u64, out: &mut Vec<u8>) {
         let start = out.len();
         let topics = encode_topics(&header.topics);
-        let header_len = FIXED_LEN + topics.as_ref().map_or(0, Vec::len) + header.receipts.len();
+        let (compressed, extra_len) = header.original_len.map_or((0, 0), |_| (COMPRESSED, ORIGINAL_LEN_BYTES));
+        let header_len = FIXED_LEN + extra_len + topics.as_ref().map_or(0, Vec::len) + header.receipts.len();
         out.extend_from_slice(&MAGIC);
         out.extend_from_slice(&[0; 4]);
         out.extend_from_slice(&self.epoch.to_be_bytes());
@@ -146,7 +160,7 @@ impl Place {
             Kind::Messages => 1,
             Kind::Control => 2,
         });
-        out.push(if topics.is_some() { TOPICS_NOTED } else { 0 });
+        out.push(compressed | if topics.is_some() { TOPICS_NOTED } else { 0 });
         out.extend_from_slice(&u16::try_from(header_len).unwrap_or(u16::MAX).to_be_bytes());
         out.extend_from_slice(&header.body_len.to_be_bytes());
         out.extend_from_slice(&header.body_crc.to_be_bytes());
@@ -159,6 +173,7 @@ impl Place {
         put_id(out, header.first);
         put_id(out, header.last);
         out.extend_from_slice(&header.arrival_ms.to_be_bytes());
+        out.extend(header.original_len.into_iter().flat_map(u32::to_be_bytes));
         out.extend_from_slice(&topics.unwrap_or_default());
         out.extend_from_slice(&header.receipts);
         let crc = self.crc(offset, out.get(start + 8..).unwrap_or_default());
@@ -233,7 +248,7 @@ fn decode_all(all: &[u8], crc_fits: impl FnOnce(u32, &[u8]) -> bool) -> Option<D
         kind => return Some(Decoded::Unsupported(format!("block kind {kind}"))),
     };
     let flags = taker.u8()?;
-    if flags & !TOPICS_NOTED != 0 {
+    if flags & !(TOPICS_NOTED | COMPRESSED) != 0 {
         return Some(Decoded::Unsupported(format!("block flags {flags:#04x}")));
     }
     let header_len = usize::from(taker.u16()?);
@@ -251,10 +266,12 @@ fn decode_all(all: &[u8], crc_fits: impl FnOnce(u32, &[u8]) -> bool) -> Option<D
         first: taker.id()?,
         last: taker.id()?,
         arrival_ms: taker.i64()?,
+        original_len: if flags & COMPRESSED == 0 { None } else { Some(taker.u32()?) },
         topics: if flags & TOPICS_NOTED == 0 { TopicTable::Many } else { decode_topics(&mut taker)? },
         receipts: taker.0.to_vec(),
     };
-    (header.group.max(header.number).max(header.bytes_before) <= MAX_COUNTER).then_some(Decoded::Block(header))
+    let is_bounded = header.original_len.is_none_or(|len| len as usize <= *ORIGINAL_BYTES.end());
+    (is_bounded && header.group.max(header.number).max(header.bytes_before) <= MAX_COUNTER).then_some(Decoded::Block(header))
 }
 
 /// Bytes of the header of a block with these topics and no receipts.
@@ -266,7 +283,7 @@ pub(crate) fn header_len(topics: &TopicTable) -> usize {
 fn topics_len(topics: &TopicTable) -> Option<usize> {
     let TopicTable::Few(known) = topics else { return None };
     let len = 1 + known.iter().map(|(topic, _)| 2 + topic.len() + 4).sum::<usize>();
-    (FIXED_LEN + len + MAX_RECEIPT_BYTES <= MAX_HEADER_LEN && known.len() <= MAX_TOPICS).then_some(len)
+    (FIXED_LEN + ORIGINAL_LEN_BYTES + len + MAX_RECEIPT_BYTES <= MAX_HEADER_LEN && known.len() <= MAX_TOPICS).then_some(len)
 }
 
 /// `None` if they are not noted.
@@ -314,13 +331,14 @@ mod tests {
 
     fn headers() -> impl Strategy<Value = BlockHeader> {
         let kind = prop_oneof![Just(Kind::Messages), Just(Kind::Control)];
-        let lens = (any::<u32>(), any::<u32>(), any::<u32>(), 0..=MAX_COUNTER);
+        let lens = (any::<u32>(), any::<u32>(), any::<u32>(), 0..=MAX_COUNTER, proptest::option::of(0..=32u32 << 20));
         let run = (any::<i16>(), any::<u32>(), 0..=MAX_COUNTER, 0..=MAX_COUNTER);
         let ids = (any::<i64>(), any::<i16>(), any::<i64>(), any::<i16>(), any::<i64>());
         (kind, lens, run, ids, topic_tables(), any::<Vec<u8>>()).prop_map(|(kind, lens, run, ids, topics, receipts)| {
             BlockHeader {
                 kind,
-                header_len: header_len(&topics) + receipts.len(),
+                header_len: header_len(&topics) + receipts.len() + lens.4.map_or(0, |_| ORIGINAL_LEN_BYTES),
+                original_len: lens.4,
                 receipts,
                 body_len: lens.0,
                 body_crc: lens.1,
@@ -350,6 +368,13 @@ mod tests {
             prop_assert_eq!(place().decode(&bytes, other), Decoded::NoBlock);
             prop_assert_eq!(Place::new(Uuid::from_u128(7), 4).decode(&bytes, offset), Decoded::NoBlock);
             prop_assert_eq!(Place::new(Uuid::from_u128(8), 3).decode(&bytes, offset), Decoded::NoBlock);
+        }
+
+        #[test]
+        fn an_original_length_above_the_limit_is_damage(header in headers(), len in (32u32 << 20) + 1..) {
+            let mut bytes = Vec::new();
+            place().encode(&BlockHeader { original_len: Some(len), ..header }, 0, &mut bytes);
+            prop_assert_eq!(place().decode(&bytes, 0), Decoded::NoBlock);
         }
 
         #[test]

@@ -2,6 +2,7 @@
 
 pub(super) mod block;
 pub(super) mod bytes;
+pub(super) mod compressed;
 pub(super) mod control;
 pub(super) mod header;
 pub(super) mod table;

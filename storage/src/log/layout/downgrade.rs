@@ -1,4 +1,6 @@
-//! Protects idempotency keys and delayed messages from the first release, which has the same format version but ignores their files.
+//! Keeps older releases away from data that they would mishandle. All changes to the format version of an open store go through it.
+//!
+//! It also protects idempotency keys and delayed messages from the first release, which has the same format version but ignores their files.
 //! It would truncate a queue and leave them behind, and a stale key then swallows a new put.
 
 use std::io;
@@ -8,7 +10,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::manifest::Expected;
-use crate::data_format;
+use crate::data_format::{self, Content};
 use crate::disk::Disk;
 
 #[derive(Debug)]
@@ -18,12 +20,14 @@ pub(crate) struct DowngradeGuard {
     /// The first release may have run before this start.
     was_open: bool,
     is_open: Mutex<bool>,
+    /// Whether compressed blocks are known to be allowed. Held while the version changes.
+    allows_compression: Mutex<bool>,
 }
 
 impl DowngradeGuard {
     pub(crate) fn new(disk: Arc<dyn Disk>, data: &Path) -> io::Result<Self> {
         let was_open = data_format::admits_first_release(&*disk, data)?;
-        Ok(Self { disk, data: data.to_owned(), was_open, is_open: Mutex::new(was_open) })
+        Ok(Self { disk, data: data.to_owned(), was_open, is_open: Mutex::new(was_open), allows_compression: Mutex::new(false) })
     }
 
     /// Locks the first release out. Call it before storing what that release would mishandle.
@@ -40,6 +44,23 @@ impl DowngradeGuard {
     /// next write.
     pub(crate) fn close_if_possible(&self) {
         drop(self.close());
+    }
+
+    /// Raises the format version, before a compressed block is written.
+    pub(crate) fn allow_compression(&self) -> io::Result<()> {
+        let mut is_allowed = self.allows_compression.lock();
+        if !*is_allowed {
+            self.close()?;
+            data_format::set(&*self.disk, &self.data, Content::CompressedBlocks, true)?;
+            *is_allowed = true;
+        }
+        Ok(())
+    }
+
+    /// Changes the format version, before the first journal file is created or after the last one is durably deleted.
+    pub(crate) fn set_journal(&self, is_present: bool) -> io::Result<()> {
+        let _version = self.allows_compression.lock();
+        data_format::set(&*self.disk, &self.data, Content::Journal, is_present)
     }
 
     /// Whether the first release may have truncated a log. It does not update the manifest, and a truncation removes every segment

@@ -55,6 +55,14 @@ pub(crate) fn body_of(source: &mut Source<'_>, offset: u64, header: &BlockHeader
     Ok((body.len() == len && crc32c::crc32c(&body) == header.body_crc).then_some(body))
 }
 
+/// Decompresses a block's body if it is compressed. Returns `None` if that fails.
+pub(crate) fn original(source: &Source<'_>, header: &BlockHeader, body: Bytes) -> Option<Bytes> {
+    match header.original_len {
+        Some(len) => source.decompress(&body, len),
+        None => Some(body),
+    }
+}
+
 /// The first block at or behind `from` that begins below `until`: a place to go on behind damage.
 pub(crate) fn next_block(
     source: &mut Source<'_>,

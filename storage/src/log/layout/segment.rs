@@ -189,6 +189,7 @@ mod tests {
             header_len: FIXED_LEN,
             receipts: Vec::new(),
             body_len,
+            original_len: None,
             body_crc: 0,
             in_group: 0,
             group: 1,

@@ -93,7 +93,7 @@ impl Counter {
             } else {
                 total.last = Some(header.last);
                 total.messages += u64::from(header.count);
-                total.bytes += u64::from(header.body_len);
+                total.bytes += header.message_bytes();
             }
             Ok(!is_rest_live)
         })?;

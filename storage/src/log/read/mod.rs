@@ -235,7 +235,7 @@ impl LogReader {
         if matching(&header.topics, header.count, topics) == Some(0) {
             return self.skip_unwanted(walk, reading, header, at, topics).map(|()| true);
         }
-        if !reading.fits(usize::try_from(header.body_len).unwrap_or(usize::MAX)) {
+        if !reading.fits(usize::try_from(header.message_bytes()).unwrap_or(usize::MAX)) {
             return Ok(false);
         }
         let Some(part) = walk.body(header, at)? else {

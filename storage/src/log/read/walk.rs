@@ -15,7 +15,7 @@ use crate::log::cache::source::{Source, WINDOW};
 use crate::log::format::block::{BlockHeader, Kind};
 use crate::log::format::header::LogPosition;
 use crate::log::format::table::PartitionMark;
-use crate::log::layout::scan::{block_at, lone_block_at, next_block};
+use crate::log::layout::scan::{block_at, lone_block_at, next_block, original};
 use crate::log::layout::segment::Segment;
 use crate::log::state::LogState;
 use crate::store::Cursor;
@@ -345,19 +345,21 @@ impl<'a> Walk<'a> {
         let (cache, file) = (&self.log.shared.caches.reads, self.log.file_key(at.epoch));
         let spans_windows = offset % WINDOW + len as u64 > WINDOW;
         let is_in_window = (len < COPIED || !spans_windows) && self.source.is_cached(offset, len);
-        if !is_in_window && let Some(body) = cache.block(file, offset) {
+        let has_own_buffer = !is_in_window || header.original_len.is_some();
+        if has_own_buffer && let Some(body) = cache.block(file, offset) {
             return Ok(slice(body));
         }
         let body = if is_in_window { self.source.glance(offset, len)? } else { self.source.read_alone(offset, len)? };
-        if body.len() != len || crc32c::crc32c(&body) != header.body_crc {
+        let intact = Some(body).filter(|body| body.len() == len && crc32c::crc32c(body) == header.body_crc);
+        let Some(body) = intact.and_then(|body| original(&self.source, header, body)) else {
             self.report_damage(at.offset, "the messages of a block are damaged")?;
             return Ok(None);
-        }
-        if !is_in_window {
+        };
+        if has_own_buffer {
             cache.offer_block(file, offset, &body);
         }
         // A slice would keep its whole window in memory.
-        Ok(slice(if is_in_window && len < COPIED { Bytes::copy_from_slice(&body) } else { body }))
+        Ok(slice(if !has_own_buffer && len < COPIED { Bytes::copy_from_slice(&body) } else { body }))
     }
 
     /// The number of messages at or above `from` in the block that was met last. All of them count if it is damaged.

@@ -315,7 +315,7 @@ impl<'a> Scan<'a> {
         }
         mark.committed.next_number = header.end_number();
         mark.committed.last = mark.committed.last.max(Some(header.last));
-        mark.bytes = header.bytes_before.saturating_add(u64::from(header.body_len));
+        mark.bytes = header.bytes_before.saturating_add(header.message_bytes());
         true
     }
 

@@ -16,7 +16,7 @@ use crate::log::index::closed_queues;
 use crate::log::layout::ending::Ending;
 use crate::log::layout::folder;
 use crate::log::layout::manifest::{Expected, Manifest};
-use crate::log::layout::scan::{block_at, body_of, next_block};
+use crate::log::layout::scan::{block_at, body_of, next_block, original};
 use crate::log::layout::segment::Segment;
 use crate::log::shared_sync::journal;
 use crate::store::StoredQueue;
@@ -169,7 +169,7 @@ impl Verifier<'_> {
         let mut offset = segment.data_start;
         while offset < end {
             if let Some(header) = block_at(&mut source, &segment.place, offset)? {
-                if body_of(&mut source, offset, &header)?.is_none() {
+                if body_of(&mut source, offset, &header)?.and_then(|body| original(&source, &header, body)).is_none() {
                     let content = match header.count {
                         0 => "a control record".to_owned(),
                         _ => format!("messages {} to {} of partition {}", header.first, header.last, header.partition),

@@ -1,6 +1,7 @@
 //! What all queues of a store share.
 
 mod caches;
+pub(super) mod compressor;
 mod data_dir;
 pub(super) mod table_memory;
 mod threads;

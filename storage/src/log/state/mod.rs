@@ -21,6 +21,7 @@ use super::format::table::{PartitionMark, Trim};
 use super::layout::segment::Segment;
 use super::layout::segments::Segments;
 use super::recover::recovery::Recovered;
+use super::shared::compressor::Compressor;
 use super::shared::{LogTail, Shared};
 use crate::disk::DiskFile;
 use crate::live_spec::LiveSpec;
@@ -107,6 +108,11 @@ impl LogState {
                 MissingReason::Truncated | MissingReason::Damaged => {}
             }
         }
+    }
+
+    /// Returns the compressor if new blocks are to be compressed.
+    pub(super) fn compressor(&self) -> Option<&Compressor> {
+        self.spec.is_compressed.load(Relaxed).then_some(&self.shared.threads.compressor)
     }
 
     pub(super) fn expiry(&self) -> Expiry {

@@ -80,7 +80,7 @@ async fn an_unknown_format_is_named() {
         let path = &segments[epoch - 1];
         let (good, at) = (rig.bytes(path), block_ends(&rig, path)[block] as usize);
         for (offset, byte, text) in
-            [(6, b'3', "segment version 3"), (at + 3, b'9', "HQB9"), (at + 16, 7, "kind 7"), (at + 17, 3, "flags 0x03")]
+            [(6, b'3', "segment version 3"), (at + 3, b'9', "HQB9"), (at + 16, 7, "kind 7"), (at + 17, 5, "flags 0x05")]
         {
             let mut bytes = good.clone();
             bytes[offset] = byte;

@@ -17,6 +17,7 @@ use super::receipts::Receipts;
 use super::retention::is_expiry_due;
 use super::writer::LogWriter;
 use crate::dedup::{Skipped, Tag};
+use crate::log::format::compressed::ORIGINAL_BYTES;
 use crate::log::layout::folder;
 use crate::log::recover::recovery::Recovered;
 use crate::log::shared_sync::journal::Round;
@@ -94,7 +95,7 @@ impl Committer {
         let now_ms = shared.clock.now_ms();
         let behind_ms = intake.clock_behind(partition, now_ms, shared.clock.monotonic_ms());
         let tag = tag.map(|(tag, skipped)| (tag, shared.now().latest_ms, skipped));
-        let Some(ids) = intake.take(partition, batch, now_ms, answer, tag) else {
+        let Some(ids) = intake.take(partition, batch, now_ms, answer, tag, self.log.compressor()) else {
             let reason = format!("partition {partition} has no ids left: its last id has the maximum timestamp");
             return Err(StoreError::Io { what: "append to", path: self.log.dir.clone(), reason });
         };
@@ -214,7 +215,7 @@ impl Committer {
         }
         let (mut intake, now) = (self.intake.lock(), Instant::now());
         let is_isolated = intake.last_look.replace(now).is_none_or(|last| now - last >= INLINE_GAP);
-        if is_isolated && intake.unanswered.bytes() <= INLINE_BYTES {
+        if is_isolated && intake.unanswered.bytes() <= INLINE_BYTES && !self.may_compress(&intake) {
             let parts = std::mem::take(&mut intake.waiting.parts);
             drop(intake);
             self.commit(Waiting { parts, commands: Vec::new() });
@@ -233,8 +234,17 @@ impl Committer {
 
     fn join_shared_sync(self: &Arc<Self>) -> bool {
         let shared = &self.log.shared;
-        let is_eligible = self.may_share && is_small(&self.intake.lock());
+        let is_eligible = self.may_share && self.is_small(&self.intake.lock());
         is_eligible && shared.shared_sync.offer(Arc::clone(self) as _, shared.threads.committing_alone.load(Relaxed))
+    }
+
+    fn is_small(&self, intake: &Intake) -> bool {
+        intake.waiting.commands.is_empty() && intake.unanswered.bytes() <= MAX_GROUP_BYTES && !self.may_compress(intake)
+    }
+
+    /// Whether the next group may have to wait for the compressor, which only an I/O thread should do.
+    fn may_compress(&self, intake: &Intake) -> bool {
+        self.log.compressor().is_some() && intake.unanswered.bytes() >= *ORIGINAL_BYTES.start()
     }
 
     fn run(self: Arc<Self>) {
@@ -279,7 +289,7 @@ impl Participant for Committer {
         let mut pipeline = self.pipeline.try_lock()?;
         let share = *self.share.lock();
         let mut intake = self.intake.lock();
-        if !is_small(&intake) || !pipeline.is_plain(intake.unanswered.bytes() as u64, share) {
+        if !self.is_small(&intake) || !pipeline.is_plain(intake.unanswered.bytes() as u64, share) {
             return None;
         }
         let mut parts = VecDeque::from(std::mem::take(&mut intake.waiting.parts));
@@ -310,8 +320,4 @@ impl Participant for Committer {
             self.schedule();
         }
     }
-}
-
-fn is_small(intake: &Intake) -> bool {
-    intake.waiting.commands.is_empty() && intake.unanswered.bytes() <= MAX_GROUP_BYTES
 }

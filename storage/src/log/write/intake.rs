@@ -9,10 +9,15 @@ use hqueue_protocol::stored::{PutBatch, StoredSlice, TopicTable};
 use tokio::sync::oneshot;
 
 use crate::dedup::{Receipt, Skipped, Tag};
+use crate::log::format::compressed::ORIGINAL_BYTES;
+use crate::log::shared::compressor::{Compressing, Compressor};
 use crate::store::{IdRun, IdRuns, StoreError};
 
 /// A clock that is further behind the last id is reported. Milliseconds.
 const CLOCK_BEHIND_MS: i64 = 60_000;
+
+/// A batch of this size compresses well by itself, so it need not wait for the rest of its group.
+const COMPRESS_ALONE_BYTES: usize = 32 << 10;
 
 /// Tells who waits for a batch or a command how it went.
 pub(super) type Answer = oneshot::Sender<Result<(), StoreError>>;
@@ -60,6 +65,8 @@ pub(super) struct WaitingPart {
     pub(super) topics: TopicTable,
     pub(super) answer: Answer,
     pub(super) tagged: Option<Box<Tagged>>,
+    /// If this is set, the batch becomes a block of its own.
+    pub(super) compressing: Option<Compressing>,
 }
 
 #[derive(Debug)]
@@ -143,6 +150,7 @@ impl Intake {
         now_ms: i64,
         answer: Answer,
         tag: Option<(Tag, i64, oneshot::Sender<Skipped>)>,
+        compressor: Option<&Compressor>,
     ) -> Option<IdRuns> {
         let last = self.last_ids.get_mut(partition.unsigned_abs() as usize)?;
         let runs = id_runs(*last, now_ms, batch.count())?;
@@ -158,7 +166,9 @@ impl Intake {
         let tagged = tag.map(|(tag, window_start_ms, skipped)| {
             Box::new(Tagged { tag, receipt: tag.receipt(partition, slice.first, slice.count, window_start_ms), skipped })
         });
-        self.waiting.parts.push(WaitingPart { partition, slice, topics, answer, tagged });
+        let is_large = (COMPRESS_ALONE_BYTES..=*ORIGINAL_BYTES.end()).contains(&slice.bytes.len());
+        let compressing = compressor.filter(|_| is_large).map(|compressor| compressor.start([slice.bytes.clone()].into()));
+        self.waiting.parts.push(WaitingPart { partition, slice, topics, answer, tagged, compressing });
         Some(runs)
     }
 

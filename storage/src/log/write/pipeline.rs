@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use super::intake::{Answer, Unanswered, Waiting, WaitingPart};
 use super::retention::{Admission, Eviction, Retention, split_for_limit};
 use super::screen;
-use super::writer::{LogWriter, Written, contributions};
+use super::writer::{LogWriter, Written, compress, contributions};
 use crate::dedup::{Identity, Receipt};
 use crate::log::shared::Shared;
 use crate::log::shared_sync::journal::Round;
@@ -168,11 +168,15 @@ impl Pipeline {
         let (log, writer) = (&self.log, &mut self.writer);
         let bytes = parts.iter().map(|part| part.slice.bytes.len()).sum();
         let receipts = screen::receipts_of(&parts);
-        let (blocks, answers) = contributions(parts);
+        let (mut blocks, answers) = contributions(parts);
         let written = log.health.check().and_then(|()| {
             if receipts.iter().any(|receipt| matches!(receipt.identity, Identity::Key { .. })) {
                 let Shared { data, options, .. } = &*log.shared;
                 data.downgrade.close().map_err(|error| log.health.record(log.rejected("write to", &options.data, &error)))?;
+            }
+            if let Some(compressor) = log.compressor() {
+                // If the disk is too full to raise the format version, uncompressed blocks may still fit into a recycled file.
+                compress(&mut blocks, compressor, || log.shared.data.downgrade.allow_compression().is_ok());
             }
             let control = eviction.as_ref().map(|eviction| eviction.control(writer.floor_epoch()));
             writer.write(control.as_ref(), blocks, round).map_err(|failure| log.health.record(failure))

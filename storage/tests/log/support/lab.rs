@@ -18,6 +18,7 @@ pub(crate) struct Lab {
     pub(crate) clock: Arc<ManualClock>,
     pub(crate) options: StoreOptions,
     pub(crate) spec: QueueSpec,
+    pub(crate) is_compressed: bool,
     /// Folders of the machine, for the index.
     folder: TempDir,
     disks: AtomicU64,
@@ -46,9 +47,15 @@ impl Lab {
             clock: Arc::new(ManualClock::at(START_MS)),
             options,
             spec: QueueSpec { name: "orders".to_owned(), uid: Uuid::new_v4(), partitions, ttl_ms, limit: None },
+            is_compressed: false,
             folder: memory_folder(),
             disks: AtomicU64::new(0),
         }
+    }
+
+    /// Compresses the queue. A ledger then makes most puts large enough for that.
+    pub(crate) fn compressed(self) -> Self {
+        Self { is_compressed: true, ..self }
     }
 
     /// An empty disk, and an empty index with it.
@@ -96,7 +103,7 @@ impl Lab {
 
     /// The lab's queue, maybe once more.
     pub(crate) async fn open_queue(&self, store: &Arc<dyn MessageStore>) -> Result<Queue, StoreError> {
-        Queue::open(&**store, self.spec.clone()).await
+        Queue::open(&**store, self.spec.clone()).await.inspect(|queue| queue.store.set_compressed(self.is_compressed))
     }
 }
 

@@ -43,6 +43,7 @@ pub(crate) enum PutState {
 pub(crate) struct Ledger {
     pub(crate) puts: Vec<Vec<Put>>,
     made: u64,
+    extra_filler: usize,
     clock: Arc<ManualClock>,
 }
 
@@ -56,7 +57,8 @@ pub(crate) struct Waiting {
 
 impl Ledger {
     pub(crate) fn new(lab: &Lab) -> Self {
-        Self { puts: vec![Vec::new(); lab.spec.partitions as usize], made: 0, clock: Arc::clone(&lab.clock) }
+        let extra_filler = if lab.is_compressed { 2000 } else { 0 };
+        Self { extra_filler, puts: vec![Vec::new(); lab.spec.partitions as usize], made: 0, clock: Arc::clone(&lab.clock) }
     }
 
     /// Appends `messages` messages whose values tell them from all others, each with `filler` bytes more.
@@ -67,8 +69,13 @@ impl Ledger {
         messages: usize,
         filler: usize,
     ) -> Result<Waiting, StoreError> {
-        let values: Vec<String> =
-            (0..messages).map(|n| format!("{partition}/{}/{n}/{}", self.made, "x".repeat(filler))).collect();
+        // The random part keeps compressed puts about as large as plain ones, so that segments still fill up.
+        let mut random = fastrand::Rng::with_seed(self.made);
+        let filler: String = match self.extra_filler {
+            0 => "x".repeat(filler),
+            extra => (0..filler + extra).map(|n| if n < filler { random.alphanumeric() } else { 'x' }).collect(),
+        };
+        let values: Vec<String> = (0..messages).map(|n| format!("{partition}/{}/{n}/{filler}", self.made)).collect();
         self.made += 1;
         let texts: Vec<&str> = values.iter().map(String::as_str).collect();
         let at_ms = self.clock.now_ms();

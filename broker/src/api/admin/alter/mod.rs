@@ -15,6 +15,7 @@ use hqueue_protocol::generated::TQueueChanges;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{AlterQueue, AlterQueueArgs};
 
+use super::compression;
 use super::queues::check_size_limit;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
@@ -52,6 +53,7 @@ impl QueueAlter {
         let old = self.broker.metadata.queue(name).await?.ok_or_else(|| Refusal::no_queue(name))?.record;
         let new = self.altered(&old, &args.changes)?;
         self.broker.router.placement().require(&[Feature::ALTER]).await?;
+        compression::check_change(&self.broker, &old, &new).await?;
         check_ownership_quota(&self.broker.metadata, self.broker.router.placement(), name, old.partitions..new.partitions)?;
         let _memory = self.admit(&queue, new.partitions - old.partitions)?;
         let mut consequences = consequences::of_settings(&old, &new, self.broker.router.placement().cluster().is_some());
@@ -214,5 +216,5 @@ impl QueueAlter {
 }
 
 fn only_ttl(seconds: Option<i64>) -> TQueueChanges {
-    TQueueChanges::new(None, seconds, None, None, None, None)
+    TQueueChanges::new(None, seconds, None, None, None, None, None)
 }

@@ -2,7 +2,7 @@
 //!
 //! Each write is repeated in a journal file, and only that file is synced. The segments are synced in the background when the file is
 //! full, or by the next sweep, and the file is then reused. After a crash, the journal is written to the segments again before they
-//! are recovered. A data directory has format version 2 while it has journal files.
+//! are recovered. A data directory has format version 2 or 4 while it has journal files.
 
 mod files;
 mod name;

@@ -8,7 +8,6 @@ use parking_lot::Mutex;
 
 use super::files::{Files, Holders};
 use super::name::FileName;
-use crate::data_format;
 use crate::disk::{AlignedBuffer, Disk, DiskFile, create_dir_durably, write_all_at};
 use crate::log::layout::downgrade::DowngradeGuard;
 use crate::log::layout::folder::{journal_dir, queues_dir};
@@ -97,7 +96,7 @@ impl Upkeep {
         self.files.lock().add(name, None, Holders::new());
         create_dir_durably(disk, &dir)?;
         self.downgrade.close()?;
-        data_format::begin_journal(disk, &self.data)?;
+        self.downgrade.set_journal(true)?;
         let path = name.path(&self.data);
         let buffered = disk.create(&path)?;
         let file = match disk.open_direct(&path).and_then(|file| self.fill(file)) {
@@ -142,7 +141,7 @@ impl Upkeep {
             return Ok(());
         }
         disk.sync_dir(dir)?;
-        data_format::end_journal(disk, &self.data)?;
+        self.downgrade.set_journal(false)?;
         disk.remove_dir_all(dir)
     }
 }

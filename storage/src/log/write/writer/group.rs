@@ -7,9 +7,13 @@ use bytes::BytesMut;
 use hqueue_protocol::stored::{StoredSlice, TopicTable};
 
 use crate::disk::zeros;
-use crate::log::format::block::{BlockHeader, FIXED_LEN, Kind, MAX_RECEIPT_BYTES, NO_PARTITION, Place, header_len};
+use crate::log::format::block::{
+    BlockHeader, FIXED_LEN, Kind, MAX_RECEIPT_BYTES, NO_PARTITION, ORIGINAL_LEN_BYTES, Place, header_len,
+};
+use crate::log::format::compressed::ORIGINAL_BYTES;
 use crate::log::format::header::LogPosition;
 use crate::log::layout::segment::SegmentIndex;
+use crate::log::shared::compressor::{Compressing, Compressor};
 use crate::log::write::intake::{Answer, WaitingPart};
 use crate::store::Block;
 
@@ -34,7 +38,8 @@ struct GroupBlock {
     at: LogPosition,
     /// `None` for a control record.
     block: Option<Arc<Block>>,
-    control: Vec<u8>,
+    /// A control record or a compressed body. Otherwise the body consists of the parts of `block`.
+    body: Option<Vec<u8>>,
 }
 
 /// What a partition contributes, before it has a place.
@@ -48,6 +53,8 @@ pub(crate) struct Contribution {
     receipts: Vec<u8>,
     /// Small batches that follow one another.
     joining: Option<(StoredSlice, BytesMut)>,
+    compressing: Option<Compressing>,
+    compressed: Option<Vec<u8>>,
 }
 
 /// The messages and bytes of a partition before a block.
@@ -66,13 +73,11 @@ pub(crate) fn contributions(mut waiting: Vec<WaitingPart>) -> (Vec<Contribution>
     for part in waiting {
         answers.push(part.answer);
         match made.last_mut() {
-            Some(open)
-                if open.partition == part.partition && open.bytes < BLOCK_BYTES && open.receipts.len() < MAX_RECEIPT_BYTES =>
-            {
+            Some(open) if open.partition == part.partition && open.has_room() && part.compressing.is_none() => {
                 open.add(part.slice, &part.topics)
             }
             _ => {
-                let mut open = Contribution::new(part.partition);
+                let mut open = Contribution::new(part.partition, part.compressing);
                 open.add(part.slice, &part.topics);
                 made.push(open);
             }
@@ -85,8 +90,18 @@ pub(crate) fn contributions(mut waiting: Vec<WaitingPart>) -> (Vec<Contribution>
     (made, answers)
 }
 
+/// Compresses the blocks that are worth it, in parallel. `is_allowed` is asked before each result is used.
+pub(crate) fn compress(blocks: &mut [Contribution], compressor: &Compressor, is_allowed: impl Fn() -> bool) {
+    for block in blocks.iter_mut().filter(|block| block.compressing.is_none() && ORIGINAL_BYTES.contains(&block.bytes)) {
+        block.compressing = Some(compressor.start(block.parts.iter().map(|part| part.bytes.clone()).collect()));
+    }
+    for block in blocks {
+        block.compressed = block.compressing.take().and_then(Compressing::wait).filter(|_| is_allowed());
+    }
+}
+
 impl Contribution {
-    fn new(partition: i16) -> Self {
+    fn new(partition: i16, compressing: Option<Compressing>) -> Self {
         Self {
             partition,
             count: 0,
@@ -95,7 +110,21 @@ impl Contribution {
             parts: Vec::new(),
             receipts: Vec::new(),
             joining: None,
+            compressing,
+            compressed: None,
         }
+    }
+
+    fn has_room(&self) -> bool {
+        self.bytes < BLOCK_BYTES && self.receipts.len() < MAX_RECEIPT_BYTES && self.compressing.is_none()
+    }
+
+    fn header_len(&self) -> usize {
+        header_len(&self.topics) + self.receipts.len() + self.compressed.as_ref().map_or(0, |_| ORIGINAL_LEN_BYTES)
+    }
+
+    fn body_len(&self) -> usize {
+        self.compressed.as_ref().map_or(self.bytes, Vec::len)
     }
 
     fn add(&mut self, slice: StoredSlice, topics: &TopicTable) {
@@ -128,7 +157,7 @@ impl Contribution {
 
     /// Bytes on the disk.
     pub(super) fn disk_len(&self) -> u64 {
-        (header_len(&self.topics) + self.receipts.len() + self.bytes) as u64
+        (self.header_len() + self.body_len()) as u64
     }
 
     pub(super) fn count(&self) -> u32 {
@@ -152,11 +181,15 @@ impl Group {
         group: u64,
     ) {
         let (Some(first), Some(last)) = (made.parts.first().map(|p| p.first), made.parts.last().map(|p| p.last)) else { return };
-        let body_crc = made.parts.iter().fold(0, |crc, part| crc32c::crc32c_append(crc, &part.bytes));
+        let body_crc = match &made.compressed {
+            Some(frame) => crc32c::crc32c(frame),
+            None => made.parts.iter().fold(0, |crc, part| crc32c::crc32c_append(crc, &part.bytes)),
+        };
         let header = BlockHeader {
             kind: Kind::Messages,
-            header_len: header_len(&made.topics) + made.receipts.len(),
-            body_len: u32::try_from(made.bytes).unwrap_or(u32::MAX),
+            header_len: made.header_len(),
+            body_len: u32::try_from(made.body_len()).unwrap_or(u32::MAX),
+            original_len: made.compressed.as_ref().and_then(|_| u32::try_from(made.bytes).ok()),
             body_crc,
             in_group: 0,
             group,
@@ -180,7 +213,7 @@ impl Group {
             topics: made.topics,
             parts: made.parts,
         };
-        self.push(place, start, header, Some(Arc::new(block)), Vec::new());
+        self.push(place, start, header, Some(Arc::new(block)), made.compressed);
     }
 
     /// Adds a control record.
@@ -190,6 +223,7 @@ impl Group {
             kind: Kind::Control,
             header_len: FIXED_LEN,
             body_len: u32::try_from(body.len()).unwrap_or(u32::MAX),
+            original_len: None,
             body_crc: crc32c::crc32c(&body),
             in_group: 0,
             group,
@@ -203,16 +237,16 @@ impl Group {
             topics: TopicTable::Many,
             receipts: Vec::new(),
         };
-        self.push(place, start, header, None, body);
+        self.push(place, start, header, None, Some(body));
     }
 
-    fn push(&mut self, place: &Place, start: LogPosition, header: BlockHeader, block: Option<Arc<Block>>, control: Vec<u8>) {
+    fn push(&mut self, place: &Place, start: LogPosition, header: BlockHeader, block: Option<Arc<Block>>, body: Option<Vec<u8>>) {
         let in_group = self.len;
         self.len += header.total_len();
         let header = BlockHeader { in_group: u32::try_from(in_group).unwrap_or(u32::MAX), ..header };
         let at = LogPosition { offset: start.offset + in_group, ..start };
         place.encode(&header, at.offset, &mut self.headers);
-        self.blocks.push(GroupBlock { header, header_end: self.headers.len(), at, block, control });
+        self.blocks.push(GroupBlock { header, header_end: self.headers.len(), at, block, body });
     }
 
     /// Gives all blocks another place.
@@ -238,8 +272,9 @@ impl Group {
         for entry in &self.blocks {
             slices.push(IoSlice::new(self.headers.get(header_start..entry.header_end).unwrap_or_default()));
             header_start = entry.header_end;
-            slices.push(IoSlice::new(&entry.control));
-            if let Some(block) = &entry.block {
+            if let Some(body) = &entry.body {
+                slices.push(IoSlice::new(body));
+            } else if let Some(block) = &entry.block {
                 slices.extend(block.parts.iter().map(|part| IoSlice::new(&part.bytes)));
             }
         }

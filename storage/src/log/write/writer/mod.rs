@@ -10,8 +10,8 @@ use std::io;
 use std::sync::Arc;
 
 use self::active::ActiveSegment;
-pub(super) use self::group::contributions;
 use self::group::{Contribution, Group, PartitionOffset};
+pub(super) use self::group::{compress, contributions};
 use self::recycler::Recycler;
 use self::syncer::Syncer;
 use super::indexing;
