@@ -387,7 +387,15 @@ struct TFetch {
    * Continues an earlier fetch: its committedID, with its nextID as the position. If a seek has moved the subscriber back since, the
    * position is ignored and this fetch starts at the checkpoint.
    */
-  6: optional TMessageID committedID
+  6: optional TMessageID committedID,
+  /**
+   * For a consumer that stores its own position: asks whether messages were removed before it read them. Pass the mark of the reply whose
+   * nextID is the position. Without such a reply, pass 2 if the position is the id of a message, 3 to expect every message that the
+   * partition ever had, and otherwise 1.
+   */
+  8: optional i64 mark,
+  /** Lowers the size limit of the reply, which may then be as small as half of this although more messages are stored. */
+  9: optional i32 maxBytes
 }
 
 struct TFetched {
@@ -398,7 +406,15 @@ struct TFetched {
   /** The subscriber's committed position, for commitFetched. Absent if the request had a position and no committedID. */
   3: optional TMessageID committedID,
   /** The number of messages, of any topic, that were skipped because they are damaged on the broker's disk. Absent: none. */
-  4: optional i64 damaged
+  4: optional i64 damaged,
+  /** Belongs to nextID: see TFetch.mark. This field and the following ones are present only if the request had a mark. */
+  5: optional i64 mark,
+  /** In how many places unread messages of any topic are missing: expired, dropped, truncated or damaged. Absent: none. */
+  6: optional i64 gaps,
+  /** Present at the end of the partition: every put that was acknowledged by this time, on the owner's clock, is before nextID. */
+  7: optional i64 caughtUpMs,
+  /** The number of messages of any topic from nextID on, if it is known. */
+  8: optional i64 remaining
 }
 
 /** Messages that a scanner has skipped because they are no longer readable. Covers all topics. */

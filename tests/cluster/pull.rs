@@ -13,7 +13,8 @@ use hqueue_tests::{Broker, Cluster, Dialect, Id, Message, PATIENCE, refusal, wai
 const PARTITIONS: i16 = 4;
 
 fn wanted(position: Option<&str>, subscriber: Option<&str>, wait_ms: i64) -> TFetch {
-    TFetch::new(position.map(str::to_owned), subscriber.map(|s| s.as_bytes().to_vec()), 100, wait_ms, None, None)
+    let (position, subscriber) = (position.map(str::to_owned), subscriber.map(Vec::from));
+    TFetch { position, subscriber, max_messages: Some(100), wait_ms: Some(wait_ms), ..TFetch::default() }
 }
 
 fn texts(fetched: TFetched) -> Vec<String> {

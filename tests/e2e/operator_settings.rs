@@ -98,7 +98,9 @@ fn a_pull_of_fewer_topics_stays_in_status() {
     broker.create("q", 1);
     run(&broker, "add_subscriber q s");
     run(&broker, "put q --topic paid a");
-    broker.gateway().fetch("q".into(), 0, TFetch::new(None, b"s".to_vec(), 1, 0, vec![b"paid".to_vec()], None)).unwrap();
+    let what =
+        TFetch { subscriber: Some("s".into()), max_messages: Some(1), topics: Some(vec!["paid".into()]), ..TFetch::default() };
+    broker.gateway().fetch("q".into(), 0, what).unwrap();
     run(&broker, "pause q s");
     assert!(warnings(&broker).iter().any(|warning| warning.contains("pulls fewer topics")));
 }

@@ -93,7 +93,7 @@ impl Cluster {
         for partition in (0..).take(owners.len()) {
             let mut position = Some("earliest".to_owned());
             while position.is_some() {
-                let what = TFetch::new(position, None, 1000, 0, None, None);
+                let what = TFetch { position, max_messages: Some(1000), ..TFetch::default() };
                 let fetched = self.call::<rpc::Fetch>(rpc::FetchArgs { queue_name: queue.into(), partition, what }).await;
                 let page = fetched.messages.unwrap();
                 position = fetched.next_i_d.filter(|_| !page.is_empty()).map(|id| read_id(&id).unwrap().to_string());

@@ -100,7 +100,12 @@ pub async fn operate(cluster: &Cluster, queue: &str, mut partitions: i16, until:
             }
             5 => _ = attempt::<rpc::QueueStatus>(cluster, rpc::QueueStatusArgs { queue_name }).await,
             6 | 7 => {
-                let what = TFetch::new("earliest".to_owned(), None, 100, 500, None, None);
+                let what = TFetch {
+                    position: Some("earliest".to_owned()),
+                    max_messages: Some(100),
+                    wait_ms: Some(500),
+                    ..TFetch::default()
+                };
                 attempt::<rpc::Fetch>(cluster, rpc::FetchArgs { queue_name, partition, what }).await;
             }
             _ => {

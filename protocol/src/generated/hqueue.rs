@@ -3008,10 +3008,16 @@ pub struct TFetch {
   /// Continues an earlier fetch: its committedID, with its nextID as the position. If a seek has moved the subscriber back since, the
   /// position is ignored and this fetch starts at the checkpoint.
   pub committed_i_d: Option<TMessageID>,
+  /// For a consumer that stores its own position: asks whether messages were removed before it read them. Pass the mark of the reply whose
+  /// nextID is the position. Without such a reply, pass 2 if the position is the id of a message, 3 to expect every message that the
+  /// partition ever had, and otherwise 1.
+  pub mark: Option<i64>,
+  /// Lowers the size limit of the reply, which may then be as small as half of this although more messages are stored.
+  pub max_bytes: Option<i32>,
 }
 
 impl TFetch {
-  pub fn new<F1, F2, F3, F4, F5, F6>(position: F1, subscriber: F2, max_messages: F3, wait_ms: F4, topics: F5, committed_i_d: F6) -> TFetch where F1: Into<Option<String>>, F2: Into<Option<Text>>, F3: Into<Option<i32>>, F4: Into<Option<i64>>, F5: Into<Option<Vec<Vec<u8>>>>, F6: Into<Option<TMessageID>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F8, F9>(position: F1, subscriber: F2, max_messages: F3, wait_ms: F4, topics: F5, committed_i_d: F6, mark: F8, max_bytes: F9) -> TFetch where F1: Into<Option<String>>, F2: Into<Option<Text>>, F3: Into<Option<i32>>, F4: Into<Option<i64>>, F5: Into<Option<Vec<Vec<u8>>>>, F6: Into<Option<TMessageID>>, F8: Into<Option<i64>>, F9: Into<Option<i32>> {
     TFetch {
       position: position.into(),
       subscriber: subscriber.into(),
@@ -3019,6 +3025,8 @@ impl TFetch {
       wait_ms: wait_ms.into(),
       topics: topics.into(),
       committed_i_d: committed_i_d.into(),
+      mark: mark.into(),
+      max_bytes: max_bytes.into(),
     }
   }
 }
@@ -3032,6 +3040,8 @@ impl TSerializable for TFetch {
     let mut f_4: Option<i64> = Some(0);
     let mut f_5: Option<Vec<Vec<u8>>> = None;
     let mut f_6: Option<TMessageID> = None;
+    let mut f_8: Option<i64> = None;
+    let mut f_9: Option<i32> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -3069,6 +3079,14 @@ impl TSerializable for TFetch {
           let val = TMessageID::read_from_in_protocol(i_prot)?;
           f_6 = Some(val);
         },
+        8 => {
+          let val = i_prot.read_i64()?;
+          f_8 = Some(val);
+        },
+        9 => {
+          let val = i_prot.read_i32()?;
+          f_9 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -3083,6 +3101,8 @@ impl TSerializable for TFetch {
       wait_ms: f_4,
       topics: f_5,
       committed_i_d: f_6,
+      mark: f_8,
+      max_bytes: f_9,
     };
     Ok(ret)
   }
@@ -3123,6 +3143,16 @@ impl TSerializable for TFetch {
       fld_var.write_to_out_protocol(o_prot)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.mark {
+      o_prot.write_field_begin(&TFieldIdentifier::new("mark", TType::I64, 8))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.max_bytes {
+      o_prot.write_field_begin(&TFieldIdentifier::new("maxBytes", TType::I32, 9))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3137,6 +3167,8 @@ impl Default for TFetch {
       wait_ms: Some(0),
       topics: Some(Vec::new()),
       committed_i_d: None,
+      mark: Some(0),
+      max_bytes: Some(0),
     }
   }
 }
@@ -3155,15 +3187,27 @@ pub struct TFetched {
   pub committed_i_d: Option<TMessageID>,
   /// The number of messages, of any topic, that were skipped because they are damaged on the broker's disk. Absent: none.
   pub damaged: Option<i64>,
+  /// Belongs to nextID: see TFetch.mark. This field and the following ones are present only if the request had a mark.
+  pub mark: Option<i64>,
+  /// In how many places unread messages of any topic are missing: expired, dropped, truncated or damaged. Absent: none.
+  pub gaps: Option<i64>,
+  /// Present at the end of the partition: every put that was acknowledged by this time, on the owner's clock, is before nextID.
+  pub caught_up_ms: Option<i64>,
+  /// The number of messages of any topic from nextID on, if it is known.
+  pub remaining: Option<i64>,
 }
 
 impl TFetched {
-  pub fn new<F1, F2, F3, F4>(messages: F1, next_i_d: F2, committed_i_d: F3, damaged: F4) -> TFetched where F1: Into<Option<Vec<TMessage>>>, F2: Into<Option<TMessageID>>, F3: Into<Option<TMessageID>>, F4: Into<Option<i64>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8>(messages: F1, next_i_d: F2, committed_i_d: F3, damaged: F4, mark: F5, gaps: F6, caught_up_ms: F7, remaining: F8) -> TFetched where F1: Into<Option<Vec<TMessage>>>, F2: Into<Option<TMessageID>>, F3: Into<Option<TMessageID>>, F4: Into<Option<i64>>, F5: Into<Option<i64>>, F6: Into<Option<i64>>, F7: Into<Option<i64>>, F8: Into<Option<i64>> {
     TFetched {
       messages: messages.into(),
       next_i_d: next_i_d.into(),
       committed_i_d: committed_i_d.into(),
       damaged: damaged.into(),
+      mark: mark.into(),
+      gaps: gaps.into(),
+      caught_up_ms: caught_up_ms.into(),
+      remaining: remaining.into(),
     }
   }
 }
@@ -3175,6 +3219,10 @@ impl TSerializable for TFetched {
     let mut f_2: Option<TMessageID> = None;
     let mut f_3: Option<TMessageID> = None;
     let mut f_4: Option<i64> = None;
+    let mut f_5: Option<i64> = None;
+    let mut f_6: Option<i64> = None;
+    let mut f_7: Option<i64> = None;
+    let mut f_8: Option<i64> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -3204,6 +3252,22 @@ impl TSerializable for TFetched {
           let val = i_prot.read_i64()?;
           f_4 = Some(val);
         },
+        5 => {
+          let val = i_prot.read_i64()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let val = i_prot.read_i64()?;
+          f_6 = Some(val);
+        },
+        7 => {
+          let val = i_prot.read_i64()?;
+          f_7 = Some(val);
+        },
+        8 => {
+          let val = i_prot.read_i64()?;
+          f_8 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -3216,6 +3280,10 @@ impl TSerializable for TFetched {
       next_i_d: f_2,
       committed_i_d: f_3,
       damaged: f_4,
+      mark: f_5,
+      gaps: f_6,
+      caught_up_ms: f_7,
+      remaining: f_8,
     };
     Ok(ret)
   }
@@ -3246,6 +3314,26 @@ impl TSerializable for TFetched {
       o_prot.write_i64(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.mark {
+      o_prot.write_field_begin(&TFieldIdentifier::new("mark", TType::I64, 5))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.gaps {
+      o_prot.write_field_begin(&TFieldIdentifier::new("gaps", TType::I64, 6))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.caught_up_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("caughtUpMs", TType::I64, 7))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.remaining {
+      o_prot.write_field_begin(&TFieldIdentifier::new("remaining", TType::I64, 8))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -3258,6 +3346,10 @@ impl Default for TFetched {
       next_i_d: None,
       committed_i_d: None,
       damaged: Some(0),
+      mark: Some(0),
+      gaps: Some(0),
+      caught_up_ms: Some(0),
+      remaining: Some(0),
     }
   }
 }

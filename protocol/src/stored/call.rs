@@ -75,12 +75,25 @@ pub fn fetch_result_with(
     committed: Option<MessageId>,
     damaged: u64,
 ) -> Result<Vec<Bytes>, WireError> {
+    let damaged = (damaged > 0).then(|| i64::try_from(damaged).unwrap_or(i64::MAX));
+    fetch_result_with_numbers(protocol, slices, next, committed, &[damaged])
+}
+
+/// Like [`fetch_result_with`]. `numbers` are the fields of `TFetched` from 4 on.
+#[doc(hidden)]
+pub fn fetch_result_with_numbers(
+    protocol: Protocol,
+    slices: &[StoredSlice],
+    next: MessageId,
+    committed: Option<MessageId>,
+    numbers: &[Option<i64>],
+) -> Result<Vec<Bytes>, WireError> {
     let mut begin = Vec::new();
     write_field(&mut begin, protocol, Kind::Struct, 0);
     begin_list(&mut begin, protocol, 1, slices);
     let trailer = match protocol {
-        Protocol::Binary => fetch_trailer::<Binary>(next, committed, damaged),
-        Protocol::Compact => fetch_trailer::<Compact>(next, committed, damaged),
+        Protocol::Binary => fetch_trailer::<Binary>(next, committed, numbers),
+        Protocol::Compact => fetch_trailer::<Compact>(next, committed, numbers),
     };
     let mut pieces = enclosed(begin, encoded(protocol, slices)?);
     let end = pieces.len() - 1;
@@ -89,7 +102,7 @@ pub fn fetch_result_with(
 }
 
 /// The fields of a `TFetched` after its messages.
-fn fetch_trailer<E: Encode>(next: MessageId, committed: Option<MessageId>, damaged: u64) -> Vec<u8> {
+fn fetch_trailer<E: Encode>(next: MessageId, committed: Option<MessageId>, numbers: &[Option<i64>]) -> Vec<u8> {
     let mut out = Vec::with_capacity(64);
     E::write_field(&mut out, Kind::Struct, 2, 1);
     write_id::<E>(&mut out, next);
@@ -97,9 +110,12 @@ fn fetch_trailer<E: Encode>(next: MessageId, committed: Option<MessageId>, damag
         E::write_field(&mut out, Kind::Struct, 3, 2);
         write_id::<E>(&mut out, committed);
     }
-    if damaged > 0 {
-        E::write_field(&mut out, Kind::I64, 4, if committed.is_some() { 3 } else { 2 });
-        E::write_number(&mut out, Kind::I64, i64::try_from(damaged).unwrap_or(i64::MAX));
+    let mut previous = if committed.is_some() { 3 } else { 2 };
+    for (field, number) in (4..).zip(numbers) {
+        let Some(number) = number else { continue };
+        E::write_field(&mut out, Kind::I64, field, previous);
+        E::write_number(&mut out, Kind::I64, *number);
+        previous = field;
     }
     E::write_end(&mut out);
     out

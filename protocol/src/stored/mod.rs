@@ -27,7 +27,9 @@ mod topics;
 mod unknown;
 
 pub use batch::PutBatch;
-pub use call::{consume_call, fetch_result, fetch_result_with, scanner_get_result, scanner_list_result};
+pub use call::{
+    consume_call, fetch_result, fetch_result_with, fetch_result_with_numbers, scanner_get_result, scanner_list_result,
+};
 pub use compact::to_compact;
 pub use message::{Headers, PREFIX_LEN, StoredMessage};
 pub use publish::{PublishOptions, with_key_header};

@@ -54,6 +54,7 @@ impl Request {
             wait_ms: Some(i64::try_from(self.wait.min(MAX_WAIT).as_millis()).unwrap_or(i64::MAX)),
             topics: (!self.topics.is_empty()).then(|| self.topics.iter().map(|topic| topic.to_vec()).collect()),
             committed_i_d: self.committed.map(|id| TMessageID::new(id.timestamp, id.sequence)),
+            ..TFetch::default()
         };
         let args = FetchArgs { queue_name: self.queue.clone().into_bytes(), partition: self.partition, what };
         Fetch::encode_args(Protocol::Binary, &args).into()
@@ -102,7 +103,13 @@ mod tests {
     #[test]
     fn a_result_is_read_as_it_was_written() {
         let message = TMessage::new(TMessageID::new(7, 8), 3, b"t".to_vec(), b"value".to_vec(), None);
-        let result = TFetched::new(vec![message.clone(), message.clone()], TMessageID::new(7, 9), TMessageID::new(5, 6), 4);
+        let result = TFetched {
+            messages: Some(vec![message.clone(), message.clone()]),
+            next_i_d: Some(TMessageID::new(7, 9)),
+            committed_i_d: Some(TMessageID::new(5, 6)),
+            damaged: Some(4),
+            ..TFetched::default()
+        };
         let Reply { fetched: read, committed, damaged, .. } =
             read(&Fetch::encode_result(Protocol::Binary, &Ok(result)).into(), 3).unwrap();
         assert_eq!((committed, damaged), (Some(MessageId::new(5, 6)), 4));
@@ -115,7 +122,10 @@ mod tests {
         let refusal = HQueueError::new(TErrorCode::OFFLINE.0, "away".to_owned(), None);
         let body = Fetch::encode_result(Protocol::Binary, &Err(refusal));
         assert_eq!(read(&body.into(), 0).unwrap_err().code(), Some(ErrorCode::Offline));
-        let whole = Fetch::encode_result(Protocol::Binary, &Ok(TFetched::new(vec![], TMessageID::new(1, 2), None, None)));
+        let whole = Fetch::encode_result(
+            Protocol::Binary,
+            &Ok(TFetched { next_i_d: Some(TMessageID::new(1, 2)), ..TFetched::default() }),
+        );
         for end in 0..whole.len() - 1 {
             assert!(matches!(read(&Bytes::copy_from_slice(&whole[..end]), 0), Err(Error::Protocol(_))), "{end}");
         }

@@ -17,10 +17,11 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc::{self, FetchArgs, Method};
 use hqueue_protocol::server::Hurry;
-use hqueue_protocol::stored::{StoredSlice, fetch_result_with};
+use hqueue_protocol::stored::{StoredSlice, fetch_result_with_numbers};
 use hqueue_protocol::wire::{Protocol, WireError};
 use tokio::time::{Instant, sleep_until};
 
+use super::continuity::{Continuity, GapCheck, Mark};
 use super::relay::Relay;
 use crate::api::context::Context;
 use crate::api::subscribers::narrowing::note_pull;
@@ -32,7 +33,7 @@ use crate::partition::{Fill, MessageScanner};
 use crate::peer::Access;
 use crate::refusal::Refusal;
 use crate::subscription::SubscriptionWorker;
-use crate::wire::{read_id, wire_id};
+use crate::wire::{read_id, to_i64, wire_id};
 
 const MAX_MESSAGES: u32 = 100_000;
 const MAX_WAIT_MS: u64 = 30_000;
@@ -50,11 +51,18 @@ pub struct Fetched {
     /// The subscriber's committed position, unless the fetch chose its own.
     committed: Option<MessageId>,
     damaged: u64,
+    continuity: Continuity,
 }
 
 impl Fetched {
     pub fn encode(&self, protocol: Protocol) -> Result<Vec<Bytes>, WireError> {
-        fetch_result_with(protocol, &self.slices, self.next, self.committed, self.damaged)
+        let Continuity { mark, gaps, caught_up_ms, remaining } = self.continuity;
+        let numbers = [(self.damaged > 0).then(|| to_i64(self.damaged)), mark, gaps, caught_up_ms, remaining];
+        fetch_result_with_numbers(protocol, &self.slices, self.next, self.committed, &numbers)
+    }
+
+    fn ends_wait(&self) -> bool {
+        !self.slices.is_empty() || self.damaged > 0 || self.continuity.gaps.is_some()
     }
 }
 
@@ -92,7 +100,7 @@ impl Reader {
             // Registered before the read, so that no commit is missed.
             let commit = OptionFuture::from(fetches.of(args.partition).map(|commits| commits.notified()));
             let found = self.read(tenant, &queue, &args, count, deadline, interrupt).await?;
-            if !found.slices.is_empty() || found.damaged > 0 || Instant::now() >= deadline || interrupt.is_told() {
+            if found.ends_wait() || Instant::now() >= deadline || interrupt.is_told() {
                 note_pull(&queue, &args.what);
                 for slice in &found.slices {
                     queue.ownership.add_traffic(args.partition, slice.count.into(), slice.bytes.len() as u64);
@@ -100,6 +108,7 @@ impl Reader {
                 return Ok(Messages::Local(found));
             }
             (args.what.position, args.what.committed_i_d) = (Some(found.next.to_string()), found.committed.map(wire_id));
+            args.what.mark = found.continuity.mark;
             if slot.is_none() {
                 slot = Some(self.budget.poll(tenant)?);
             }
@@ -207,22 +216,33 @@ impl Reader {
         if let Some(checkpoint) = checkpoint {
             scanner.reset(from, checkpoint.number);
         }
+        let mark = Mark::decode(what.mark);
         // Later replies on this connection may hold the memory, and cannot be sent before this one. `unconstrained` keeps a
         // cooperative yield from looking like a lack of memory.
         let reservation = tokio::select! {
             biased;
             reservation = tokio::task::unconstrained(self.budget.reserve(tenant)) => reservation?,
-            () = interrupt.told() => return Ok(Fetched { slices: Vec::new(), next: from, committed, damaged: 0 }),
+            () = interrupt.told() => {
+                let continuity = Continuity { mark: mark.map(Mark::encode), ..Continuity::default() };
+                return Ok(Fetched { slices: Vec::new(), next: from, committed, damaged: 0, continuity });
+            }
         };
-        let max_bytes = self.budget.reply_bytes();
+        let check = mark.map(|mark| GapCheck::begin(queue, partition, mark, &mut scanner)).transpose()?;
+        let asked_bytes = what.max_bytes.and_then(|bytes| usize::try_from(bytes).ok()).filter(|bytes| *bytes > 0);
+        let max_bytes = self.budget.reply_bytes().min(asked_bytes.unwrap_or(usize::MAX));
         let deadline = deadline.max(Instant::now() + SEARCH_TIME);
-        while scanner.fill(count, max_bytes)? == Fill::Cold {
+        let at_end = loop {
+            let fill = scanner.fill(count, max_bytes)?;
+            // Most of another read would not fit into the reply.
+            if fill != Fill::Cold || (asked_bytes.is_some() && scanner.buffered_bytes() > max_bytes / 2) {
+                break fill == Fill::End;
+            }
             let (store, cursor) = scanner.where_to_read();
             let at_end = scanner.accept(store.read_topics(partition, cursor, max_bytes, Arc::clone(&topics)).await?)?;
             if at_end || interrupt.is_told() || Instant::now() >= deadline {
-                break;
+                break at_end;
             }
-        }
+        };
         let mut slices = scanner.take(count, max_bytes)?;
         reservation.attach(&mut slices);
         let next = scanner.position_after(&slices);
@@ -231,7 +251,11 @@ impl Reader {
             worker.count_unread(checkpoint, scanner.take_missing());
         }
         worker.inspect(|worker| worker.note_fetch(&slices));
-        Ok(Fetched { slices, next, committed, damaged })
+        let (next, continuity) = match check {
+            Some(check) => check.finish(scanner, &slices, at_end).await?,
+            None => (next, Continuity::default()),
+        };
+        Ok(Fetched { slices, next, committed, damaged, continuity })
     }
 
     /// The worker that holds a pull subscriber's position in a local partition.

@@ -77,11 +77,13 @@ impl Relay<'_> {
         loop {
             let available = self.owner.relay::<rpc::Fetch>(args).await?;
             let wait = deadline.saturating_duration_since(Instant::now());
-            let Some(next) = next_if_empty(&available).filter(|_| !wait.is_zero() && !self.interrupt.is_told()) else {
+            let Some((next, mark)) = next_if_empty(&available).filter(|_| !wait.is_zero() && !self.interrupt.is_told()) else {
                 return Ok(available);
             };
             // `latest` must not be resolved twice, but a fetch without a position has to follow the checkpoint.
-            args.what.position = args.what.position.as_ref().map(|_| next.to_string());
+            if args.what.position.is_some() {
+                (args.what.position, args.what.mark) = (Some(next.to_string()), mark);
+            }
             if slot.is_none() {
                 slot = Some(self.budget.poll(self.tenant)?);
             }
@@ -101,8 +103,9 @@ impl Relay<'_> {
     }
 }
 
-fn next_if_empty(result: &[u8]) -> Option<MessageId> {
+/// The next position and its mark, if the result has nothing to report.
+fn next_if_empty(result: &[u8]) -> Option<(MessageId, Option<i64>)> {
     let fetched = (result.len() < EMPTY_RESULT_BYTES).then(|| rpc::Fetch::decode_result(Protocol::Binary, result))?.ok()?.ok()?;
     let is_empty = fetched.messages.is_none_or(|messages| messages.is_empty()) && fetched.damaged.unwrap_or(0) == 0;
-    read_id(&fetched.next_i_d?).ok().filter(|_| is_empty)
+    (is_empty && fetched.gaps.is_none()).then_some((read_id(&fetched.next_i_d?).ok()?, fetched.mark))
 }

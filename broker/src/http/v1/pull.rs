@@ -76,6 +76,7 @@ async fn fetch(client: Client, Path(path): Path<SubscriberPath>, Query(query): Q
         wait_ms: Some(to_i64(wait.as_millis())),
         topics: None,
         committed_i_d: None,
+        ..TFetch::default()
     };
     let args = rpc::FetchArgs { queue_name: path.queue.into(), partition: query.partition.unwrap_or_default(), what };
     let api = &client.backend.api;
