@@ -47,9 +47,13 @@ impl<'a> StoredMessage<'a> {
     }
 
     fn visit_headers(&self, mut visit: impl FnMut(&'a [u8], &'a [u8])) -> Option<()> {
-        let (bytes, mut at) = (self.raw, 0);
+        // Key ordering and filters come here for every message, so the usual fields bypass the general `skip`.
+        let (bytes, mut at) = (self.raw, self.raw.first_chunk().and_then(read_prefix).map_or(0, |_| PREFIX_LEN));
         while let Some(field) = Binary::field(bytes, &mut at, 0).ok()? {
-            if (field.id, field.kind) != (5, Kind::Map) {
+            if field.kind == Kind::String {
+                binary::read_bytes(bytes, &mut at).ok()?;
+                continue;
+            } else if (field.id, field.kind) != (5, Kind::Map) {
                 skip::<Binary>(bytes, &mut at, field.kind, FIELD_DEPTH).ok()?;
                 continue;
             }
