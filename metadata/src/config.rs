@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::options::SubscriptionOptions;
+use crate::rate::Rate;
 
 const DEFAULT_MAX_RUN_TIME: Duration = Duration::from_secs(3600);
 
@@ -24,6 +25,11 @@ pub struct SubscriptionConfig {
     pub webhook_format: Option<WebhookFormat>,
     #[serde(rename = "max-run-time", skip_serializing_if = "Option::is_none")]
     pub(crate) max_run_time_ms: Option<u64>,
+    #[serde(rename = "rate-per-key", skip_serializing_if = "Option::is_none")]
+    pub(crate) rate_per_key: Option<Rate>,
+    /// A rate per minute or hour. `rate_messages` has it rounded up for older brokers, and it is void once they change that.
+    #[serde(rename = "exact-rate-messages", skip_serializing_if = "Option::is_none")]
+    pub(crate) exact_rate: Option<Rate>,
     /// Older brokers need a number in `calls`. They ignore this flag, so it is void once that number is not the default.
     #[serde(rename = "unlimited-calls", default, skip_serializing_if = "Not::not")]
     pub(crate) has_unlimited_calls: bool,
@@ -52,6 +58,22 @@ impl SubscriptionConfig {
     #[must_use]
     pub fn run_time_limit(&self) -> Duration {
         self.max_run_time_ms.map_or(DEFAULT_MAX_RUN_TIME, Duration::from_millis)
+    }
+
+    /// The time between two messages of a key, if the `rate-per-key` option sets a limit.
+    #[must_use]
+    pub fn key_interval(&self) -> Option<Duration> {
+        self.rate_per_key?.interval()
+    }
+
+    /// The average time between two messages, if the `rate-messages` option sets a limit.
+    #[must_use]
+    pub fn message_interval(&self) -> Option<Duration> {
+        self.slow_rate().unwrap_or(Rate { messages: self.rate_messages, seconds: 1 }).interval()
+    }
+
+    pub(crate) fn slow_rate(&self) -> Option<Rate> {
+        self.exact_rate.filter(|rate| rate.per_second() == self.rate_messages)
     }
 
     /// The most unordered calls in flight per partition, or `None` if the `calls` option is `unlimited`.

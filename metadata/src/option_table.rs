@@ -11,6 +11,7 @@ use serde_json::Value;
 use crate::address::MAX_CONNECTIONS;
 use crate::config::{Connections, SubscriptionConfig, WebhookFormat};
 use crate::options::{OnPoison, Ordering, ProtocolChoice as P, SubscriptionOptions, TransportChoice as T};
+use crate::rate::{self, Rate};
 
 /// A row of [`OPTIONS`]. Not part of the stable API.
 #[doc(hidden)]
@@ -119,8 +120,10 @@ table! {
         "Maximum bytes in flight, over all endpoints";
     "linger" D: duration!(linger, "0ms", "5s"),
         "How long a new message waits to be batched with others";
-    "rate-messages" N: number!(rate_messages, 0, 4_294_967_295),
-        "Maximum messages per second; 0 is unlimited";
+    "rate-messages" RATE: RATE_MESSAGES,
+        "Maximum messages per second, or as in 30/m or 100/h; 0 is unlimited";
+    "rate-per-key" RATE: RATE_PER_KEY,
+        "Maximum rate of each key, evenly spaced, with --ordering key; 0 is unlimited";
     "rate-bytes" N: size!(rate_bytes, 0, 4_294_967_295),
         "Maximum bytes per second; 0 is unlimited";
     "ordering" WHAT: keywords!(ordering, "partition" => Ordering::Partition, "key" => Ordering::Key; "none" => Ordering::None),
@@ -128,7 +131,7 @@ table! {
     "calls" N: CALLS,
         "Calls in flight per partition, with --ordering none";
     "max-span" N: number!(max_span, 1, 1_000_000),
-        "How many messages delivery may run ahead of the checkpoint, with --ordering key or none";
+        "How many messages delivery may run ahead of the checkpoint, with --ordering key or none; with key, 1000000 is unlimited";
     "connections" N: CONNECTIONS,
         "Connections, and so concurrent calls, per endpoint; auto adds them while throughput improves";
     "webhook-format" F: keywords!(webhook_format, "raw" => Some(WebhookFormat::Raw); "json" => Some(WebhookFormat::Json)),
@@ -143,6 +146,23 @@ const MAX_RUN_TIME: Values = Values {
         time.as_millis().try_into().ok().map(|ms| config.max_run_time_ms = Some(ms))
     },
     get: |config| Some(duration::format(config.run_time_limit())),
+};
+
+const RATE_MESSAGES: Values = Values {
+    wanted: rate::WANTED,
+    keywords: &[],
+    set: |config, text| {
+        let exact = |rate: Rate| (rate.seconds > 1 && rate.messages > 0).then_some(rate);
+        Rate::parse(text).map(|rate| (config.rate_messages, config.exact_rate) = (rate.per_second(), exact(rate)))
+    },
+    get: |config| Some(config.slow_rate().map_or_else(|| digits(config.rate_messages), String::from)),
+};
+
+const RATE_PER_KEY: Values = Values {
+    wanted: rate::WANTED,
+    keywords: &[],
+    set: |config, text| Rate::parse(text).map(|rate| config.rate_per_key = (rate.messages > 0).then_some(rate)),
+    get: |config| Some(config.rate_per_key.map_or_else(|| digits(0), String::from)),
 };
 
 const CALLS: Values = Values {
@@ -215,6 +235,10 @@ impl SubscriptionConfig {
         for option in OPTIONS {
             (option.values.get)(&config).map_or(Ok(()), |text| config.set(option.name, &text))?;
         }
+        if let Some(rate) = self.rate_per_key.filter(|_| self.ordering != Ordering::Key) {
+            let wanted = "0, because the ordering is not key (--ordering key)";
+            return Err(OptionError::BadValue { name: "rate-per-key".to_owned(), value: rate.into(), wanted });
+        }
         if self.retry_min > self.retry_max {
             return Err(OptionError::RetryOrder { min: self.retry_min, max: self.retry_max });
         }
@@ -227,16 +251,14 @@ impl SubscriptionOptions {
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), OptionError> {
         let mut config = self.to_config();
         // The other options that only `SubscriptionConfig` has are unset.
-        if is_keyword(name, "max-run-time") || !config.texts().keys().any(|known| is_keyword(name, known)) {
+        let is_newer = ["max-run-time", "rate-per-key"].iter().any(|newer| is_keyword(name, newer));
+        if is_newer || !config.texts().keys().any(|known| is_keyword(name, known)) {
             return Err(OptionError::Unknown(name.to_owned()));
         }
         config.set(name, value)?;
-        if config.has_unlimited_calls {
-            return Err(OptionError::BadValue {
-                name: name.to_owned(),
-                value: value.to_owned(),
-                wanted: "a number from 1 to 16",
-            });
+        if config.has_unlimited_calls || config.exact_rate.is_some() {
+            let wanted = if config.has_unlimited_calls { "a number from 1 to 16" } else { "a number per second" };
+            return Err(OptionError::BadValue { name: name.to_owned(), value: value.to_owned(), wanted });
         }
         *self = config.base;
         Ok(())
@@ -284,6 +306,7 @@ mod tests {
         let config = SubscriptionConfig {
             webhook_format: Some(WebhookFormat::Raw),
             max_run_time_ms: Some(1000),
+            rate_per_key: Rate::parse("1"),
             has_unlimited_calls: false,
             ..SubscriptionConfig::for_new_subscription()
         };
@@ -291,7 +314,7 @@ mod tests {
         assert_eq!(stored.as_object().unwrap().len(), OPTIONS.len());
         for OptionSpec { name, values, .. } in OPTIONS {
             let mut changed = config.clone();
-            let mut candidates = values.keywords.iter().rev().chain(&["2s", "7", "2048"]);
+            let mut candidates = values.keywords.iter().rev().chain(&["2s", "7/m", "7", "2048"]);
             let text = candidates.find(|text| changed.set(name, text).is_ok()).unwrap();
             assert_eq!(changed.texts()[*name], *text);
             assert_ne!(serde_json::to_value(&changed).unwrap()[name], stored[name]);

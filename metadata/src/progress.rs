@@ -21,6 +21,8 @@ pub struct Progress {
     pub count: u64,
     /// By key hash: the messages with that key after this id are unfinished, even inside a range.
     pub unfinished_keys: BTreeMap<u64, MessageId>,
+    /// Either empty, or one for each of those keys, in their order. Then every other message up to the end of the only range is finished.
+    pub backlogs: Vec<KeyBacklog>,
     /// Messages that later ones have overtaken, and whose dead letters are not stored yet. In ascending order.
     pub dead: Vec<MessageId>,
     /// A hash of the topics that the ranges apply to.
@@ -29,6 +31,23 @@ pub struct Progress {
     pub dead_in_a_row: u32,
     /// Workers may be running jobs of this partition, so its next owner waits for them to say so.
     pub has_workers: bool,
+}
+
+/// The unfinished messages of one key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeyBacklog {
+    pub messages: u64,
+    /// How many messages lie between the checkpoint and the first of them.
+    pub offset: u64,
+    pub last: MessageId,
+}
+
+impl KeyBacklog {
+    #[must_use]
+    pub const fn new(messages: u64, offset: u64, last: MessageId) -> Self {
+        Self { messages, offset, last }
+    }
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -53,6 +72,8 @@ struct Finished {
     except_keys: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     dead: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    backlogs: String,
 }
 
 impl Progress {
@@ -94,6 +115,7 @@ impl Progress {
             ranges: join(ranges.iter().map(|range| format!("{}-{}", text(range.start()), text(range.end())))),
             except_keys: keys.map(|(key, id)| (format!("{key:x}"), text(id.max(&after)))).collect(),
             dead: join(self.dead.iter().filter(|id| **id < end).map(text)),
+            backlogs: join(self.backlogs.iter().map(|own| format!("{},{},{}", own.messages, own.offset, text(&own.last)))),
         })
     }
 }
@@ -106,7 +128,14 @@ impl Finished {
         };
         let range = |text: &str| text.split_once('-').and_then(|(first, last)| Some(id(first)?..=id(last)?));
         let hash = |text: &str| u64::from_str_radix(text, 16).ok();
+        let backlog = |text: &str| {
+            let (messages, (offset, last)) =
+                text.split_once(',').and_then(|(first, rest)| Some((first, rest.split_once(',')?)))?;
+            let count = |text: &str| text.parse().ok().filter(|count: &u64| *count < 1 << 48);
+            Some(KeyBacklog::new(count(messages)?, count(offset)?, id(last)?))
+        };
         let progress = Progress {
+            backlogs: self.backlogs.split_whitespace().map(backlog).collect::<Option<_>>()?,
             finished: self.ranges.split_whitespace().map(range).collect::<Option<_>>()?,
             count: self.count,
             unfinished_keys: self.except_keys.iter().map(|(key, after)| hash(key).zip(id(after))).collect::<Option<_>>()?,
@@ -116,7 +145,11 @@ impl Finished {
         };
         let bounds = progress.finished.iter().flat_map(|range| [*range.start(), *range.end()]);
         let is_sorted = std::iter::once(checkpoint).chain(bounds).is_sorted() && progress.dead.is_sorted();
-        (is_sorted && self.after == checkpoint.to_string()).then_some(progress)
+        let end = progress.finished.first().map_or(checkpoint, |range| *range.end());
+        let keys = progress.unfinished_keys.values().zip(&progress.backlogs);
+        let valid = keys.filter(|(after, own)| checkpoint <= **after && **after < own.last && own.last <= end).count();
+        let is_matched = valid == progress.backlogs.len() && (valid == 0 || valid == progress.unfinished_keys.len());
+        (is_sorted && is_matched && self.after == checkpoint.to_string()).then_some(progress)
     }
 }
 
@@ -140,6 +173,7 @@ mod tests {
             count: 5,
             has_workers: true,
             unfinished_keys: [(0xabc, id(4))].into(),
+            backlogs: Vec::new(),
             dead: vec![id(1)],
             topics: 0xf,
             dead_in_a_row: 3,
@@ -154,6 +188,16 @@ mod tests {
         assert_eq!(Progress::from_payload(&payload, id(0)), sample(2));
         assert_eq!(Checkpoint::from_payload(&payload, 0), Ok(Checkpoint::at(id(0))));
         assert_eq!(Progress::default().to_payload(Checkpoint::at(id(0)), 0).0, Checkpoint::at(id(0)).to_payload());
+    }
+
+    #[test]
+    fn backlogs_count_only_if_they_match_the_keys() {
+        let progress = Progress { backlogs: vec![KeyBacklog::new(3, 1, id(8))], ..sample(1) };
+        let payload = String::from_utf8(progress.to_payload(Checkpoint::at(id(0)), 1000).0).unwrap();
+        assert_eq!(Progress::from_payload(payload.as_bytes(), id(0)), progress);
+        for edited in ["3,1,3:7", "3,1,10:7", "3,8:7", "3,1,8:7 3,1,8:7"] {
+            assert_eq!(Progress::from_payload(payload.replace("3,1,8:7", edited).as_bytes(), id(0)).finished, [], "{edited}");
+        }
     }
 
     #[test]

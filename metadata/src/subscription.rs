@@ -73,7 +73,8 @@ impl Record for SubscriptionRecord {
 /// String values go through the parsers of the command line, so a hand-written node can say `"30s"` or `"1 MiB"`.
 fn options<'de, D: Deserializer<'de>>(from: D) -> Result<SubscriptionConfig, D::Error> {
     let entries = Map::deserialize(from)?.into_iter().map(|(name, value)| (name.to_ascii_lowercase().replace('_', "-"), value));
-    let (strings, rest): (Map<_, _>, Map<_, _>) = entries.partition(|(_, value)| value.is_string());
+    let (strings, rest): (Map<_, _>, Map<_, _>) =
+        entries.partition(|(name, value)| value.is_string() && name != "exact-rate-messages");
     let mut options = SubscriptionConfig::deserialize(Value::Object(rest)).map_err(Error::custom)?;
     for (name, value) in &strings {
         match options.set(name, &value.as_str().unwrap_or_default().to_ascii_lowercase()) {
