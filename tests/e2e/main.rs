@@ -28,6 +28,7 @@ mod explain;
 mod explain_waiting;
 mod failing;
 mod fair;
+mod fair_keys;
 mod fd_limit;
 mod footprint;
 mod graceful_stop;

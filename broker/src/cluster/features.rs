@@ -72,6 +72,8 @@ impl Feature {
     pub const TRACE_CONTEXT: Self = Self::new("retries with another trace context", Release::V0_1_1);
     pub const WEBHOOK_HEADERS: Self = Self::new("webhook headers", Release::V0_1_1);
     pub const COMPRESSION: Self = Self::new("compression", Release::V0_1_2);
+    pub const RATE_PER_KEY: Self = Self::new("the rate-per-key option", Release::V0_1_2);
+    pub const SLOW_RATES: Self = Self::new("rates per minute or hour", Release::V0_1_2);
     pub const MAX_RUN_TIME: Self = Self::new("the max-run-time option", Release::V0_1_2);
     pub const UNLIMITED_CALLS: Self = Self::new("unlimited calls", Release::V0_1_2);
 
@@ -81,7 +83,10 @@ impl Feature {
 
     /// The features that a change of options starts to use. Those already in use do not prevent other changes.
     pub fn of_options(old: &SubscriptionConfig, new: &SubscriptionConfig) -> Vec<Self> {
+        let is_per_second = new.message_interval() == Duration::from_secs(1).checked_div(new.rate_messages);
         let uses = [
+            (Self::RATE_PER_KEY, new.key_interval().is_some() && old.key_interval().is_none()),
+            (Self::SLOW_RATES, !is_per_second && new.message_interval() != old.message_interval()),
             (Self::KEY_ORDERING, new.ordering == Ordering::Key && old.ordering != Ordering::Key),
             (Self::CONNECTIONS, new.connections != old.connections),
             (Self::WEBHOOKS, new.webhook_format != old.webhook_format),

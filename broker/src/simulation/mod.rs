@@ -7,6 +7,7 @@
 mod clients;
 mod cluster;
 mod evidence;
+mod floods;
 mod history;
 mod jobs;
 mod leases;

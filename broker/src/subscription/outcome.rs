@@ -27,7 +27,7 @@ pub enum Outcome {
     Failed(String),
     /// The handler was still running after `--max-run-time`.
     Overrun(String),
-    /// The handler asked to get the first message again after this long.
+    /// The handler asked to get the first message again after this long. With no time, the batch is split instead.
     Deferred { reason: Option<String>, after: Duration },
     /// A worker had no free thread, and has not started the messages.
     GivenBack,

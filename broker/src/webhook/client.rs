@@ -28,6 +28,8 @@ pub struct Response {
     pub retry_after: Option<Duration>,
     /// The receiver never wants this request again.
     pub is_aborted: bool,
+    /// `retry_after` applies to this request, and not to the URL.
+    pub is_deferred: bool,
     /// What has arrived of an error's body.
     pub body: Vec<u8>,
 }
@@ -118,9 +120,11 @@ impl HttpClient {
             }
             let retry_after =
                 head.headers.get(RETRY_AFTER).and_then(|value| retry_after(value.to_str().ok()?, SystemTime::now()));
-            let is_aborted =
-                head.headers.get("webhook-delivery").is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"abort-message"));
-            return Ok(Response { status: head.status, retry_after, is_aborted, body: kept });
+            let asks = |wish: &[u8]| {
+                head.headers.get("webhook-delivery").is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(wish))
+            };
+            let (is_aborted, is_deferred) = (asks(b"abort-message"), asks(b"defer-message"));
+            return Ok(Response { status: head.status, retry_after, is_aborted, is_deferred, body: kept });
         }
     }
 

@@ -105,11 +105,12 @@ impl<P: MessageListener> Forwarding<P> {
         if self.warnings.pass_reason(&failure.reason).is_some() {
             warn(format!("message {id} was not accepted: {}", failure.reason));
         }
-        let error = match failure.reason {
-            reason if failure.is_rejected => ConsumeError::Rejected(reason),
-            reason if failure.is_attempt => ConsumeError::Failed(reason),
+        let error = match (failure.reason, failure.retry_after) {
+            (reason, Some(delay)) => ConsumeError::retry_after(reason, delay),
+            (reason, _) if failure.is_rejected => ConsumeError::Rejected(reason),
+            (reason, _) if failure.is_attempt => ConsumeError::Failed(reason),
             // Restarting a development server must not cost dead letters.
-            reason => ConsumeError::Unavailable(reason),
+            (reason, _) => ConsumeError::Unavailable(reason),
         };
         Err((failure.accepted, error))
     }

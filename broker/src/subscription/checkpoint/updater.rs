@@ -25,6 +25,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 const CONCURRENT_WRITES: usize = 32;
 /// Periodic writes stay small, because a busy partition has one every second. What they leave out is repeated after a crash.
 const MAX_PERIODIC_BYTES: usize = 4096;
+/// Keys with backlogs get extra room, because leaving one out would repeat everything that has overtaken it.
+const BYTES_PER_KEY: usize = 80;
 const MAX_FINAL_BYTES: usize = 60_000;
 
 /// A checkpoint that is about to be stored.
@@ -152,7 +154,8 @@ impl CheckpointUpdater {
     /// Returns false if the write has to be retried.
     async fn write(&self, worker: &Arc<dyn Checkpointed>, write: Write) -> bool {
         let Write { path, checkpoint, progress, is_final, .. } = write;
-        let (payload, is_complete) = progress.to_payload(checkpoint, if is_final { MAX_FINAL_BYTES } else { MAX_PERIODIC_BYTES });
+        let periodic = MAX_FINAL_BYTES.min(MAX_PERIODIC_BYTES + progress.unfinished_keys.len() * BYTES_PER_KEY);
+        let (payload, is_complete) = progress.to_payload(checkpoint, if is_final { MAX_FINAL_BYTES } else { periodic });
         worker.checkpoint_state().set_partial(!is_complete && !is_final);
         let unwatched = self.queue.lock().count_write(Instant::now());
         let set = match unwatched {

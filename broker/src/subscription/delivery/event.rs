@@ -31,6 +31,16 @@ pub struct Chunk {
     pub expired_to: Option<u64>,
 }
 
+impl Chunk {
+    pub fn messages(&self) -> u32 {
+        self.slices.iter().map(|slice| slice.count).sum()
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.slices.iter().map(|slice| slice.bytes.len()).sum()
+    }
+}
+
 #[derive(Debug)]
 pub enum Event<'a> {
     /// The result of [`Action::Read`].
@@ -90,7 +100,7 @@ pub enum Reply {
     Busy {
         has_evidence: bool,
     },
-    /// The handler wants the first message again after this long.
+    /// The handler wants the first message again after this long. With no time, it may mean any message of the call.
     Deferred(Duration),
     /// The first message was permanently rejected.
     Rejected,
@@ -132,6 +142,8 @@ pub enum Effect {
 #[derive(Clone, Copy, Debug)]
 pub struct Capacity {
     pub messages: u32,
+    /// The size of the shortest call that still uses the connection well.
+    pub brief_messages: u32,
     pub bytes: usize,
     /// The number of connections that this partition could use.
     pub connections: u32,
@@ -141,8 +153,8 @@ pub struct Capacity {
 pub enum Action {
     /// Read up to this many new messages.
     Read(u32),
-    /// Read earlier messages again.
-    Reload(RangeInclusive<MessageId>),
+    /// Read earlier messages again, up to this many bytes.
+    Reload(RangeInclusive<MessageId>, usize),
     Send(Request),
 }
 

@@ -5,6 +5,7 @@ use hqueue_protocol::id::MessageId;
 use super::event::{Action, CallId, Request};
 use super::key_set::KeySet;
 use super::machine::Delivery;
+use super::parked::Tail;
 use super::run::{MessageState, Run};
 
 const READ_MESSAGES: u32 = 1000;
@@ -27,7 +28,8 @@ impl Delivery {
         self.pending.split_call(ids, count);
         let is_returned = |run: &&mut Run| run.state == MessageState::InFlight(call) && run.last >= *next;
         self.pending.runs_mut().iter_mut().filter(is_returned).for_each(|run| run.state = MessageState::Ready);
-        self.given_back = rest.last().copied().zip(rest.len().try_into().ok()).filter(|_| self.policy.allows_overtaking());
+        self.selector.given_back =
+            rest.last().copied().zip(rest.len().try_into().ok()).filter(|_| self.policy.allows_overtaking());
     }
 
     /// Whether a call no longer affects the checkpoint, or a rescan is waiting for it.
@@ -48,12 +50,14 @@ impl Delivery {
         let last = *ids.last().filter(|_| ids.is_sorted_by(|a, b| a < b)).ok_or(Unadopted::Never)?;
         if self.rescan.is_some() {
             return Err(Unadopted::NotYet);
+        } else if let Some(tail) = self.tail_that_may_hold(ids) {
+            return Ok(Action::Reload(tail.start.id.successor()..=tail.last, usize::MAX));
         } else if let Some(reload) = self.separate(ids) {
             return Ok(reload);
         }
         let found = self.check_order(ids, last)?;
         if self.pending.end().id < last {
-            let room = if can_read && self.pending.messages() < MAX_UNFINISHED { self.room() } else { 0 };
+            let room = if can_read && self.pending.unparked_messages() < MAX_UNFINISHED { self.room() } else { 0 };
             return if room == 0 { Err(Unadopted::Never) } else { Ok(Action::Read(room.min(READ_MESSAGES))) };
         } else if found != ids.len() {
             return Err(Unadopted::Never);
@@ -69,12 +73,19 @@ impl Delivery {
         Ok(Action::Send(request))
     }
 
+    /// A job is among the next messages of its key, which are not in runs yet after a restart.
+    fn tail_that_may_hold(&self, ids: &[MessageId]) -> Option<&Tail> {
+        let (missing, parked) = (*ids.iter().find(|id| self.pending.run_of(**id).is_none())?, self.pending.parked());
+        let tails = parked.tails_with_fewer_runs(ids.len().min(parked.share(self.policy.pool())));
+        tails.filter(|tail| tail.start.id < missing && missing <= tail.last).min_by_key(|tail| tail.start.id)
+    }
+
     /// Splits the waiting runs until each has only messages among `ids`, or none. That needs their bodies.
     fn separate(&mut self, ids: &[MessageId]) -> Option<Action> {
         let mut index = 0;
         while let Some(run) = self.pending.runs().get(index) {
-            if is_waiting(run) && (1..run.count as usize).contains(&among(ids, run)) {
-                let Some(slice) = run.slice() else { return Some(Action::Reload(run.first..=run.last)) };
+            if run.is_waiting() && (1..run.count as usize).contains(&among(ids, run)) {
+                let Some(slice) = run.slice() else { return Some(Action::Reload(run.first..=run.last, usize::MAX)) };
                 let is_held = |id| ids.binary_search(&id).is_ok();
                 let alike = slice.messages().flatten().take_while(|message| is_held(message.id) == is_held(slice.first)).count();
                 self.pending.split_to_fit(index, alike.try_into().unwrap_or(u32::MAX), usize::MAX);
@@ -95,17 +106,13 @@ impl Delivery {
                 }
             } else if is_in_call || in_call.contains(&run.key) {
                 return Err(Unadopted::NotYet);
-            } else if held != run.count as usize || !is_waiting(run) || unfinished.contains(&run.key) {
+            } else if held != run.count as usize || !run.is_waiting() || unfinished.contains(&run.key) {
                 return Err(Unadopted::Never);
             }
             found += held;
         }
         Ok(found)
     }
-}
-
-const fn is_waiting(run: &Run) -> bool {
-    matches!(run.state, MessageState::Ready | MessageState::Backoff { .. })
 }
 
 /// How many of the sorted `ids` lie within the run.

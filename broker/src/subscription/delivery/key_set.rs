@@ -1,12 +1,13 @@
 //! Ordering keys and their hashes.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasherDefault, Hasher};
 
 use hqueue_protocol::key::{KEY_HEADER, key_hash};
 use hqueue_protocol::stored::{StoredMessage, StoredSlice};
 
 pub type KeySet = HashSet<u64, BuildHasherDefault<Prehashed>>;
+pub type KeyMap<V> = HashMap<u64, V, BuildHasherDefault<Prehashed>>;
 
 /// Keys are hashed once, when they are read.
 #[derive(Default)]
@@ -35,6 +36,27 @@ pub fn key_of(message: &StoredMessage<'_>) -> u64 {
 
 pub fn first_message(slice: &StoredSlice) -> Option<StoredMessage<'_>> {
     slice.messages().flatten().next()
+}
+
+/// Splits slices wherever the key changes, and returns each piece with the hash of its key.
+pub fn split_by_key(slices: Vec<StoredSlice>) -> Vec<(u64, StoredSlice)> {
+    let mut pieces = Vec::new();
+    for slice in slices {
+        let mut messages = slice.messages().flatten().map(|message| (key_of(&message), message.id, message.raw.len())).peekable();
+        let (mut start, mut left) = (0, slice.count);
+        let (mut key, mut first) = (messages.peek().map_or(1, |message| message.0), slice.first);
+        loop {
+            let (mut end, mut count, mut last) = (start, 0, first);
+            while let Some((_, id, bytes)) = messages.next_if(|message| message.0 == key) {
+                (end, count, last) = (end + bytes, count + 1, id);
+            }
+            let Some(next) = messages.peek() else { break };
+            pieces.push((key, StoredSlice { bytes: slice.bytes.slice(start..end), count, first, last }));
+            (key, first, start, left) = (next.0, next.1, end, left.saturating_sub(count));
+        }
+        pieces.push((key, StoredSlice { bytes: slice.bytes.slice(start..), count: left, first, last: slice.last }));
+    }
+    pieces
 }
 
 /// Splits slices between adjacent messages that do not belong together.

@@ -1,8 +1,9 @@
 //! The state transitions.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
-use hqueue_metadata::{Checkpoint, OnPoison, Progress, SubscriptionOptions};
+use hqueue_metadata::{Checkpoint, Progress, SubscriptionOptions};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use tokio::time::Instant;
@@ -10,36 +11,28 @@ use tokio::time::Instant;
 use super::event::{Action, CallId, Capacity, Chunk, Effect, Event, Position, Reply, Request};
 use super::ordering::OrderingPolicy;
 use super::pending::Pending;
+use super::poison::{Letter, Poison};
 use super::probe::Probe;
-use super::redeliveries::Redeliveries;
+use super::rereads::Rereads;
 use super::restored::Restored;
 use super::retry::RetryState;
 use super::run::{History, MessageState, Run};
+use super::selector::Selector;
+use super::snapshot;
+use super::turns::{Head, LARGE_BACKLOG};
 use super::view::View;
 
-const SKIPPED: &str = "skipped by an operator";
 /// Finished messages are skipped in reads of at least this size, however small the batches are.
 const RESTORE_READ: u32 = 1000;
-
-/// A dead letter that has to be stored.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Letter {
-    pub id: MessageId,
-    pub attempts: u32,
-    pub error: String,
-}
 
 #[derive(Debug)]
 pub struct Delivery {
     pub(super) policy: OrderingPolicy,
-    max_attempts: u32,
-    on_poison: OnPoison,
-    /// False for subscribers of a dead-letter queue.
-    can_dead_letter: bool,
     pub(super) pending: Pending,
-    retry: RetryState,
+    pub(super) selector: Selector,
+    rereads: Rereads,
     probe: Probe,
-    letters: VecDeque<Letter>,
+    poison: Poison,
     restored: Option<Box<Restored>>,
     /// Attempts from a stored checkpoint and the last id they apply to, until that message has been read.
     restored_attempts: Option<(u32, MessageId)>,
@@ -47,11 +40,10 @@ pub struct Delivery {
     calls: u32,
     /// Calls whose messages are not pending: redeliveries, and those that started before a seek.
     pub(super) untracked_calls: u32,
-    redeliveries: Redeliveries,
     /// A rescan waits for the calls in flight. True if it repeats finished messages.
     pub(super) rescan: Option<bool>,
-    /// The last of the messages that a worker gave back, and their number. They may be slow, so they are spread over all connections.
-    pub(super) given_back: Option<(MessageId, u32)>,
+    /// Of the latest capacity.
+    call_bytes: usize,
     /// A reload has happened since the last call, so sending comes before another.
     has_reloaded: bool,
 }
@@ -60,21 +52,18 @@ impl Delivery {
     pub fn new(options: &SubscriptionOptions, can_dead_letter: bool, start: Checkpoint, progress: Progress, seed: u64) -> Self {
         let mut delivery = Self {
             policy: OrderingPolicy::new(options),
-            max_attempts: options.max_attempts,
-            on_poison: options.on_poison,
-            can_dead_letter,
             pending: Pending::new(Position { id: start.id, number: start.number }),
-            retry: RetryState::new(options, seed),
+            selector: Selector::new(RetryState::new(options, seed)),
+            rereads: Rereads::default(),
             probe: Probe::default(),
-            letters: VecDeque::new(),
+            poison: Poison::new(options, can_dead_letter),
             restored: None,
             restored_attempts: None,
             next_call: 0,
             calls: 0,
             untracked_calls: 0,
-            redeliveries: Redeliveries::default(),
             rescan: None,
-            given_back: None,
+            call_bytes: options.batch_bytes as usize,
             has_reloaded: false,
         };
         delivery.restart(start, progress);
@@ -83,28 +72,32 @@ impl Delivery {
 
     pub fn handle(&mut self, event: Event<'_>, now: Instant) -> Option<Effect> {
         let lost = |count| (count > 0).then_some(Effect::Lost(count));
-        let mut effect = None;
+        let (mut effect, has_new_bodies) = (None, matches!(event, Event::Read(_) | Event::Reloaded { .. }));
         match event {
             Event::Read(chunk) => {
                 self.append(chunk);
-                self.probe.on_read(|| self.policy.has_untried(self.pending.runs()), |n| now + self.retry.outage_delay(n), now);
+                self.probe.on_read(
+                    || self.policy.has_untried(self.pending.runs()),
+                    |n| now + self.selector.retry.outage_delay(n),
+                    now,
+                );
             }
-            Event::Reloaded { from, chunk } => {
-                self.has_reloaded = true;
-                effect = lost(self.pending.unpark(from, &chunk, self.policy.unpark_limit()) + self.pending.reload(from, chunk));
-            }
+            Event::Reloaded { from, chunk } => effect = lost(self.reload(from, chunk, now)),
             Event::Completed { call, reply, ids, error } => effect = self.complete(call, reply, ids, error, now),
-            Event::Acknowledged { call, count, ids } => self.finish_first(call, count, ids),
+            Event::Acknowledged { call, count, ids } => {
+                self.selector.on_seen(call, self.pending.runs(), count, now);
+                self.finish_first(call, count, ids);
+            }
             Event::DeadLettered(id) => {
-                self.letters.retain(|letter| letter.id != id);
+                self.poison.letters.retain(|letter| letter.id != id);
                 self.pending.finish_dead_letter(id);
-                self.retry.reset();
+                self.selector.retry.reset();
             }
             Event::DeadLettersDelayed => self.pending.set_aside(),
             Event::Expired(below) => {
                 let is_in_use = |run: &Run| matches!(run.state, MessageState::InFlight(_) | MessageState::DeadLettering);
                 effect = lost(self.pending.finish(|run| run.last < below && !is_in_use(run)));
-                self.runs_where(|run| run.first < below).for_each(|run| run.body = None);
+                self.runs_where(|run| run.first < below).for_each(Run::evict);
             }
             Event::Seek(to) => self.restart(to, Progress::default()),
             Event::Rescan { repeats_finished } => self.rescan = self.rescan.max(Some(repeats_finished)),
@@ -115,29 +108,41 @@ impl Delivery {
                 .for_each(|run| run.state = MessageState::Ready),
             Event::Rerouted => self.pending.runs_mut().iter_mut().for_each(|run| run.wake_once(|wake| &mut wake.on_reroute)),
             Event::Recovered => {
-                self.retry.reset();
+                self.selector.retry.reset();
                 self.pending.runs_mut().iter_mut().for_each(|run| run.wake_once(|wake| &mut wake.on_recovery));
             }
             Event::Reconfigured(options) => self.reconfigure(options, now),
-            Event::Evict => self.pending.runs_mut().iter_mut().for_each(|run| run.body = None),
+            Event::Evict => self.pending.runs_mut().iter_mut().for_each(Run::evict),
         }
         if self.rescan.is_some() && self.calls == 0 {
             self.restart(self.checkpoint(), self.progress());
         } else if self.pending.runs().is_empty() {
-            self.retry.reset();
+            self.selector.retry.reset();
             self.probe = Probe::default();
-        } else if let Some(threshold) = self.policy.park_threshold() {
-            self.pending.park(threshold);
+        } else {
+            self.park_if_crowded(has_new_bodies, now);
         }
         self.pending.shrink();
         effect
     }
 
     /// Reading stops at this many runs, which must not be 0. Runs beyond a lower limit stay until they are finished.
-    pub fn limit_runs(&mut self, max_runs: u32) {
+    pub fn limit_runs(&mut self, mut max_runs: u32, now: Instant) {
+        if let Some(pacer) = &mut self.selector.pacer {
+            pacer.prune(self.pending.runs(), max_runs, now);
+            max_runs -= u32::try_from(pacer.size_in_runs()).unwrap_or(u32::MAX).min(max_runs / 2);
+        }
         self.policy = self.policy.with_max_runs(max_runs);
-        if let Some(threshold) = self.policy.park_threshold().filter(|_| self.calls == 0 && self.room() == 0) {
-            self.pending.park(threshold);
+        if self.calls == 0 {
+            self.park_if_crowded(false, now);
+        }
+    }
+
+    /// Sets the time between two messages of a key.
+    pub fn limit_keys(&mut self, interval: Option<Duration>) {
+        match interval.filter(|_| self.policy.is_keyed()) {
+            Some(interval) => self.selector.pacer.get_or_insert_default().set_interval(interval),
+            None => self.selector.pacer = None,
         }
     }
 
@@ -146,32 +151,46 @@ impl Delivery {
         if !self.can_call() {
             return None;
         }
-        let head = self.next_head(now);
-        if let Some((_, run)) = head.filter(|(_, run)| run.body.is_none()) {
-            let messages = capacity.messages.min(self.retry.batch_limit(run));
-            return Some(Action::Reload(run.first..=self.policy.reach(self.pending.runs(), run, messages)));
+        self.call_bytes = capacity.bytes;
+        let (chosen, pool) = (self.next_head(now), self.policy.pool());
+        let head = chosen.map(|head| head.run);
+        if let Some(run) = head.filter(|run| run.body.is_none()) {
+            // Bodies would be evicted again while their keys wait for the rate limit.
+            let per_key = if self.view().keeps_bodies(now) { u32::MAX } else { self.selector.messages_per_key() };
+            let messages = capacity.messages.min(self.selector.retry.batch_limit(run)).min(per_key);
+            let last = self.policy.reach(self.pending.runs(), run, messages);
+            return Some(Action::Reload(run.first..=last, self.rereads.bytes_of(per_key as usize, capacity)));
         }
         if (head.is_none() || !self.has_reloaded)
-            && let Some(ids) = self.pending.to_unpark(self.policy.unpark_limit())
+            && let Some(tail) = self.rereads.next(&self.pending, head, pool, now)
         {
-            return Some(Action::Reload(ids));
+            return Some(self.rereads.action(tail, pool, capacity));
         }
         if head.is_none() && self.restored.is_some() {
             capacity.messages = capacity.messages.max(RESTORE_READ);
         }
-        match if can_read { self.wanted(head.map(|(_, run)| run), capacity, now) } else { 0 } {
-            0 => self.start_call(head?.0, capacity, now).map(Action::Send),
-            messages => Some(Action::Read(messages)),
+        if let messages @ 1.. = if can_read { self.wanted(head, capacity, now) } else { 0 } {
+            return Some(Action::Read(messages));
         }
+        let (head, call) = (chosen.map(|head| (head.index, head.overtakes))?, self.new_call());
+        self.has_reloaded = false;
+        self.selector.start_call(call, head, self.policy, &mut self.pending, capacity, now).map(Action::Send)
+    }
+
+    /// Returns true if more reads might find a key that should go before the next call. `poll` then asks for them.
+    pub fn look_further(&mut self, now: Instant) -> bool {
+        let is_useful = self.policy.is_keyed() && self.next_head(now).is_some_and(|head| head.run.backlog >= LARGE_BACKLOG);
+        self.has_reloaded &= !is_useful;
+        is_useful
     }
 
     /// Whether `poll` would return an action.
     pub fn has_work(&self, can_read: bool, now: Instant) -> bool {
-        let smallest = Capacity { messages: 1, bytes: 1, connections: 1 };
+        let smallest = Capacity { messages: 1, brief_messages: 1, bytes: 1, connections: 1 };
         self.can_call()
             && (self.next_head(now).is_some()
                 || (can_read && self.wanted(None, smallest, now) > 0)
-                || self.pending.to_unpark(self.policy.unpark_limit()).is_some())
+                || self.rereads.next(&self.pending, None, self.policy.pool(), now).is_some())
     }
 
     /// When the next backoff ends.
@@ -179,14 +198,16 @@ impl Delivery {
         self.pending
             .runs()
             .iter()
-            .filter_map(|run| self.retry.not_before(run))
+            .filter_map(|run| self.selector.not_before(run, now))
+            .chain(self.rereads.deadline())
             .chain(self.probe.deadline())
             .filter(|at| *at > now)
             .min()
     }
 
     pub fn can_call(&self) -> bool {
-        self.rescan.is_none() && self.policy.allows_call(self.calls, self.untracked_calls as usize > self.redeliveries.calls())
+        self.rescan.is_none()
+            && self.policy.allows_call(self.calls, self.untracked_calls as usize > self.selector.redeliveries.calls())
     }
 
     /// How many of these dead letters, counted from the first, can be sent now.
@@ -194,7 +215,7 @@ impl Delivery {
         match (self.can_call(), self.policy.is_ordered()) {
             (false, _) => 0,
             (true, false) => letters.count,
-            (true, true) => self.redeliveries.count_free(letters, self.pending.runs()),
+            (true, true) => self.selector.redeliveries.count_free(letters, self.pending.runs()),
         }
     }
 
@@ -202,18 +223,18 @@ impl Delivery {
     pub fn start_redelivery(&mut self, slice: StoredSlice) -> Request {
         self.untracked_calls += 1;
         let call = self.new_call();
-        self.redeliveries.begin(call, &slice);
+        self.selector.redeliveries.begin(call, &slice);
         Request { call, slices: vec![slice], ..Request::default() }
     }
 
     /// The dead letters to store, oldest first.
     pub const fn letters(&self) -> &VecDeque<Letter> {
-        &self.letters
+        &self.poison.letters
     }
 
     /// The letters that can be stored in any order. Only a letter that was set aside can be followed by one that depends on it.
     pub fn independent_letters(&self) -> impl Iterator<Item = &Letter> {
-        self.letters.iter().take(if self.policy.is_ordered() && !self.pending.aside().is_empty() { 1 } else { usize::MAX })
+        self.poison.letters.iter().take(if self.policy.is_ordered() && !self.pending.aside().is_empty() { 1 } else { usize::MAX })
     }
 
     /// The message that [`skip`](Self::skip) applies to: the oldest one that has led an unsuccessful call.
@@ -225,18 +246,15 @@ impl Delivery {
 
     /// Dead-letters that message, unless a call in flight consumes it.
     pub fn skip(&mut self, id: MessageId) {
-        let Some(run) = self.pending.runs_mut().iter_mut().find(|run| run.first == id) else { return };
-        match run.state {
-            MessageState::InFlight(_) => run.trouble.get_or_insert_default().must_skip = true,
-            MessageState::DeadLettering => {}
-            _ => self.letters.push_back(condemn(run, SKIPPED)),
+        if let Some(run) = self.pending.runs_mut().iter_mut().find(|run| run.first == id) {
+            self.poison.skip(run);
         }
     }
 
     /// The checkpoint to store. `began` and `version` are not set.
     pub fn checkpoint(&self) -> Checkpoint {
         let Position { id, number } = self.pending.checkpoint();
-        let is_oldest = |run: &&Run| run.attempts() > 0 && !self.pending.parked().holds(run.first, None);
+        let is_oldest = |run: &&Run| run.attempts() > 0 && self.pending.parked().tails().all(|tail| tail.start.id >= run.first);
         let oldest = self.pending.runs().first().filter(is_oldest);
         let (attempts, attempts_to) = oldest.map(|run| (run.attempts(), run.last)).or(self.restored_attempts).unzip();
         Checkpoint { number, attempts: attempts.unwrap_or(0), attempts_to, ..Checkpoint::at(id) }
@@ -244,7 +262,11 @@ impl Delivery {
 
     /// What to store with the checkpoint.
     pub fn progress(&self) -> Progress {
-        if self.rescan == Some(true) { Progress::default() } else { self.view().progress() }
+        match (self.rescan, &self.restored) {
+            (Some(true), _) => Progress::default(),
+            (None, None) => snapshot::save(&self.pending).unwrap_or_else(|| self.view().progress()),
+            _ => self.view().progress(),
+        }
     }
 
     /// Where the next read starts.
@@ -267,7 +289,7 @@ impl Delivery {
     }
 
     pub fn view(&self) -> View<'_> {
-        View { policy: self.policy, pending: &self.pending, retry: &self.retry, restored: self.restored.as_deref() }
+        View { policy: self.policy, pending: &self.pending, selector: &self.selector, restored: self.restored.as_deref() }
     }
 
     fn runs_where(&mut self, matches: impl Fn(&Run) -> bool) -> impl Iterator<Item = &mut Run> {
@@ -287,34 +309,58 @@ impl Delivery {
         }
     }
 
-    fn next_head(&self, now: Instant) -> Option<(usize, &Run)> {
-        let heads = self.policy.heads(self.pending.runs());
-        self.retry.choose(heads.filter(|(_, run)| self.retry.is_due(run, now) && !self.redeliveries.holds(run.key)))
+    fn next_head(&self, now: Instant) -> Option<Head<'_>> {
+        self.selector.next_head(self.policy, self.pending.runs(), now)
+    }
+
+    fn park_if_crowded(&mut self, has_new_bodies: bool, now: Instant) {
+        if self.policy.is_crowded(&self.pending, has_new_bodies.then_some(self.call_bytes)) {
+            self.pending
+                .park(self.policy.pool(), |run| run.trouble.is_some() || self.selector.paced_until(run.key, now).is_some());
+        }
     }
 
     fn append(&mut self, mut chunk: Chunk) {
-        chunk.slices = self.policy.split_by_key(chunk.slices);
-        if let Some(mut restored) = self.restored.take() {
-            chunk.slices = restored.split(chunk.slices);
-            self.pending.append(chunk, |slice| (!restored.skip(slice)).then(|| self.policy.key(slice)));
-            let letters = self.letters.len();
-            for run in self.pending.runs_mut().iter_mut().filter(|run| self.can_dead_letter && restored.is_dead(run.first)) {
-                self.letters.push_back(condemn(run, "it failed while the dead-letter queue was unavailable"));
-            }
-            if self.letters.len() > letters {
-                self.pending.set_aside();
-            }
-            self.restored = Some(restored).filter(|restored| restored.end() > self.pending.end().id);
-        } else {
-            self.pending.append(chunk, |slice| Some(self.policy.key(slice)));
+        self.rereads.on_read(&chunk, !self.pending.parked().keys().is_empty());
+        let (messages, letters, mut slices) = (chunk.messages(), self.poison.letters.len(), std::mem::take(&mut chunk.slices));
+        if let Some(restored) = &self.restored {
+            slices = restored.split(slices);
         }
+        self.pending.append(&chunk, messages, self.policy.split(slices), self.policy.pool(), |run| {
+            let Some(restored) = &mut self.restored else { return true };
+            let is_finished = run.slice().is_some_and(|slice| restored.skip(&slice));
+            if !is_finished && self.poison.can_dead_letter && restored.is_dead(run.first) {
+                self.poison.condemn(run, "it failed while the dead-letter queue was unavailable");
+            }
+            !is_finished
+        });
+        if self.poison.letters.len() > letters {
+            self.pending.set_aside();
+        }
+        self.restored.take_if(|restored| restored.end() <= self.pending.end().id);
+        self.restore_attempts();
+    }
+
+    /// Returns how many messages no longer exist.
+    fn reload(&mut self, from: MessageId, chunk: Chunk, now: Instant) -> u64 {
+        self.has_reloaded = true;
+        self.rereads.on_reload(&chunk);
+        let is_oldest = self.pending.parked().oldest_free().is_none_or(|start| start.successor() >= from);
+        let (lost, charged) = (self.pending.reload(from, &chunk), if is_oldest { 0 } else { chunk.bytes() });
+        let Some((released, lost_in_tails)) = self.pending.unpark(from, chunk, self.policy.pool()) else { return lost };
+        self.rereads.on_released(released, charged, now);
+        self.restore_attempts();
+        lost + lost_in_tails
+    }
+
+    fn restore_attempts(&mut self) {
         let Some((attempts, last)) = self.restored_attempts else { return };
         self.pending.split_to_fit(0, 1, usize::MAX);
         if let Some(run) = self.pending.runs_mut().first_mut().filter(|run| run.first <= last) {
             let trouble = run.trouble.get_or_insert_default();
             (trouble.attempts, trouble.suspicion.failures, trouble.is_isolated) = (attempts, attempts, true);
             (run.history, self.restored_attempts) = (History::Suspect, None);
-        } else if self.pending.end().id >= last {
+        } else if self.pending.end().id >= last && !self.pending.parked().holds(last, None) {
             self.restored_attempts = None;
         }
     }
@@ -325,56 +371,28 @@ impl Delivery {
         self.next_call
     }
 
-    fn start_call(&mut self, head: usize, mut capacity: Capacity, now: Instant) -> Option<Request> {
-        let run = self.pending.runs().get(head)?;
-        let (attempts, suspicion, is_suspect) = (run.attempts(), run.suspicion(), run.history == History::Suspect);
-        capacity.messages = capacity.messages.min(self.retry.batch_limit(run));
-        if let Some((_, count)) = self.given_back.filter(|(last, _)| run.first <= *last) {
-            capacity.messages = capacity.messages.min(count.div_ceil(capacity.connections));
-        }
-        let selected = self.policy.select(&mut self.pending, head, capacity, |run| {
-            !run.is_isolated()
-                && (run.history == History::Suspect) == is_suspect
-                && self.retry.is_due(run, now)
-                && !self.redeliveries.holds(run.key)
-        });
-        let slices = Vec::with_capacity(selected.len());
-        let mut request = Request { call: self.new_call(), slices, attempts, suspicion, gaps: Vec::new() };
-        self.retry.on_call(self.pending.runs().get(head)?, request.call);
-        let mut next_offset = 0;
-        for index in selected {
-            let run = self.pending.runs_mut().get_mut(index)?;
-            let slice = StoredSlice { bytes: run.body.take()?, count: run.count, first: run.first, last: run.last };
-            match request.slices.last() {
-                None => run.key_name = self.policy.key_name(&slice),
-                Some(previous) if run.offset != next_offset => request.gaps.push(previous.last.successor()..=run.start.id),
-                Some(_) => {}
-            }
-            next_offset = run.offset + u64::from(run.count);
-            run.state = MessageState::InFlight(request.call);
-            request.slices.push(slice);
-        }
-        self.has_reloaded = false;
-        Some(request)
-    }
-
     fn complete(&mut self, call: CallId, reply: Reply, ids: &[MessageId], error: &str, now: Instant) -> Option<Effect> {
         let in_call = move |run: &Run| run.state == MessageState::InFlight(call);
         self.calls -= 1;
-        self.retry.end_call(call);
+        let seen = match reply {
+            Reply::All => u32::MAX,
+            Reply::First(count) => count,
+            _ => u32::from(reply != Reply::Inconclusive),
+        };
+        self.selector.on_seen(call, self.pending.runs(), seen, now);
+        self.selector.end_call(call);
         let Some(history) = self.pending.runs().iter().find(|run| in_call(run)).map(|run| run.history) else {
             self.untracked_calls -= 1;
-            self.redeliveries.end(call);
             return None;
         };
         let mut effect = None;
         if matches!(reply, Reply::Busy { .. } | Reply::Deferred(_) | Reply::Failed(_)) {
-            self.probe.on_failure(|n| now + self.retry.outage_delay(n));
+            self.probe.on_failure(|n| now + self.selector.retry.outage_delay(n));
         }
         // What becomes of the messages that are still in flight after the reply has been applied.
         let (state, history) = match reply {
             Reply::All => {
-                self.retry.on_success(history);
+                self.selector.retry.on_success(history);
                 self.probe.on_success();
                 self.pending.finish(in_call);
                 return None;
@@ -384,6 +402,10 @@ impl Delivery {
                 (MessageState::Ready, History::Clean)
             }
             Reply::Busy { has_evidence } => self.defer(ids, has_evidence, now).unwrap_or((MessageState::Ready, History::Clean)),
+            Reply::Deferred(Duration::ZERO) if ids.len() > 1 => {
+                self.selector.retry.search_again();
+                (MessageState::Ready, History::Suspect)
+            }
             Reply::Deferred(wait) => {
                 self.pending.isolate_first(ids).into_iter().for_each(|run| run.postpone(wait, now));
                 (MessageState::Ready, History::Clean)
@@ -398,9 +420,8 @@ impl Delivery {
             if in_call(run) {
                 (run.state, run.history) = (state, run.history.max(history));
             }
-            let has_ended = !matches!(run.state, MessageState::InFlight(_) | MessageState::DeadLettering);
-            if has_ended && run.trouble.as_ref().is_some_and(|trouble| trouble.must_skip) {
-                self.letters.push_back(condemn(run, SKIPPED));
+            if run.trouble.as_ref().is_some_and(|trouble| trouble.must_skip) {
+                self.poison.skip(run);
             }
         }
         effect
@@ -409,7 +430,7 @@ impl Delivery {
     fn finish_first(&mut self, call: CallId, count: u32, ids: &[MessageId]) {
         let in_call = |run: &Run| run.state == MessageState::InFlight(call);
         if self.pending.runs().iter().any(in_call) {
-            self.retry.reset();
+            self.selector.retry.reset();
             self.probe.on_success();
             self.pending.split_call(ids, count);
             self.pending.finish(|run| in_call(run) && ids.get(count as usize).is_some_and(|next| run.last < *next));
@@ -420,11 +441,11 @@ impl Delivery {
     fn defer(&mut self, ids: &[MessageId], has_evidence: bool, now: Instant) -> Option<(MessageState, History)> {
         let run = self.pending.isolate_first(ids)?;
         let trouble = run.trouble.get_or_insert_default();
-        let backoff = self.retry.on_busy(trouble, has_evidence, now);
+        let backoff = self.selector.retry.on_busy(trouble, has_evidence, now);
         if !self.policy.allows_overtaking() || (trouble.deferrals == 1 && run.history != History::Suspect) {
             return Some((backoff, History::Deferred));
         }
-        self.retry.isolate(trouble);
+        self.selector.retry.isolate(trouble);
         Some((backoff, History::Suspect))
     }
 
@@ -434,36 +455,31 @@ impl Delivery {
         run.history = History::Suspect;
         let trouble = run.trouble.get_or_insert_default();
         if let Reply::Failed(failure) = reply {
-            run.state = self.retry.on_failure(trouble, failure, now);
-            if !failure.is_attempt || ids.len() > 1 || trouble.attempts < self.max_attempts {
+            run.state = self.selector.retry.on_failure(trouble, failure, now);
+            if !failure.is_attempt || ids.len() > 1 || trouble.attempts < self.poison.max_attempts {
                 return None;
             }
         } else {
             trouble.attempts = trouble.attempts.saturating_add(1);
         }
-        let was_rejected = reply == Reply::Rejected;
-        if self.can_dead_letter && (was_rejected || self.on_poison == OnPoison::DeadLetter) {
-            self.letters.push_back(condemn(run, error));
-            (!was_rejected).then_some(Effect::Poison)
-        } else {
-            run.state = MessageState::Blocked;
-            Some(Effect::Blocked(run.first))
-        }
+        self.poison.give_up(run, reply == Reply::Rejected, error)
     }
 
     fn restart(&mut self, to: Checkpoint, progress: Progress) {
-        self.pending = Pending::new(Position { id: to.id, number: to.number });
-        self.restored = Restored::new(progress);
+        (self.pending, self.restored) = match snapshot::restore(&progress).filter(|_| self.policy.is_keyed()) {
+            Some(pending) => (pending, None),
+            None => (Pending::new(Position { id: to.id, number: to.number }), Restored::new(progress)),
+        };
         self.restored_attempts = (to.attempts > 0).then(|| (to.attempts, to.attempts_to.unwrap_or(MessageId::MAX)));
         self.untracked_calls = self.calls;
-        (self.rescan, self.given_back) = (None, None);
-        self.letters.clear();
-        self.retry.reset();
+        (self.rescan, self.selector.given_back) = (None, None);
+        self.poison.letters.clear();
+        self.selector.retry.reset();
     }
 
     fn resume(&mut self) {
         self.restored_attempts = None;
-        self.retry.reset();
+        self.selector.retry.reset();
         for run in self.runs_where(|run| run.state != MessageState::DeadLettering) {
             (run.trouble, run.history) = (None, History::Clean);
             if !matches!(run.state, MessageState::InFlight(_)) {
@@ -474,24 +490,17 @@ impl Delivery {
 
     /// New options may shorten a backoff or unblock a message, but cause no extra attempt otherwise.
     fn reconfigure(&mut self, options: &SubscriptionOptions, now: Instant) {
-        (self.policy, self.max_attempts, self.on_poison) =
-            (OrderingPolicy::new(options), options.max_attempts, options.on_poison);
-        self.retry.reconfigure(options);
+        self.policy = OrderingPolicy::new(options);
+        self.poison.reconfigure(options);
+        self.selector.retry.reconfigure(options);
         self.probe = Probe::default();
         for run in self.pending.runs_mut().iter_mut().filter(|run| !run.is_postponed()) {
             let failures = run.trouble.as_ref().map_or(0, |trouble| trouble.suspicion.failures.max(trouble.deferrals));
             match &mut run.state {
-                MessageState::Backoff { until, .. } => *until = (*until).min(now + self.retry.delay(failures)),
-                MessageState::Blocked if self.can_dead_letter && self.on_poison == OnPoison::DeadLetter => {
-                    run.state = MessageState::Ready;
-                }
+                MessageState::Backoff { until, .. } => *until = (*until).min(now + self.selector.retry.delay(failures)),
+                MessageState::Blocked if !self.poison.blocks() => run.state = MessageState::Ready,
                 _ => {}
             }
         }
     }
-}
-
-fn condemn(run: &mut Run, error: &str) -> Letter {
-    run.state = MessageState::DeadLettering;
-    Letter { id: run.first, attempts: run.trouble.get_or_insert_default().attempts, error: error.to_owned() }
 }

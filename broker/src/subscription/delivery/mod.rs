@@ -8,20 +8,27 @@ mod jobs;
 mod key_set;
 mod machine;
 mod ordering;
+mod pacer;
 mod parked;
 mod pending;
+mod poison;
 mod probe;
 mod redeliveries;
+mod rereads;
 mod restored;
 mod retry;
 mod run;
+mod selector;
+mod snapshot;
 #[cfg(test)]
 mod tests;
+mod turns;
 mod view;
 
 pub use event::{Action, CallId, Capacity, Chunk, Effect, Event, Failure, Position, Reply, Request, Suspicion};
 pub use jobs::Unadopted;
 pub use key_set::key_of;
-pub use machine::{Delivery, Letter};
+pub use machine::Delivery;
+pub use poison::Letter;
 pub use run::{MessageState, RUN_BYTES};
 pub use view::{Held, KeyStanding, Obstacle};

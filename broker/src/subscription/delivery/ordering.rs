@@ -8,17 +8,18 @@
 
 use hqueue_metadata::{Ordering, SubscriptionOptions};
 use hqueue_protocol::id::MessageId;
-use hqueue_protocol::stored::{StoredMessage, StoredSlice};
+use hqueue_protocol::stored::StoredSlice;
 
 use super::event::Capacity;
-use super::key_set::{KeySet, first_message, key_name, key_of, split_where};
+use super::key_set::{KeySet, split_by_key};
+use super::parked::Pool;
 use super::pending::Pending;
 use super::run::{History, MessageState, Run};
 
 /// While this many runs have failed or wait for others, only a `Probe` reads further.
 const MAX_WAITING: u32 = 2000;
-/// Longer keys are truncated for display.
-const MAX_KEY_NAME: usize = 256;
+/// Under key ordering, this `--max-span`, which is the default and the largest, sets no limit.
+const UNLIMITED_SPAN: u32 = 1_000_000;
 /// Key ordering looks ahead by up to this many full batches to find independent keys.
 const KEY_LOOKAHEAD: usize = 4;
 
@@ -26,8 +27,9 @@ const KEY_LOOKAHEAD: usize = 4;
 pub struct OrderingPolicy {
     ordering: Ordering,
     max_calls: u32,
-    max_span: u32,
-    /// Under key ordering, the most messages that are tracked individually.
+    max_span: u64,
+    batch_bytes: usize,
+    /// Under key ordering, the most messages that are tracked individually, apart from those of parked keys.
     max_lookahead: u32,
     /// How many runs the broker has memory for.
     max_runs: u32,
@@ -36,21 +38,27 @@ pub struct OrderingPolicy {
 impl OrderingPolicy {
     pub fn new(options: &SubscriptionOptions) -> Self {
         let (max_calls, max_span) = match options.ordering {
-            Ordering::Partition => (1, u32::MAX),
-            Ordering::Key => (u32::MAX, options.max_span),
-            Ordering::None => (options.calls, options.max_span),
+            Ordering::Partition => (1, u64::MAX),
+            Ordering::Key if options.max_span >= UNLIMITED_SPAN => (u32::MAX, u64::MAX),
+            Ordering::Key => (u32::MAX, options.max_span.into()),
+            Ordering::None => (options.calls, options.max_span.into()),
         };
-        let max_lookahead = MAX_WAITING.max(options.batch_messages.saturating_mul(2)).min(max_span);
-        Self { ordering: options.ordering, max_calls, max_span, max_lookahead, max_runs: u32::MAX }
+        let max_lookahead = MAX_WAITING.max(options.batch_messages.saturating_mul(2)).min(options.max_span);
+        let batch_bytes = options.batch_bytes as usize;
+        Self { ordering: options.ordering, max_calls, max_span, batch_bytes, max_lookahead, max_runs: u32::MAX }
     }
 
     pub const fn with_max_runs(self, max_runs: u32) -> Self {
         Self { max_runs, ..self }
     }
 
-    /// Each message may be a run of its own.
-    fn lookahead(self) -> u32 {
-        self.max_lookahead.min(self.max_runs)
+    /// Each message may be a run of its own. Parked keys use the same memory, but cannot take all of it.
+    fn lookahead(self, pending: &Pending) -> u32 {
+        self.max_lookahead.min(left(self.max_runs, pending.parked_runs() as u64).max(self.max_runs.div_ceil(2)))
+    }
+
+    pub fn pool(self) -> Pool {
+        Pool { runs: self.max_lookahead.min(self.max_runs.div_ceil(4)) as usize, bytes: self.batch_bytes * KEY_LOOKAHEAD }
     }
 
     /// Whether another call may start beside `calls` others. `untracked`: the keys of one of them are unknown.
@@ -62,13 +70,17 @@ impl OrderingPolicy {
         self.ordering != Ordering::None
     }
 
+    pub fn is_keyed(self) -> bool {
+        self.ordering == Ordering::Key
+    }
+
     pub fn allows_overtaking(self) -> bool {
         self.ordering != Ordering::Partition
     }
 
     /// How many more messages fit in the span.
     pub fn span_left(self, pending: &Pending) -> u32 {
-        left(self.max_span, pending.span())
+        u32::try_from(self.max_span.saturating_sub(pending.span())).unwrap_or(u32::MAX)
     }
 
     /// How many more messages may be read before one is finished.
@@ -76,7 +88,7 @@ impl OrderingPolicy {
         let aside = pending.aside().len();
         let waiting = || aside + pending.runs().iter().filter(|run| run.history != History::Clean).count();
         let room = match self.ordering {
-            Ordering::Key => left(self.lookahead(), pending.messages() + aside as u64),
+            Ordering::Key => left(self.lookahead(pending), pending.unparked_messages() + aside as u64),
             _ if aside + pending.runs().len() >= MAX_WAITING as usize && waiting() >= MAX_WAITING as usize => 0,
             _ => left(self.max_runs, (aside + pending.runs().len()) as u64).saturating_mul(pending.messages_per_run()),
         };
@@ -96,32 +108,21 @@ impl OrderingPolicy {
         self.heads(runs).any(|(_, run)| run.trouble.is_none() && !matches!(run.state, MessageState::InFlight(_)))
     }
 
-    /// How many messages have to wait for failed ones before their keys are parked. `None` if parking would gain nothing.
-    pub fn park_threshold(self) -> Option<u32> {
-        (self.ordering == Ordering::Key && self.max_span > self.lookahead()).then_some(self.lookahead() / 2)
+    /// Whether the lookahead is so full that `wanted` stops reading. `call_bytes` is the latest capacity, if the bodies are to be checked.
+    pub fn is_crowded(self, pending: &Pending, call_bytes: Option<usize>) -> bool {
+        let lookahead = self.lookahead(pending);
+        let bytes = || pending.runs().iter().filter(|run| !run.is_parked).map(Run::loaded_bytes).sum::<usize>();
+        // With a span that is no larger than the lookahead, parking would gain nothing.
+        self.is_keyed()
+            && self.max_span > lookahead.into()
+            && (left(lookahead, pending.unparked_messages() + pending.aside().len() as u64) <= lookahead / 8
+                || call_bytes.is_some_and(|call| bytes() >= call * KEY_LOOKAHEAD))
     }
 
-    /// How many messages of parked keys are read back at a time.
-    pub fn unpark_limit(self) -> u32 {
-        self.lookahead().div_ceil(4)
-    }
-
-    /// Splits slices wherever the key changes.
-    pub fn split_by_key(self, slices: Vec<StoredSlice>) -> Vec<StoredSlice> {
-        if self.ordering == Ordering::Key { split_where(slices, |a, b| key_name(a) == key_name(b)) } else { slices }
-    }
-
-    /// The hashed key of a slice's first message, or 0 if keys do not matter.
-    pub fn key(self, slice: &StoredSlice) -> u64 {
-        self.keyed_message(slice).map_or(0, |message| key_of(&message))
-    }
-
-    pub fn key_name(self, slice: &StoredSlice) -> Option<Box<[u8]>> {
-        self.keyed_message(slice).map(|message| key_name(&message).iter().take(MAX_KEY_NAME).copied().collect())
-    }
-
-    fn keyed_message(self, slice: &StoredSlice) -> Option<StoredMessage<'_>> {
-        (self.ordering == Ordering::Key).then(|| first_message(slice))?
+    /// Splits slices wherever the key changes. Each piece comes with the hash of its key, or 0 if keys do not matter.
+    pub fn split(self, slices: Vec<StoredSlice>) -> impl Iterator<Item = (u64, StoredSlice)> {
+        let (keyed, plain) = if self.is_keyed() { (split_by_key(slices), Vec::new()) } else { (Vec::new(), slices) };
+        keyed.into_iter().chain(plain.into_iter().map(|slice| (0, slice)))
     }
 
     /// The runs that wait for no other, with their indexes.
@@ -143,10 +144,10 @@ impl OrderingPolicy {
     pub fn wanted(self, pending: &Pending, head: Option<&Run>, capacity: Capacity) -> u32 {
         // Each read costs another pass over the lookahead, so key ordering refills it in large steps while it has something to send.
         let room = self.room(pending);
-        if self.ordering == Ordering::Key && head.is_some() && room < self.lookahead() / 8 {
+        if self.ordering == Ordering::Key && head.is_some() && room < self.lookahead(pending) / 8 {
             return 0;
         }
-        let ready = pending.runs().iter().filter(|run| run.state == MessageState::Ready);
+        let ready = pending.runs().iter().filter(|run| run.state == MessageState::Ready && !run.is_parked);
         let (messages, bytes) = ready.fold((0, 0), |(messages, bytes), run| (messages + run.count, bytes + run.loaded_bytes()));
         let wanted = match (self.ordering, head) {
             (Ordering::Key, None) => u32::MAX,
@@ -170,8 +171,14 @@ impl OrderingPolicy {
     }
 
     /// Chooses the runs of a call that starts at index `head`, splitting the last one to fit.
-    pub fn select(self, pending: &mut Pending, head: usize, capacity: Capacity, may_join: impl Fn(&Run) -> bool) -> Vec<usize> {
-        let Capacity { mut messages, mut bytes, connections } = capacity;
+    pub fn select(
+        self,
+        pending: &mut Pending,
+        head: usize,
+        capacity: Capacity,
+        mut may_join: impl FnMut(&Run) -> bool,
+    ) -> Vec<usize> {
+        let Capacity { mut messages, mut bytes, connections, .. } = capacity;
         // `open`: the keys whose earlier runs are all in the call.
         let (mut open, mut keys_left) = (KeySet::default(), 0);
         if self.ordering == Ordering::Key {
@@ -180,7 +187,7 @@ impl OrderingPolicy {
             keys_left = self.heads(pending.runs()).count().div_ceil(shares as usize);
             // Runs beyond a lookahead that has shrunk are finished in batches as large as before.
             let held = u32::try_from(pending.messages()).unwrap_or(u32::MAX);
-            messages = messages.min(held.clamp(self.lookahead(), self.max_lookahead).div_ceil(shares));
+            messages = messages.min(held.clamp(self.lookahead(pending), self.max_lookahead).div_ceil(shares));
         }
         let mut selected = Vec::new();
         let mut overflow = None;
@@ -216,7 +223,7 @@ impl OrderingPolicy {
     }
 
     fn within_span(self, runs: &[Run]) -> impl Iterator<Item = (usize, &Run)> {
-        let end = runs.first().map_or(0, |run| run.offset + u64::from(self.max_span));
+        let end = runs.first().map_or(0, |run| run.offset.saturating_add(self.max_span));
         runs.iter().enumerate().take_while(move |(_, run)| run.offset < end)
     }
 }

@@ -9,12 +9,14 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 
 use super::event::{Chunk, Position};
-use super::key_set::KeySet;
-use super::parked::ParkedKeys;
+use super::key_set::KeyMap;
+use super::parked::{ParkedKeys, Pool, unpin};
 use super::run::{MessageState, Run, pop_before};
 
 /// From this many runs on, a failing key takes less space in a checkpoint than the gaps around its messages.
 const SCATTERED_RUNS: u32 = 4;
+/// A key that makes progress is worth parking once it has this many messages in the lookahead.
+const PARKED_BACKLOG: u64 = 4;
 
 /// The unfinished messages up to `end`. All others up to there are finished.
 #[derive(Debug)]
@@ -23,6 +25,8 @@ pub struct Pending {
     runs: Vec<Run>,
     /// The number of messages in `runs`.
     messages: u64,
+    /// How many of the runs belong to parked keys, and their messages.
+    pooled: (usize, u64),
     /// The average in the last chunk. Small puts, keys and a filter all make runs short.
     messages_per_run: u32,
     parked: ParkedKeys,
@@ -35,8 +39,13 @@ pub struct Pending {
 
 impl Pending {
     pub fn new(start: Position) -> Self {
-        let (runs, parked, aside) = (Vec::new(), ParkedKeys::default(), Vec::new());
-        Self { runs, messages: 0, messages_per_run: 1, parked, aside, end: start, end_offset: 0, is_filtered: false }
+        Self::with_tails(ParkedKeys::default(), start, 0)
+    }
+
+    /// Of the `end_offset` messages before `end`, only those in these tails are unfinished.
+    pub fn with_tails(parked: ParkedKeys, end: Position, end_offset: u64) -> Self {
+        let (runs, aside) = (Vec::new(), Vec::new());
+        Self { runs, messages: 0, pooled: (0, 0), messages_per_run: 1, parked, aside, end, end_offset, is_filtered: false }
     }
 
     pub fn runs(&self) -> &[Run] {
@@ -51,13 +60,31 @@ impl Pending {
         self.messages
     }
 
+    pub const fn unparked_messages(&self) -> u64 {
+        self.messages - self.pooled.1
+    }
+
+    /// Without those in tails.
+    pub const fn parked_messages(&self) -> u64 {
+        self.pooled.1
+    }
+
+    /// The memory of the parked keys, where each key counts as a run too.
+    pub fn parked_runs(&self) -> usize {
+        self.pooled.0 + self.parked.keys().len()
+    }
+
+    pub fn parked_bytes(&self) -> usize {
+        self.runs.iter().filter(|run| run.is_parked).map(Run::loaded_bytes).sum()
+    }
+
     pub const fn messages_per_run(&self) -> u32 {
         self.messages_per_run
     }
 
     /// How many runs the allocated memory holds.
-    pub const fn allocated_runs(&self) -> usize {
-        self.runs.capacity() + self.aside.capacity()
+    pub fn allocated_runs(&self) -> usize {
+        self.runs.capacity() + self.aside.capacity() + self.parked.keys().len()
     }
 
     /// Frees the memory of finished runs once they are the majority.
@@ -92,7 +119,7 @@ impl Pending {
     }
 
     pub fn unfinished(&self) -> u64 {
-        self.messages + self.aside.len() as u64 + self.parked.tails().values().map(|tail| tail.count).sum::<u64>()
+        self.messages + self.aside.len() as u64 + self.parked.tails().map(|tail| tail.count).sum::<u64>()
     }
 
     /// The number of finished messages after the checkpoint.
@@ -102,8 +129,8 @@ impl Pending {
 
     /// The keys that are parked, or have failed and have many runs. All of a key's messages after its id are unfinished.
     pub fn waiting_keys(&self) -> BTreeMap<u64, MessageId> {
-        let mut keys: BTreeMap<_, _> =
-            self.parked.tails().iter().map(|(key, tail)| (*key, (tail.start.id, SCATTERED_RUNS))).collect();
+        let parked = self.parked.keys().iter().map(|(hash, key)| (*hash, key.tail.map_or(self.end.id, |tail| tail.start.id)));
+        let mut keys: BTreeMap<_, _> = parked.map(|(key, after)| (key, (after, SCATTERED_RUNS))).collect();
         for run in &self.runs {
             if run.is_first_of_key && run.trouble.is_some() {
                 keys.entry(run.key).or_insert((run.start.id, 0));
@@ -134,18 +161,25 @@ impl Pending {
 
     fn oldest(&self) -> Option<(Position, u64)> {
         let runs = self.runs.first().into_iter().chain(&self.aside).map(|run| (run.start, run.offset));
-        runs.chain(self.parked.tails().values().map(|tail| (tail.start, tail.offset))).min_by_key(|(start, _)| start.id)
+        runs.chain(self.parked.tails().map(|tail| (tail.start, tail.offset))).min_by_key(|(start, _)| start.id)
     }
 
     pub fn set_checkpoint_number(&mut self, number: Option<u64>) {
         self.runs.first_mut().map_or(&mut self.end, |run| &mut run.start).number = number;
     }
 
-    /// Adds a chunk whose slices each have a single key. `admit` returns the key, or `None` for a slice that is already finished.
-    pub fn append(&mut self, chunk: Chunk, mut admit: impl FnMut(&StoredSlice) -> Option<u64>) {
+    /// Adds a chunk, whose slices were taken out and split into `pieces` by key. `admit` returns false for a run that is already finished.
+    pub fn append(
+        &mut self,
+        chunk: &Chunk,
+        messages: u32,
+        pieces: impl Iterator<Item = (u64, StoredSlice)>,
+        pool: Pool,
+        mut admit: impl FnMut(&mut Run) -> bool,
+    ) {
         self.is_filtered = chunk.is_filtered;
-        let messages: u32 = chunk.slices.iter().map(|slice| slice.count).sum();
-        if let Ok(runs @ 1..) = u32::try_from(chunk.slices.len()) {
+        let (known, runs) = (self.runs.len(), pieces.size_hint().0);
+        if let Ok(runs @ 1..) = u32::try_from(runs) {
             self.messages_per_run = (messages / runs).max(1);
         }
         self.end.number = if chunk.is_filtered {
@@ -153,42 +187,72 @@ impl Pending {
         } else {
             chunk.end.number.and_then(|end| end.checked_sub(messages.into()))
         };
-        let known = self.runs.len();
-        self.runs.reserve_exact(chunk.slices.len());
-        for slice in chunk.slices {
+        let mut unsorted = Vec::new();
+        let new = if self.parked.keys().is_empty() { &mut self.runs } else { &mut unsorted };
+        new.reserve_exact(runs);
+        for (key, slice) in pieces {
             let (last, count) = (slice.last, u64::from(slice.count));
-            self.runs.extend(admit(&slice).map(|key| Run::new(slice, key, self.end, self.end_offset)));
+            let mut run = Run::new(slice, key, self.end, self.end_offset);
+            new.extend(admit(&mut run).then_some(run));
             self.end_offset += count;
             self.end = Position { id: last, number: self.end.number.filter(|_| !chunk.is_filtered).map(|n| n + count) };
         }
         self.end = Position { id: chunk.end.id.max(self.end.id), ..chunk.end };
-        self.parked.absorb(&mut self.runs, known);
-        self.reindex();
+        let is_changed = self.runs.len() + unsorted.len() > known;
+        self.parked.absorb(&mut unsorted, &self.runs, pool);
+        self.runs.reserve_exact(unsorted.len());
+        self.runs.append(&mut unsorted);
+        if is_changed {
+            self.reindex();
+        }
     }
 
+    /// Finds the first run and the backlog of each key.
     fn reindex(&mut self) {
-        let mut seen = KeySet::default();
+        let mut firsts = KeyMap::default();
         self.messages = 0;
-        for run in &mut self.runs {
-            run.is_first_of_key = run.key != 0 && seen.insert(run.key);
-            self.messages += u64::from(run.count);
+        for index in 0..self.runs.len() {
+            let Some(run) = self.runs.get_mut(index) else { break };
+            let (key, count) = (run.key, u64::from(run.count));
+            self.messages += count;
+            if key != 0 {
+                let first = *firsts.entry(key).or_insert(index);
+                (run.is_first_of_key, run.backlog) = (first == index, 0);
+                self.runs.get_mut(first).into_iter().for_each(|first| first.backlog += count);
+            }
         }
+        for (hash, key) in self.parked.keys() {
+            if let Some((first, tail)) = firsts.get(hash).and_then(|first| self.runs.get_mut(*first)).zip(key.tail) {
+                first.backlog += tail.count;
+            }
+        }
+        self.pooled = self.parked.recount(&mut self.runs);
     }
 
     /// Removes the runs that are finished. Returns how many messages they had.
     pub fn finish(&mut self, mut is_finished: impl FnMut(&Run) -> bool) -> u64 {
-        let (mut released, mut messages) = (KeySet::default(), 0);
+        // The backlog and the name of each key whose first run has gone.
+        let (mut released, mut messages, mut has_parked) = (KeyMap::default(), 0, false);
         self.runs.retain_mut(|run| {
-            let is_kept = !is_finished(run);
-            messages += if is_kept { 0 } else { u64::from(run.count) };
-            if !is_kept && run.is_first_of_key {
-                released.insert(run.key);
-            } else if is_kept && !run.is_first_of_key && !released.is_empty() {
-                run.is_first_of_key = released.remove(&run.key);
+            if !run.is_first_of_key
+                && !released.is_empty()
+                && let Some((backlog, name)) = released.remove(&run.key)
+            {
+                (run.is_first_of_key, run.backlog, run.key_name) = (true, backlog, name);
             }
-            is_kept
+            if !is_finished(run) {
+                return true;
+            }
+            (messages, has_parked) = (messages + u64::from(run.count), has_parked || run.is_parked);
+            if run.is_first_of_key {
+                released.insert(run.key, (run.backlog.saturating_sub(run.count.into()), run.key_name.take()));
+            }
+            false
         });
         self.messages -= messages;
+        if has_parked {
+            self.pooled = self.parked.recount(&mut self.runs);
+        }
         messages
     }
 
@@ -204,34 +268,29 @@ impl Pending {
         self.reindex();
     }
 
-    /// Parks blocked keys once `threshold` messages wait for them.
-    pub fn park(&mut self, threshold: u32) {
-        let runs = self.runs.len();
-        if self.messages >= threshold.into() {
-            self.parked.park(&mut self.runs, threshold);
+    /// Parks the keys with a backlog if they hold half of the lookahead. `is_held` tells whether a key's first run has to wait.
+    pub fn park(&mut self, pool: Pool, is_held: impl Fn(&Run) -> bool) {
+        let vacancies = self.parked.vacancies(pool);
+        let has_backlog = |run: &Run| run.backlog >= PARKED_BACKLOG || (run.backlog > 1 && is_held(run));
+        let firsts = self.runs.iter().enumerate().filter(|(_, run)| run.is_first_of_key && !run.is_parked && has_backlog(run));
+        let backlogs = firsts.map(|(index, run)| (run.backlog, index));
+        if vacancies == 0 || 2 * backlogs.clone().map(|(backlog, _)| backlog).sum::<u64>() < self.unparked_messages().max(1) {
+            return;
         }
-        if self.runs.len() != runs {
-            self.reindex();
-        }
+        let mut backlogs: Vec<_> = backlogs.collect();
+        backlogs.sort_unstable();
+        self.parked.park(backlogs.into_iter().rev().take(vacancies).map(|(_, index)| index), &mut self.runs, pool);
+        self.reindex();
     }
 
-    /// The ids to read again for parked keys that are free.
-    pub fn to_unpark(&self, limit: u32) -> Option<RangeInclusive<MessageId>> {
-        Some(self.parked.oldest(&self.parked.due(&self.runs, limit))?.start.id.successor()..=self.end.id)
-    }
-
-    /// Takes the messages of such keys from a scan that started at `from`. Returns how many no longer exist.
-    pub fn unpark(&mut self, from: MessageId, chunk: &Chunk, limit: u32) -> u64 {
-        let keys = self.parked.due(&self.runs, limit);
-        if self.parked.oldest(&keys).is_none_or(|tail| tail.start.id.successor() < from || tail.start.id > chunk.end.id) {
-            return 0;
-        }
-        let released = self.parked.release(&keys, chunk.slices.clone(), chunk.end.id, limit);
+    /// Takes the next messages of parked keys from a scan that started at `from`. Returns how many, and how many no longer exist.
+    pub fn unpark(&mut self, from: MessageId, chunk: Chunk, pool: Pool) -> Option<(u64, u64)> {
+        let ((released, lost), before) = (self.parked.release(from, chunk, &self.runs, pool)?, self.messages);
         self.runs.reserve_exact(released.len());
         self.runs.extend(released);
         self.runs.sort_by_key(|run| run.first);
         self.reindex();
-        self.parked.unpark(self.end.id)
+        Some((self.messages - before, lost))
     }
 
     /// Splits a loaded run so that it fits the limits. It keeps at least one message.
@@ -263,7 +322,7 @@ impl Pending {
 
     fn split(&mut self, index: usize, count: u32, last: MessageId, next: MessageId, bytes: usize) {
         let Some(front) = self.runs.get_mut(index) else { return };
-        let mut rest = Run { is_first_of_key: false, ..front.clone() };
+        let mut rest = Run { is_first_of_key: false, key_name: None, ..front.clone() };
         rest.advance(count, last, next);
         rest.start.number.take_if(|_| self.is_filtered);
         rest.body = front.body.as_mut().map(|body| body.split_off(bytes));
@@ -273,14 +332,17 @@ impl Pending {
     }
 
     /// Restores evicted bodies from a scan that started at `from`. Returns how many messages no longer exist.
-    pub fn reload(&mut self, from: MessageId, chunk: Chunk) -> u64 {
-        let mut slices = chunk.slices;
+    pub fn reload(&mut self, from: MessageId, chunk: &Chunk) -> u64 {
+        let is_wanted = |run: &Run| run.body.is_none() && run.is_waiting() && (from..=chunk.end.id).contains(&run.first);
+        if !self.runs.iter().any(is_wanted) {
+            return 0;
+        }
+        let mut slices = chunk.slices.clone();
         slices.reverse();
         let mut lost = 0;
         let reloaded = Vec::with_capacity(self.runs.len());
         for mut run in std::mem::replace(&mut self.runs, reloaded) {
-            let is_evicted = run.body.is_none() && matches!(run.state, MessageState::Ready | MessageState::Backoff { .. });
-            if !is_evicted || !(from..=chunk.end.id).contains(&run.first) {
+            if !is_wanted(&run) {
                 self.runs.push(run);
                 continue;
             }
@@ -297,6 +359,8 @@ impl Pending {
                 lost += u64::from(run.count);
             }
         }
+        let is_loaded = |run: &&mut Run| run.key != 0 && (from..=chunk.end.id).contains(&run.first);
+        unpin(self.runs.iter_mut().filter(is_loaded).collect(), chunk.bytes());
         self.reindex();
         lost
     }

@@ -72,16 +72,18 @@ impl RetryState {
 
     /// Whether a run may be sent now. Throttled runs are sent one call at a time.
     pub fn is_due(&self, run: &Run, now: Instant) -> bool {
-        matches!(run.state, MessageState::Ready | MessageState::Backoff { .. })
+        run.is_waiting()
             && self.not_before(run).is_none_or(|at| at <= now)
             && self.throttle_of(run).is_none_or(|throttle| throttle.call.is_none())
     }
 
-    /// Chooses the next of the runs that are due: the oldest, or during a streak a random one, if possible one that has not failed.
-    pub fn choose<'a>(&self, mut due: impl Iterator<Item = (usize, &'a Run)>) -> Option<(usize, &'a Run)> {
-        if self.throttle.is_none() && self.misses < SEARCH_AFTER {
-            return due.next();
-        }
+    /// Whether so many calls have failed in a row that the next run is chosen at random.
+    pub const fn is_searching(&self) -> bool {
+        self.throttle.is_some() || self.misses >= SEARCH_AFTER
+    }
+
+    /// Chooses a random one of the runs that are due, if possible one that has not failed.
+    pub fn choose<'a>(&self, due: impl Iterator<Item = (usize, &'a Run)>) -> Option<(usize, &'a Run)> {
         let (tried, untried): (Vec<_>, Vec<_>) = due.partition(|(_, run)| run.is_isolated());
         let due = if untried.is_empty() { tried } else { untried };
         due.get(self.choice.checked_rem(due.len())?).copied()
@@ -159,6 +161,11 @@ impl RetryState {
         }
         let wake = Wake { on_reroute: true, on_recovery: !is_first && !failure.has_evidence };
         MessageState::Backoff { until: now + delay, wake }
+    }
+
+    /// Restarts the search at one message per call.
+    pub const fn search_again(&mut self) {
+        self.suspect_batch = 1;
     }
 
     /// Sends a message alone from now on, and restarts the search among the others at one message per call.

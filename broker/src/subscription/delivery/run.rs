@@ -8,9 +8,12 @@ use hqueue_protocol::stored::StoredSlice;
 use tokio::time::Instant;
 
 use super::event::{CallId, Position, Suspicion};
+use super::key_set::{first_message, key_name};
 
 /// The memory of a run without its body. The addition is for its [`Trouble`], or its id and gap in a call.
 pub const RUN_BYTES: usize = size_of::<Run>() + 64;
+/// Longer keys are truncated for display.
+const MAX_KEY_NAME: usize = 256;
 /// A handler that always asks for no wait must not cause a busy loop.
 const MIN_POSTPONE: Duration = Duration::from_millis(10);
 const MAX_POSTPONE: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -86,7 +89,10 @@ pub struct Run {
     pub key: u64,
     /// It has an ordering key, and no earlier run has the same one.
     pub is_first_of_key: bool,
-    /// The key itself, kept for runs that have led a call.
+    /// In the first run of a key: all unfinished messages of that key that have been read.
+    pub backlog: u64,
+    pub is_parked: bool,
+    /// The key itself, kept by some first runs for when their body is gone.
     pub key_name: Option<Box<[u8]>>,
     pub body: Option<Bytes>,
     pub state: MessageState,
@@ -106,6 +112,8 @@ impl Run {
             start,
             key,
             is_first_of_key: false,
+            backlog: 0,
+            is_parked: false,
             key_name: None,
             body: Some(bytes),
             state: MessageState::Ready,
@@ -116,6 +124,30 @@ impl Run {
 
     pub fn slice(&self) -> Option<StoredSlice> {
         Some(StoredSlice { bytes: self.body.clone()?, count: self.count, first: self.first, last: self.last })
+    }
+
+    /// The ordering key, unless keys do not matter or it is not in memory.
+    pub fn name(&self) -> Option<Box<[u8]>> {
+        if self.key == 0 || self.key_name.is_some() {
+            return self.key_name.clone();
+        }
+        first_message(&self.slice()?).map(|message| key_name(&message).iter().take(MAX_KEY_NAME).copied().collect())
+    }
+
+    pub fn remember_name(&mut self) {
+        self.key_name = self.key_name.take().or_else(|| self.name());
+    }
+
+    pub fn evict(&mut self) {
+        if self.is_first_of_key {
+            self.remember_name();
+        }
+        self.body = None;
+    }
+
+    /// Whether it is sent when its time and its turn have come.
+    pub const fn is_waiting(&self) -> bool {
+        matches!(self.state, MessageState::Ready | MessageState::Backoff { .. })
     }
 
     pub fn loaded_bytes(&self) -> usize {

@@ -10,8 +10,9 @@ use tokio::time::Instant;
 use super::ordering::OrderingPolicy;
 use super::pending::Pending;
 use super::restored::Restored;
-use super::retry::RetryState;
 use super::run::{History, MessageState, Run, Trouble};
+use super::selector::Selector;
+use super::turns::LARGE_BACKLOG;
 
 /// A message that has failed or was deferred, and delays those that are ordered after it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,7 +55,7 @@ pub enum Held {
 pub struct View<'a> {
     pub(super) policy: OrderingPolicy,
     pub(super) pending: &'a Pending,
-    pub(super) retry: &'a RetryState,
+    pub(super) selector: &'a Selector,
     pub(super) restored: Option<&'a Restored>,
 }
 
@@ -107,8 +108,18 @@ impl<'a> View<'a> {
     }
 
     /// How many runs the allocated memory holds.
-    pub const fn allocated_runs(self) -> usize {
-        self.pending.allocated_runs()
+    pub fn allocated_runs(self) -> usize {
+        self.pending.allocated_runs() + self.selector.pacer.as_ref().map_or(0, |pacer| pacer.size_in_runs())
+    }
+
+    /// Whether bodies are worth keeping between calls, because the rate limit allows the next one soon.
+    pub fn keeps_bodies(self, now: Instant) -> bool {
+        self.selector.pacer.as_ref().is_some_and(|pacer| pacer.interval() <= Duration::from_secs(1) && pacer.holds_any(now))
+    }
+
+    /// Until when the rate limit holds a key back.
+    pub fn paced_until(self, key: u64, now: Instant) -> Option<Instant> {
+        self.selector.paced_until(key, now)
     }
 
     /// Whether only the limit on runs keeps more messages from being read.
@@ -126,13 +137,25 @@ impl<'a> View<'a> {
         self.pending.runs().iter().chain(self.pending.aside()).filter_map(move |run| self.as_obstacle(run, now))
     }
 
-    /// The keys that `status` may name, in any order.
-    pub fn keys(&self, now: Instant) -> Vec<KeyStanding> {
-        let standing = |obstacle: Obstacle| {
-            let held = Some(if obstacle.is_deferred { Held::Deferred } else { Held::Failing });
-            Some(KeyStanding { key: obstacle.key?.into(), backlog: 1, is_exact: false, held, wait: obstacle.wait })
+    /// The keys that are held back or have a large backlog, in any order. `has_unread` makes the backlogs lower bounds.
+    pub fn keys(self, has_unread: bool, now: Instant) -> Vec<KeyStanding> {
+        let parked = self.pending.parked().keys();
+        let firsts = self.pending.runs().iter().filter(|run| run.is_first_of_key).map(|run| (run.key, run.backlog, Some(run)));
+        let tails = parked.iter().filter(|(_, key)| key.runs == 0).filter_map(|(hash, key)| Some((*hash, key.tail?.count, None)));
+        let standing = |(hash, backlog, first): (u64, u64, Option<&Run>)| {
+            let paced = self.paced_until(hash, now).map(|until| until - now);
+            let obstacle =
+                first.filter(|run| run.state != MessageState::DeadLettering).and_then(|run| self.as_obstacle(run, now));
+            let (held, wait) = match obstacle {
+                Some(Obstacle { is_deferred: true, wait, .. }) => (Some(Held::Deferred), wait.max(paced)),
+                Some(Obstacle { wait, .. }) => (Some(Held::Failing), wait.max(paced)),
+                None if paced.is_none() && backlog < LARGE_BACKLOG => return None,
+                None => (paced.map(|_| Held::Rate), paced),
+            };
+            let name = first.and_then(Run::name).or_else(|| parked.get(&hash)?.name.clone())?;
+            Some(KeyStanding { key: name.into(), backlog, is_exact: !has_unread, held, wait })
         };
-        self.obstacles(now).filter(|obstacle| obstacle.state != MessageState::DeadLettering).filter_map(standing).collect()
+        firsts.chain(tails).filter_map(standing).collect()
     }
 
     /// The obstacle that delays a message, which may be the message itself.
@@ -146,7 +169,7 @@ impl<'a> View<'a> {
     }
 
     fn as_obstacle(self, run: &Run, now: Instant) -> Option<Obstacle> {
-        let wait = self.retry.not_before(run).filter(|at| *at > now).map(|at| at - now);
+        let wait = self.selector.retry.not_before(run).filter(|at| *at > now).map(|at| at - now);
         let is_busy = |trouble: &Trouble| trouble.deferrals > 0 && trouble.suspicion.failures == 0;
         let is_deferred = run.history == History::Deferred || run.is_postponed() || run.trouble.as_deref().is_some_and(is_busy);
         (run.trouble.is_some() || is_deferred || wait.is_some()).then(|| Obstacle {

@@ -171,7 +171,8 @@ impl Scheduler {
         let source = self.ready.pop()?;
         self.serving += 1;
         let (messages, bytes) = self.tuning.batch(self.health.is_serial(now));
-        Some(Task::Serve { source, capacity: Capacity { messages, bytes, connections } })
+        let brief_messages = self.tuning.brief_batch(self.serving);
+        Some(Task::Serve { source, capacity: Capacity { messages, brief_messages, bytes, connections } })
     }
 
     /// Ends a [`Task::Serve`]. Comes before the source is requeued, so that no second sender is started for it.

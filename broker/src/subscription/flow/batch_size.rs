@@ -8,6 +8,11 @@ const MAX_GROWTH: u32 = 8;
 const TIMEOUT_DIVISOR: u32 = 10;
 /// The target while quick feedback matters more than efficiency.
 const SHORT_CALL: Duration = Duration::from_millis(100);
+/// A brief call takes at least this long, and at least the second time per call in flight, which bounds the calls per second.
+const BRIEF_CALL: Duration = Duration::from_millis(5);
+const BRIEF_CALL_SPACING: Duration = Duration::from_micros(500);
+/// It also takes this many times the fixed cost of a call.
+const BRIEF_CALL_EFFICIENCY: u32 = 20;
 const NOISY_CALL: Duration = Duration::from_millis(500);
 /// A learned byte limit rises by an eighth after this many successful calls, in case it was too low or the server has changed.
 const CALLS_PER_RAISE: u32 = 256;
@@ -23,6 +28,10 @@ pub struct BatchSizer {
     ceiling: u32,
     /// The duration of the last call with a single message, which no smaller batch can improve on.
     floor: Duration,
+    /// The duration of the shortest call. Unlike `floor`, it rises only slowly.
+    fastest: Duration,
+    /// Moving averages of the size and the duration of the calls with several messages.
+    usual: Option<(f64, f64)>,
     /// The most messages that a worker is expected to start before it gives back the rest.
     unsplit: u32,
     max_bytes: usize,
@@ -37,6 +46,8 @@ impl BatchSizer {
             short_size: INITIAL,
             ceiling: u32::MAX,
             floor: Duration::ZERO,
+            fastest: Duration::MAX,
+            usual: None,
             unsplit: u32::MAX,
             max_bytes: usize::MAX,
             calls_since_raise: 0,
@@ -51,12 +62,30 @@ impl BatchSizer {
         self.unsplit.min(if keep_short { self.size.min(self.short_size) } else { self.size })
     }
 
+    /// The size of the shortest call that is still efficient. `has_fixed_cost` is false if batching saves the consumer nothing.
+    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
+    pub fn brief_size(&self, calls: u32, has_fixed_cost: bool) -> u32 {
+        let Some((messages, seconds)) = self.usual else { return INITIAL };
+        let per_message = seconds / messages;
+        let fixed_cost = if has_fixed_cost { self.fastest.as_secs_f64() - per_message } else { 0.0 };
+        let target = BRIEF_CALL.max(BRIEF_CALL_SPACING * calls).as_secs_f64().max(fixed_cost * f64::from(BRIEF_CALL_EFFICIENCY));
+        // Single messages would not show how much of the time is the fixed cost.
+        ((target / per_message) as u32).max(2)
+    }
+
     pub fn on_success(&mut self, messages: u32, took: Duration) {
         self.calls_since_raise = (self.calls_since_raise + 1) % CALLS_PER_RAISE;
         if self.calls_since_raise == 0 {
             self.max_bytes = self.max_bytes.saturating_add(self.max_bytes / 8 + 1);
         }
         self.floor = if messages == 1 { took } else { self.floor.min(took) };
+        let fastest = if messages == 1 { self.fastest.saturating_add(self.fastest / 8) } else { self.fastest };
+        self.fastest = fastest.min(took);
+        if messages > 1 {
+            let (size, seconds) = (f64::from(messages), took.as_secs_f64());
+            self.usual =
+                Some(self.usual.map_or((size, seconds), |old| ((old.0 * 3.0 + size) / 4.0, (old.1 * 3.0 + seconds) / 4.0)));
+        }
         // A handler with a high fixed cost per call needs a target above that cost, or it would be stuck with single messages.
         let target = (self.timeout / TIMEOUT_DIVISOR).max((self.floor * 3).min((self.floor + self.timeout) / 2));
         let fitting = |time: Duration| {
@@ -121,6 +150,18 @@ mod tests {
     fn a_slow_handler_stays_well_inside_the_timeout() {
         assert!(sizes(0, 50_000)[1..].iter().all(|size| *size == 60));
         assert!(sizes(0, 2_000_000)[1..].iter().all(|size| *size <= 3));
+    }
+
+    #[test]
+    fn brief_calls_are_short_unless_that_would_cost_throughput() {
+        for (per_call_us, per_message_us, sizes) in [(0, 100_000, 2..=2), (200, 1000, 3..=5), (50_000, 10, 1000..=1000)] {
+            let (mut sizer, mut size) = (BatchSizer::new(Duration::from_secs(30)), 1);
+            for _ in 0..30 {
+                sizer.on_success(size, Duration::from_micros(per_call_us + per_message_us * u64::from(size)));
+                size = sizer.brief_size(4, true).min(1000);
+            }
+            assert!(sizes.contains(&size), "{size} is not in {sizes:?}");
+        }
     }
 
     #[test]

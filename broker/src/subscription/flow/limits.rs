@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use hqueue_metadata::SubscriptionOptions;
+use hqueue_metadata::SubscriptionConfig;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -18,10 +18,11 @@ pub struct Limits {
 }
 
 impl Limits {
-    pub fn new(options: &SubscriptionOptions, now: Instant) -> Self {
+    pub fn new(options: &SubscriptionConfig, now: Instant) -> Self {
         // A batch holds at most one second of a rate limit.
         let within = |limit: u32, rate: u32| if rate == 0 { limit } else { limit.min(rate) };
-        let rates = (Bucket::new(options.rate_messages, now), Bucket::new(options.rate_bytes, now));
+        let messages = options.message_interval().map_or(0.0, |interval| interval.as_secs_f64().recip());
+        let rates = (Bucket::new(messages, now), Bucket::new(options.rate_bytes.into(), now));
         Self {
             batch_messages: within(options.batch_messages, options.rate_messages),
             batch_bytes: within(options.batch_bytes, options.rate_bytes) as usize,

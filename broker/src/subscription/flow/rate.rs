@@ -1,10 +1,10 @@
-//! A limit on how much is sent in a second.
+//! A token bucket.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Tokens that come back with time, at most those of a second. What is taken beyond them has to be waited for.
+/// Holds one second's worth of tokens, and at least one. Taking more than it holds results in a wait.
 #[derive(Debug)]
 pub struct Bucket {
     per_second: f64,
@@ -13,10 +13,10 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// Full. 0 a second: without a limit.
+    /// Starts full. A rate of 0 means no limit.
     #[must_use]
-    pub fn new(per_second: u32, now: Instant) -> Self {
-        Self { per_second: per_second.into(), tokens: per_second.into(), at: now }
+    pub fn new(per_second: f64, now: Instant) -> Self {
+        Self { per_second, tokens: per_second.max(1.0), at: now }
     }
 
     /// Takes `amount`, and says how long to wait before it may be used.
@@ -28,7 +28,7 @@ impl Bucket {
         self.at = now;
         #[expect(clippy::cast_precision_loss, reason = "a rate need not be exact to the last bit")]
         let amount = amount as f64;
-        self.tokens = (self.tokens + passed * self.per_second).min(self.per_second) - amount;
+        self.tokens = (self.tokens + passed * self.per_second).min(self.per_second.max(1.0)) - amount;
         if self.tokens >= 0.0 { Duration::ZERO } else { Duration::from_secs_f64(-self.tokens / self.per_second) }
     }
 }
@@ -40,7 +40,7 @@ mod tests {
     #[test]
     fn a_second_gives_what_it_may_and_no_more() {
         let begin = Instant::now();
-        let mut bucket = Bucket::new(100, begin);
+        let mut bucket = Bucket::new(100.0, begin);
         let mut now = begin;
         let mut taken = 0;
         while now < begin + Duration::from_secs(10) {
@@ -51,8 +51,15 @@ mod tests {
     }
 
     #[test]
+    fn a_rate_below_one_per_second_spaces_single_messages() {
+        let now = Instant::now();
+        let mut bucket = Bucket::new(0.5, now);
+        assert_eq!([0, 0, 60, 61].map(|second| bucket.take(1, now + Duration::from_secs(second)).as_secs()), [0, 2, 0, 1]);
+    }
+
+    #[test]
     fn without_a_limit_nothing_waits() {
         let now = Instant::now();
-        assert_eq!(Bucket::new(0, now).take(u64::MAX, now), Duration::ZERO);
+        assert_eq!(Bucket::new(0.0, now).take(u64::MAX, now), Duration::ZERO);
     }
 }

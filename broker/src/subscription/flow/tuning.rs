@@ -85,6 +85,11 @@ impl Tuning {
         (self.sizer.size(keep_short), self.sizer.max_bytes())
     }
 
+    /// The size of the shortest call that is still efficient, with this many calls in flight.
+    pub fn brief_batch(&self, calls: u32) -> u32 {
+        self.sizer.brief_size(calls, self.multiplexing != Multiplexing::Sequential)
+    }
+
     /// Under `auto`, a call that hangs does not count against the limit, so that other partitions and keys continue.
     pub fn calls(&self, may_burst: bool) -> u32 {
         let limit = self.concurrency.limit();

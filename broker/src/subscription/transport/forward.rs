@@ -40,6 +40,8 @@ pub struct NotForwarded {
     pub is_attempt: bool,
     /// The handler never wants it again.
     pub is_rejected: bool,
+    /// The handler wants it again after this long.
+    pub retry_after: Option<std::time::Duration>,
 }
 
 impl WebhookForwarder {
@@ -76,8 +78,12 @@ impl WebhookForwarder {
         Err(NotForwarded {
             accepted: acknowledged as usize,
             reason: reason.to_owned(),
-            is_attempt: !matches!(outcome, Outcome::Busy { .. } | Outcome::Gone(_) | Outcome::Unsent(_)),
+            is_attempt: !matches!(
+                outcome,
+                Outcome::Busy { .. } | Outcome::Deferred { .. } | Outcome::Gone(_) | Outcome::Unsent(_)
+            ),
             is_rejected: matches!(outcome, Outcome::Rejected(_)),
+            retry_after: if let Outcome::Deferred { after, .. } = outcome { Some(after) } else { None },
         })
     }
 

@@ -17,6 +17,8 @@ use crate::subscription::outcome::{Doubt, Outcome};
 use crate::webhook::{Encoder, HttpClient, Post, PostError, Response, WebhookTarget, excerpt};
 
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
+/// `Retry-After: 0`, or a date in the past, must not cause a flood of requests.
+const MIN_DEFERRAL: Duration = Duration::from_millis(100);
 /// The task and the buffers of hyper's connection.
 const HTTP_BYTES: usize = 24 << 10;
 
@@ -27,6 +29,8 @@ pub struct Webhook {
     encoder: Encoder,
     dialer: Dialer,
     timeout: Duration,
+    /// For a deferred message without `Retry-After`.
+    default_deferral: Duration,
     is_raw: bool,
 }
 
@@ -40,6 +44,7 @@ impl Webhook {
             encoder: Encoder::new(target, queue, subscriber),
             dialer,
             timeout: options.call_timeout,
+            default_deferral: options.retry_min,
             is_raw: options.webhook_format.unwrap_or_default() == WebhookFormat::Raw,
         }
     }
@@ -62,7 +67,7 @@ impl Webhook {
 
     /// The outcome of a request of this many messages, unless it was acknowledged.
     fn failure(&self, result: Result<Response, PostError>, messages: u32) -> Option<Outcome> {
-        let Response { status, retry_after, is_aborted, body } = match result {
+        let Response { status, retry_after, is_aborted, is_deferred, body } = match result {
             Ok(response) if response.status.is_success() => return None,
             Ok(response) => response,
             Err(error) => {
@@ -81,6 +86,11 @@ impl Webhook {
             }
             // The batch is split until the message that the receiver means is alone.
             _ if is_aborted => Outcome::Failed(reason + &body),
+            _ if is_deferred && messages == 1 => {
+                let after = retry_after.unwrap_or(self.default_deferral).max(MIN_DEFERRAL);
+                Outcome::Deferred { reason: Some(format!("{reason} and deferred the message for {after:.0?}{body}")), after }
+            }
+            _ if is_deferred => Outcome::Deferred { reason: Some(reason + &body), after: Duration::ZERO },
             StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => {
                 let wait = retry_after.map(|wait| wait.min(MAX_RETRY_AFTER));
                 let note = wait.map(|wait| format!("; waiting {wait:.0?} (Retry-After)")).unwrap_or_default();

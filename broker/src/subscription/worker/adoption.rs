@@ -37,7 +37,8 @@ impl Drop for Exclusive<'_> {
 pub(super) async fn adopt(worker: &Arc<SubscriptionWorker>, ids: &[MessageId], endpoint: Arc<str>) -> Result<Batch, Unadopted> {
     let _one_at_a_time = worker.context.adopting.lock().await;
     let _exclusive = Exclusive::new(worker);
-    let reader = BatchReader::new(worker, Capacity { messages: u32::MAX, bytes: READ_BYTES, connections: 1 });
+    let reader =
+        BatchReader::new(worker, Capacity { messages: u32::MAX, brief_messages: u32::MAX, bytes: READ_BYTES, connections: 1 });
     let mut memory = None;
     loop {
         let (action, epoch) = {
@@ -55,7 +56,7 @@ pub(super) async fn adopt(worker: &Arc<SubscriptionWorker>, ids: &[MessageId], e
         memory = Some(worker.context.budget.reserve(READ_BYTES).await);
         let result = match action {
             Action::Read(messages) => reader.read(messages, epoch).await,
-            Action::Reload(ids) => reader.reload(ids, epoch).await,
+            Action::Reload(ids, bytes) => reader.reload(ids, bytes, epoch).await,
             Action::Send(_) => Ok(()),
         };
         // The next sender reports a store error.

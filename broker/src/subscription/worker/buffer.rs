@@ -41,7 +41,7 @@ impl Scan {
     }
 
     pub fn bytes(&self) -> usize {
-        self.chunk.slices.iter().map(|slice| slice.bytes.len()).sum()
+        self.chunk.bytes()
     }
 }
 

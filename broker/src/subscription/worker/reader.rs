@@ -20,6 +20,10 @@ use crate::subscription::flow::TransitPermit;
 use crate::subscription::report::What;
 
 const STORE_ERROR_BACKOFF: Duration = Duration::from_secs(1);
+/// While only large backlogs are waiting, a turn may read once more for each such period since the previous turn. Otherwise slow
+/// handlers, which leave few turns, would also slow down the search for other keys.
+const TIME_PER_EXTRA_READ: Duration = Duration::from_millis(5);
+const MAX_EXTRA_READS: u128 = 1000;
 
 /// A sender's access to a worker's messages.
 #[derive(Debug)]
@@ -33,13 +37,14 @@ impl<'a> BatchReader<'a> {
         Self { worker, capacity }
     }
 
-    /// Requires the worker's turn. A turn has at most one read and one reload, which bounds its time and memory.
+    /// Requires the worker's turn. A turn keeps about one read and one reload, which bounds its memory.
     pub async fn next_batch(&self, endpoint: Arc<str>, memory: TransitPermit) -> Option<Batch> {
         let (context, partition) = (&self.worker.context, self.worker.partition());
         if expiry::is_check_due(&mut self.worker.state.lock()) {
             Box::pin(self.worker.drop_expired()).await;
         }
         let (mut has_read, mut has_reloaded) = (false, false);
+        let mut extra_reads = None;
         loop {
             let (action, epoch) = {
                 let (mut state, now) = (self.worker.state.lock(), Instant::now());
@@ -50,7 +55,19 @@ impl<'a> BatchReader<'a> {
                 } else if state.redeliverable() > 0 {
                     return state.start_redelivery(self.capacity, endpoint, memory);
                 }
-                state.account_runs();
+                state.account_runs(now);
+                let since_last = now - std::mem::replace(&mut state.timers.polled, now);
+                let allowed = (since_last.as_millis() / TIME_PER_EXTRA_READ.as_millis()).min(MAX_EXTRA_READS);
+                let loaded = |state: &WorkerState| state.delivery.loaded_bytes();
+                let (left, loaded_before) =
+                    extra_reads.get_or_insert_with(|| (allowed, if allowed > 0 { loaded(&state) } else { 0 }));
+                if *left > 0
+                    && (has_read || has_reloaded)
+                    && loaded(&state) < *loaded_before + self.capacity.bytes / 4
+                    && state.delivery.look_further(now)
+                {
+                    (has_read, has_reloaded, *left) = (false, false, *left - 1);
+                }
                 let can_read = !has_read && state.can_read(now);
                 match state.delivery.poll(self.capacity, can_read, now)? {
                     Action::Send(request) => return state.start_call(request, endpoint, memory, None),
@@ -62,8 +79,10 @@ impl<'a> BatchReader<'a> {
                     has_read = true;
                     self.read(messages, epoch).await
                 }
-                Action::Reload(ids) if !std::mem::replace(&mut has_reloaded, true) => Box::pin(self.reload(ids, epoch)).await,
-                Action::Reload(_) | Action::Send(_) => return None,
+                Action::Reload(ids, bytes) if !std::mem::replace(&mut has_reloaded, true) => {
+                    Box::pin(self.reload(ids, bytes, epoch)).await
+                }
+                Action::Reload(..) | Action::Send(_) => return None,
             };
             if let Err(error) = result {
                 // `NotHeld` is a normal part of a handover.
@@ -134,12 +153,12 @@ impl<'a> BatchReader<'a> {
         Arc::clone(state.reading.buffer.insert(buffer))
     }
 
-    pub(super) async fn reload(&self, ids: RangeInclusive<MessageId>, epoch: u64) -> Result<(), StoreError> {
-        let (from, to) = ids.into_inner();
+    pub(super) async fn reload(&self, ids: RangeInclusive<MessageId>, bytes: usize, epoch: u64) -> Result<(), StoreError> {
+        let ((from, to), bytes) = (ids.into_inner(), bytes.min(self.capacity.bytes));
         let mut scanner = self.scanner(&self.worker.state.lock(), from, to.successor());
         // A single message needs no read-ahead.
-        scanner.fill_cold(1, if from == to { 1 } else { self.capacity.bytes }).await?;
-        let Scan { mut chunk, missing, holes, at_end, .. } = Scan::run(&mut scanner, u32::MAX, self.capacity.bytes).await?;
+        scanner.fill_cold(1, if from == to { 1 } else { bytes }).await?;
+        let Scan { mut chunk, missing, holes, at_end, .. } = Scan::run(&mut scanner, u32::MAX, bytes).await?;
         chunk.end.id = if at_end { to } else { chunk.end.id.min(to) };
         self.if_current(epoch, |state| {
             if let Some(Effect::Lost(lost)) = state.handle(Event::Reloaded { from, chunk }) {

@@ -175,19 +175,19 @@ impl WorkerState {
     }
 
     /// Counts the runs, and limits further reads to what the budget allows now.
-    pub(super) fn account_runs(&mut self) {
+    pub(super) fn account_runs(&mut self, now: Instant) {
         self.lookahead.set_runs(self.delivery.view().allocated_runs());
-        self.delivery.limit_runs(self.lookahead.max_runs());
+        self.delivery.limit_runs(self.lookahead.max_runs(), now);
     }
 
     /// Keeps message bodies only while the worker is making progress and the budget has room for them.
-    pub(super) fn account_memory(&mut self, cache: &CacheAccount) {
+    pub(super) fn account_memory(&mut self, cache: &CacheAccount, now: Instant) {
         // During a turn or an adoption, the reader's permit covers what is read.
         if self.turn == Turn::Running || self.hold.adoptions > 0 {
             return;
         }
         let bytes = self.delivery.loaded_bytes() + self.reading.buffered_bytes();
-        let is_active = self.turn == Turn::Queued || !self.calls.is_empty();
+        let is_active = self.turn == Turn::Queued || !self.calls.is_empty() || self.delivery.view().keeps_bodies(now);
         if !((bytes == 0 || is_active) && cache.resize(&mut self.cached_bytes, bytes)) {
             self.handle(Event::Evict);
             cache.resize(&mut self.cached_bytes, 0);

@@ -131,8 +131,9 @@ impl SubscriptionWorker {
         if progress.topics != filter.fingerprint() {
             progress = Progress::default();
         }
-        let delivery =
+        let mut delivery =
             Delivery::new(&context.delivery_options(), context.can_dead_letter(), checkpoint, progress, fastrand::u64(..));
+        delivery.limit_keys(context.options().key_interval());
         let lookahead = Lookahead::new(Arc::clone(&context.lookahead));
         let state = Mutex::new(WorkerState::new(delivery, checkpoint, filter, dead_in_a_row, lookahead, hold));
         Self { partition, context, state, writing: tokio::sync::Mutex::default() }
@@ -151,11 +152,10 @@ impl SubscriptionWorker {
     // Scheduling.
 
     fn schedule(self: &Arc<Self>, mut state: MutexGuard<'_, WorkerState>) {
-        let (mut endpoint, mut deadline) = (None, None);
-        state.account_runs();
+        let (mut endpoint, mut deadline, now) = (None, None, Instant::now());
+        state.account_runs(now);
         state.hold.begin_if(|| !self.context.gate.is_leaving(self.partition));
         if matches!(state.turn, Turn::Idle | Turn::Parked) && !state.is_closed {
-            let now = Instant::now();
             if state.has_work(now) {
                 endpoint = self.context.dispatcher.enqueue(Arc::clone(self) as _);
                 state.turn = if endpoint.is_some() { Turn::Queued } else { Turn::Parked };
@@ -165,7 +165,7 @@ impl SubscriptionWorker {
                 state.turn = Turn::Idle;
             }
         }
-        state.account_memory(&self.context.cache);
+        state.account_memory(&self.context.cache, now);
         drop(state);
         if let Some(endpoint) = endpoint {
             self.context.dispatcher.dispatch(&endpoint);
@@ -216,6 +216,7 @@ impl SubscriptionWorker {
             }
             state.timers.rate_limited_until = None;
             state.handle(Event::Reconfigured(&options));
+            state.delivery.limit_keys(self.context.options().key_interval());
         });
     }
 
@@ -379,7 +380,8 @@ impl SubscriptionWorker {
     }
 
     pub fn keys(&self) -> Vec<KeyStanding> {
-        self.state.lock().delivery.view().keys(Instant::now())
+        let state = self.state.lock();
+        state.delivery.view().keys(state.reading.has_unread || state.turn == Turn::Running, Instant::now())
     }
 
     pub fn blockage(&self) -> Option<Blockage> {
@@ -394,6 +396,7 @@ impl SubscriptionWorker {
     #[must_use]
     pub fn standing(&self, id: MessageId, message: Option<&StoredMessage<'_>>) -> Standing {
         let (state, now, key) = (self.state.lock(), Instant::now(), message.map(key_of));
+        let paced_until = state.timers.rate_limited_until.max(key.and_then(|key| state.delivery.view().paced_until(key, now)));
         Standing {
             is_finished: state.delivery.view().is_finished(id, key),
             began: state.checkpoint.current().began,
@@ -402,7 +405,7 @@ impl SubscriptionWorker {
                 && state.delivery.room() == 0
                 && id > state.delivery.read_position().id,
             calls_are_full: !state.delivery.can_call(),
-            pace: state.timers.rate_limited_until.filter(|until| *until > now).map(|until| until - now),
+            pace: paced_until.filter(|until| *until > now).map(|until| until - now),
             is_lingering: state.reading.has_unread && !state.can_read(now),
             calls: state.calls.iter().map(|(_, call)| call.clone()).collect(),
         }

@@ -1,3 +1,6 @@
+mod fairness;
+mod model;
+
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -63,12 +66,16 @@ impl Fixture {
             let at = self.delivery.read_position().id;
             let can_read = at.timestamp < *self.stored.end();
             let has_work = self.delivery.has_work(can_read, self.now);
-            let action = self.delivery.poll(Capacity { messages: 1000, bytes: 1 << 20, connections: 4 }, can_read, self.now);
+            let action = self.delivery.poll(
+                Capacity { messages: 1000, brief_messages: 1000, bytes: 1 << 20, connections: 4 },
+                can_read,
+                self.now,
+            );
             assert_eq!(action.is_some(), has_work);
             let event = match action? {
                 Action::Read(count) => Event::Read(self.chunk(at.successor(), at.timestamp + i64::from(count))),
                 // Short reloads end in the middle of runs.
-                Action::Reload(ids) => {
+                Action::Reload(ids, _) => {
                     let from = *ids.start();
                     Event::Reloaded { from, chunk: self.chunk(from, ids.end().timestamp.min(from.timestamp + 70)) }
                 }
@@ -277,7 +284,7 @@ fn a_limit_on_runs_bounds_the_memory_and_stops_nothing() {
         loop {
             let max_runs = random.u32(1..50);
             highest = highest.max(max_runs as usize);
-            fixture.delivery.limit_runs(max_runs);
+            fixture.delivery.limit_runs(max_runs, fixture.now);
             let Some((call, ids)) = fixture.next_call() else { break };
             assert!(fixture.delivery.view().allocated_runs() <= highest + 1, "{ordering:?}, seed {seed}");
             fixture.delivery.handle(Event::Completed { call, reply: Reply::All, ids: &[], error: "" }, fixture.now);
@@ -294,7 +301,7 @@ fn a_limit_on_runs_bounds_the_memory_and_stops_nothing() {
 fn a_failing_key_does_not_fill_a_small_lookahead() {
     let mut fixture =
         Fixture::with(SubscriptionOptions { ordering: Ordering::Key, max_span: 1000, ..Default::default() }, 300, 3);
-    fixture.delivery.limit_runs(8);
+    fixture.delivery.limit_runs(8, fixture.now);
     fixture.drain(|ids| if ids.contains(&id(1)) { FAILED } else { Reply::All });
     assert_eq!(fixture.delivery.view().finished(), 200);
     while fixture.delivery.checkpoint().id < id(300) {
@@ -345,7 +352,7 @@ impl Fixture {
             let ids: Vec<_> = numbers.iter().copied().map(id).collect();
             let event = match self.delivery.adopt(&ids, at.timestamp < *self.stored.end())? {
                 Action::Read(count) => Event::Read(self.chunk(at.successor(), at.timestamp + i64::from(count))),
-                Action::Reload(ids) => {
+                Action::Reload(ids, _) => {
                     Event::Reloaded { from: *ids.start(), chunk: self.chunk(*ids.start(), ids.end().timestamp) }
                 }
                 Action::Send(request) => return Ok(request.call),
@@ -384,4 +391,14 @@ fn adopted_jobs_are_not_sent_and_finish_only_their_own_messages() {
     let mut sent = sent.concat();
     sent.sort_unstable();
     assert_eq!(sent, (1..=2000).filter(|n| ![7, 9, 1500].contains(n)).map(id).collect::<Vec<_>>());
+}
+
+#[test]
+fn the_job_of_a_parked_key_is_adopted_after_a_restart() {
+    let options = SubscriptionOptions { ordering: Ordering::Key, max_span: 1_000_000, ..Default::default() };
+    let mut fixture = Fixture::with(options, 10_000, 3);
+    while fixture.next_call().is_some() {}
+    fixture.restart();
+    assert_eq!(fixture.delivery.read_position().id, id(10_000));
+    assert_eq!([&[2, 5][..], &[3], &[4], &[9000]].map(|job| fixture.adopt(job).is_ok()), [true, true, false, false]);
 }
