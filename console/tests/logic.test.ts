@@ -4,7 +4,7 @@ import { allows } from "../src/api/grants";
 import type { QueueOverview } from "../src/api/types";
 import { withHistory } from "../src/lib/series";
 import { brokenJsonWarning, trim, typographyWarning } from "../src/lib/typography";
-import { formatDuration, formatSize, parseDuration, parsePartitions, parseSize, withLocalZone } from "../src/lib/units";
+import { formatDuration, formatSize, parsePartitions, withLocalZone } from "../src/lib/units";
 import { indentJson } from "../src/messages/content";
 import { findProblems } from "../src/overview/health";
 import { TrafficHistory } from "../src/overview/history";
@@ -25,19 +25,12 @@ const queue = (fields: Partial<QueueOverview>): QueueOverview => ({
 });
 const overview = (time_ms: number, ...queues: QueueOverview[]) => ({ time_ms, brokers: [], warnings: [], queues });
 
-test("durations and sizes survive a form unchanged", () => {
-  for (const value of [0, 1, 1500, 90_000, 86_400_000, 1e9, 2 ** 30, 2 ** 40 + 1]) {
-    assert.equal(parseDuration(formatDuration(value)), value);
-    assert.equal(parseSize(formatSize(value)), value);
-  }
-  assert.equal(parseDuration("1h 30m"), 5_400_000);
-  assert.equal(parseSize("1.5 kib"), 1536);
+test("durations and sizes are formatted without rounding", () => {
+  assert.deepEqual([0, 1500, 90_000, 86_400_000].map(formatDuration), ["0", "1500ms", "90s", "1d"]);
+  assert.deepEqual([1e9, 2 ** 30, 1025].map(formatSize), ["1GB", "1GiB", "1025B"]);
 });
 
-test("ambiguous input is rejected", () => {
-  for (const text of ["", "7", "1M", "1month", "-1d", "1,5h", "1h30"])
-    assert.throws(() => parseDuration(text), /Invalid duration/, text);
-  for (const text of ["", "GiB", "-1", "1,5GB", "1e6", "99999999TiB"]) assert.throws(() => parseSize(text), /Invalid size/, text);
+test("ambiguous partitions are rejected", () => {
   for (const text of [",", "1-3", "all"]) assert.throws(() => parsePartitions(text), /Invalid partitions/, text);
 });
 

@@ -43,3 +43,14 @@ consoleTest("a chart starts with the broker's history", async ({ broker, page, u
     });
   }
 });
+
+consoleTest("rows that wait in an outbox are shown with their cause", async ({ broker, page, ui }) => {
+  // An outbox needs PostgreSQL, so its entry is added to the broker's response.
+  const outbox = [
+    { database: "db:5432/shop", queue: "orders", waiting: 1200, oldest_seconds: 90, failed: 3, cause: "no such queue" },
+  ];
+  const overview = await broker.get("/overview");
+  await page.route(/\/api\/v1\/overview/, (route) => route.fulfill({ json: { ...overview, outbox } }));
+  await ui.open("/");
+  await ui.row(/orders.*shop.*1,200.*1m 30s.*3.*no such queue/).waitFor();
+});

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { consoleTest } from "./support/browser.mjs";
+import { FAST_RETRIES, startWebhook } from "./support/webhook.mjs";
 
 const SECURED = { principals: { viewer: "monitor:orders", shop: "produce:orders" } };
 
@@ -34,6 +35,7 @@ consoleTest(
       ["/queues/orders/delayed", "Due in"],
       ["/queues/orders/subscribers", "billing"],
       [`/queues/orders/partitions/0/messages/${ids[0]}`, "Delivery to billing"],
+      ["/subscribers", "billing"],
       ["/queues/payroll", "Not permitted"],
       ["/", "Needs attention"],
     ]) {
@@ -64,6 +66,30 @@ consoleTest(
     await signIn({ page, ui }, broker.tokens.admin);
     await ui.follow("Messages");
     await ui.seesMessages(["hello"]);
+  },
+  SECURED,
+);
+
+consoleTest(
+  "a read-only login sees what is blocked, but no keys, responses or other queues",
+  async ({ t, broker, page, ui }) => {
+    const webhook = await startWebhook(t, () => true);
+    const options = { ...FAST_RETRIES, ordering: "key", "on-poison": "block" };
+    for (const queue of ["orders", "payroll"]) {
+      await broker.createQueue(queue);
+      await broker.subscribe(queue, `${queue}-reader`, { addresses: [webhook.url], options });
+    }
+    await broker.publish("orders", ["confidential"], { key: "confidential" });
+    await ui.open("/subscribers");
+    await signIn({ page, ui }, broker.tokens.viewer);
+    await ui.seesNames(["orders-reader"]);
+    assert.equal(await page.getByRole("checkbox").count(), 0);
+    await ui.follow("orders-reader");
+    await ui.sees("Blocked partitions");
+    await ui.sees("failing", ui.row("(hidden)"));
+    assert.doesNotMatch(await page.content(), /confidential|Skip message/);
+    const [blocked] = (await broker.get("/queues/orders/subscribers/orders-reader")).blocked_partitions;
+    assert.match(blocked.cause, /confidential/);
   },
   SECURED,
 );

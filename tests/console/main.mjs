@@ -5,12 +5,15 @@ import { closeBrowser, launchBrowser } from "./support/browser.mjs";
 describe("console", async () => {
   before(launchBrowser);
   after(closeBrowser);
+  await import("./bulk.mjs");
   await import("./figures.mjs");
+  await import("./filters.mjs");
   await import("./incident.mjs");
   await import("./login.mjs");
   await import("./markup.mjs");
   await import("./messages.mjs");
   await import("./navigation.mjs");
   await import("./queues.mjs");
+  await import("./repair.mjs");
   await import("./subscribers.mjs");
 });

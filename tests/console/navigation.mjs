@@ -48,6 +48,7 @@ consoleTest("the theme persists, and long names fit a phone", async ({ broker, p
   await page.setViewportSize({ width: 375, height: 700 });
   for (const [path, text] of [
     ["/", "Needs attention"],
+    ["/subscribers", "paused"],
     [`/queues/${name}/messages`, "Value"],
     [`/queues/${name}/subscribers/${name}`, "Routing"],
   ]) {

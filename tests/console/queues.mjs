@@ -8,7 +8,7 @@ consoleTest("a queue is created, and altered only after a preview", async ({ bro
   };
   await ui.open("/");
   await ui.click("Create queue");
-  await ui.attempt("Create", { Name: "my orders", TTL: "soon" }, "Invalid duration");
+  await ui.attempt("Create", { Name: "my orders", TTL: "soon" }, /ttl.*soon/i);
   await ui.attempt("Create", { TTL: "1h30m", "Size limit": "1GiB", "When full": "Drop the oldest, if consumed" }, "my orders");
   await ui.submit("Create", { Name: "orders", Partitions: "2", "Deduplication window": "5m" });
   await ui.follow("Settings");
@@ -42,4 +42,21 @@ consoleTest("truncating and dropping need the queue's name", async ({ broker, ui
   await ui.click("Drop");
   await ui.submit("Drop", { "Type orders to confirm": "orders" });
   await ui.sees("No queues yet");
+});
+
+consoleTest("durations are read as on the command line, and compression is switched", async ({ broker, ui }) => {
+  const settings = async () => {
+    const { ttl_seconds, compression = "none" } = await broker.get("/queues/q");
+    return [ttl_seconds, compression];
+  };
+  await ui.open("/");
+  await ui.click("Create queue");
+  await ui.submit("Create", { Name: "q", TTL: "86400", Compression: "zstd" });
+  assert.deepEqual(await settings(), [86_400, "zstd"]);
+  await ui.follow("Settings");
+  await ui.sees("zstd");
+  await ui.click("Edit");
+  await ui.attempt("Preview", { TTL: "7 days", Compression: "None" }, /./);
+  await ui.submit("Apply");
+  assert.deepEqual(await settings(), [604_800, "none"]);
 });

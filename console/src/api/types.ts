@@ -13,6 +13,16 @@ export interface Overview {
   brokers: Broker[];
   warnings: string[];
   queues: QueueOverview[];
+  outbox?: OutboxBacklog[];
+}
+
+export interface OutboxBacklog {
+  database: string;
+  queue: string;
+  waiting: number;
+  oldest_seconds: number;
+  failed: number;
+  cause?: string;
 }
 
 export interface Broker {
@@ -76,6 +86,7 @@ export interface QueueSettings {
   when_full?: string;
   keep_unread?: boolean;
   dedup_window_ms?: number;
+  compression?: string;
 }
 
 export interface Queue extends QueueSettings {
@@ -113,6 +124,8 @@ export interface Subscription {
   state: string;
   endpoints: string[];
   topics: string[];
+  topic_prefixes?: string[];
+  match?: Record<string, string>;
   lag_messages: number;
   lag_exact?: boolean;
   lag_seconds: number;
@@ -126,6 +139,8 @@ export interface Subscription {
   checkpoints: MessageRef[];
   connections?: number;
   blocked_keys?: string[];
+  blocked_partitions?: BlockedPartition[];
+  keys?: KeyStatus[];
   warnings?: string[];
 }
 
@@ -134,6 +149,55 @@ export interface Subscriber extends Subscription {
   addresses: string[];
   call_latency_ms: number | null;
   dead_letters: number;
+}
+
+export interface ListedSubscriber extends Subscription {
+  queue: string;
+  dead_letters: number;
+}
+
+export interface AllSubscribers {
+  subscribers: ListedSubscriber[];
+  unavailable: string[];
+}
+
+export interface BlockedPartition extends MessageRef {
+  attempts: number;
+  cause: string;
+  messages: number;
+}
+
+export interface KeyStatus {
+  key: string;
+  backlog: number;
+  backlog_exact: boolean;
+  held: string | null;
+  wait_ms: number | null;
+}
+
+export interface Attempt extends MessageRef {
+  at: string;
+  messages: number;
+  attempt: number;
+  endpoint: string;
+  outcome: string;
+  status?: number;
+  duration_ms: number;
+  error?: string;
+  webhook_id?: string;
+  redelivery: boolean;
+}
+
+export interface AttemptList {
+  attempts: Attempt[];
+  more: boolean;
+  warnings?: string[];
+}
+
+export interface Resent {
+  accepted: boolean;
+  running: boolean;
+  error?: string;
 }
 
 export interface SeekPreview {

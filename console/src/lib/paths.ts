@@ -1,7 +1,7 @@
 // A resource has the same path in the API and, after "#", in the console.
 import type { MessageRef } from "../api/types";
 
-export type Query = Record<string, string | number | number[] | null | undefined>;
+export type Query = Record<string, string | number | string[] | number[] | null | undefined>;
 
 export const queuePath = (queue: string) => `/queues/${encodeURIComponent(queue)}`;
 export const subscriberPath = (queue: string, name: string) => `${queuePath(queue)}/subscribers/${encodeURIComponent(name)}`;

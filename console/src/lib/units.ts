@@ -1,4 +1,4 @@
-// Form values. Formatting is exact, so a field that the user leaves alone parses to the value it came from.
+// Form values. Durations and sizes are formatted exactly here, and parsed by the broker.
 
 type Units = Record<string, number>;
 
@@ -12,25 +12,6 @@ function format(value: number, units: Units): string {
 
 export const formatDuration = (ms: number) => format(ms, MILLISECONDS);
 export const formatSize = (bytes: number) => format(bytes, BYTES);
-
-/** Returns milliseconds. */
-export function parseDuration(text: string): number {
-  let total = 0;
-  const rest = text.replace(/(\d+(?:\.\d+)?) *(ms|[smhd]) */gy, (_, amount: string, unit: string) => {
-    total += Math.round(Number(amount) * (MILLISECONDS[unit] ?? NaN));
-    return "";
-  });
-  if (text === "0" || (text && !rest && Number.isSafeInteger(total))) return total;
-  throw new Error(`Invalid duration "${text}": expected a number with a unit, such as 30s, 1h30m or 7d.`);
-}
-
-export function parseSize(text: string): number {
-  const [, amount, unit] = /^(\d+(?:\.\d+)?) *([a-z]*)$/.exec(text.toLowerCase()) ?? [];
-  const factor = Object.entries(BYTES).find(([name]) => name.toLowerCase() === (unit || "b"))?.[1];
-  const size = Math.ceil(Number(amount) * (factor ?? NaN));
-  if (Number.isSafeInteger(size)) return size;
-  throw new Error(`Invalid size "${text}": expected a number with a unit, such as 500MiB or 10GB.`);
-}
 
 /** An empty field means all partitions. */
 export function parsePartitions(text: string): number[] | undefined {

@@ -21,15 +21,32 @@ export function MessageBrowser({ queue, params }: { queue: Queue; params: URLSea
   const param = (name: string) => params.get(name) ?? "";
   const field = (name: string) => ({ name, initial: param(name) });
   const live = params.has("live");
-  const filter = { topic: param("topic"), key: param("key"), contains: param("contains"), partition: param("partition") };
+  const filter = {
+    topic: param("topic"),
+    topic_prefix: param("topic_prefix"),
+    match: params.getAll("match"),
+    key: param("key"),
+    contains: param("contains"),
+    partition: param("partition"),
+  };
   const range = { from: param("from"), to: param("to"), order: param("order") || "newest" };
-  const texts = { From: range.from, To: range.to, Topic: filter.topic, Key: filter.key, Contains: filter.contains };
+  const texts = {
+    From: range.from,
+    To: range.to,
+    Topic: filter.topic,
+    "Topic prefix": filter.topic_prefix,
+    Headers: filter.match.join("\n"),
+    Key: filter.key,
+    Contains: filter.contains,
+  };
   const warnings = Object.entries(texts).flatMap(([label, text]) => typographyWarning(label, text) ?? []);
   const search = (values: FormValues, tail = false) => {
     const time = (name: string) => withLocalZone(values.text(name));
     const mode = tail ? { live: 1 } : { from: time("from"), to: time("to"), order: values.text("order") };
     const query = queryString({
       topic: values.raw("topic"),
+      topic_prefix: values.raw("topic_prefix"),
+      match: values.lines("match"),
       key: values.raw("key"),
       contains: values.raw("text"),
       partition: values.text("partition"),
@@ -46,6 +63,8 @@ export function MessageBrowser({ queue, params }: { queue: Queue; params: URLSea
         <Field label="From" {...field("from")} placeholder="-10m, a time or an id" />
         <Field label="To" {...field("to")} placeholder="Now" />
         <Field label="Topic" {...field("topic")} placeholder="Any" />
+        <Field label="Topic prefix" {...field("topic_prefix")} placeholder="Any" />
+        <Field label="Headers" name="match" rows={1} initial={filter.match.join("\n")} placeholder="name=value" />
         <Field label="Key" {...field("key")} placeholder="Any" />
         <Field label="Partition" {...field("partition")} type="number" min={0} max={queue.partitions - 1} placeholder="All" />
         <Field

@@ -5,11 +5,15 @@ import { age, timeOfId } from "../lib/format";
 import { messagePath, queuePath, subscriberPath } from "../lib/paths";
 import { Badge, toneOf } from "../ui/Badge";
 import { Card, PageHeader } from "../ui/layout";
+import { openDialog } from "../ui/overlays";
 import { Empty, Loaded, Notice, Restricted } from "../ui/states";
 import { Time } from "../ui/Time";
 import { Payload } from "./Payload";
+import { Resend } from "./Resend";
 
 type Props = MessageRef & { queue: string };
+
+const RESENDABLE = ["delivered", "redriven", "below_checkpoint"];
 
 const undeliveredFirst = (a: DeliveryStatus, b: DeliveryStatus) =>
   Number(a.state === "delivered") - Number(b.state === "delivered");
@@ -65,8 +69,16 @@ function Timeline({ queue, partition, id, status }: Props & { status: DeliverySt
     ) : (
       <a href={subscriber}>Open subscriber</a>
     );
+  const resend = () => openDialog(<Resend queue={queue} name={status.name} partition={partition} id={id} />);
+  const mayResend = useGrants(queue)("admin") && RESENDABLE.includes(status.state);
+  const actions = (
+    <>
+      {link}
+      {mayResend && <button onClick={resend}>Send again</button>}
+    </>
+  );
   return (
-    <Card title={`Delivery to ${status.name}`} actions={link}>
+    <Card title={`Delivery to ${status.name}`} actions={actions}>
       <ol class="timeline">
         <li>
           <Time at={published} />

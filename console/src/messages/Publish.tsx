@@ -1,22 +1,12 @@
 import { send } from "../api/client";
 import type { Queue, Receipt } from "../api/types";
 import type { FormValues } from "../lib/form";
+import { parseHeaders } from "../lib/headers";
 import { messagePath, queuePath } from "../lib/paths";
 import { withLocalZone } from "../lib/units";
 import { Field } from "../ui/Field";
 import { FormDialog } from "../ui/FormDialog";
 import { Time } from "../ui/Time";
-
-function parseHeaders(lines: string[]): Record<string, string> | undefined {
-  const headers = new Map<string, string>();
-  for (const line of lines) {
-    const [, name, value = ""] = /^([^=]+?)\s*=\s*(.*)$/.exec(line) ?? [];
-    if (!name) throw new Error(`Invalid header "${line}": expected name=value.`);
-    if (headers.has(name)) throw new Error(`The header "${name}" is given twice.`);
-    headers.set(name, value);
-  }
-  return headers.size ? Object.fromEntries(headers) : undefined;
-}
 
 function toRequest(values: FormValues) {
   const value = values.raw("value");

@@ -4,6 +4,7 @@ import { PageHeader, Stat } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { BrokerList } from "./Brokers";
 import { useCluster, type ClusterState } from "./cluster";
+import { Outbox } from "./Outbox";
 import { Problems } from "./Problems";
 import { CreateQueueButton, QueueList } from "./Queues";
 import { TrafficCharts } from "./TrafficCharts";
@@ -20,6 +21,7 @@ export const OverviewPage = () => (
           <Totals {...cluster} />
           {cluster.queues.length > 0 && <TrafficCharts live={cluster.traffic} />}
           <QueueList title="Queues" queues={cluster.queues} />
+          {cluster.outbox && <Outbox rows={cluster.outbox} />}
           <BrokerList title="Brokers" brokers={cluster.brokers} />
         </>
       )}

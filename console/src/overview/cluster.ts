@@ -2,7 +2,7 @@ import { createContext } from "preact";
 import { useContext, useState } from "preact/hooks";
 import { get } from "../api/client";
 import { POLL_MS, useLoader, type Resource } from "../api/resource";
-import type { Broker, Overview, QueueOverview } from "../api/types";
+import type { Broker, OutboxBacklog, Overview, QueueOverview } from "../api/types";
 import { findProblems, type Problem } from "./health";
 import { TrafficHistory, type Traffic } from "./history";
 
@@ -11,6 +11,7 @@ export type QueueRow = QueueOverview & { traffic: Traffic[] };
 export interface ClusterState {
   brokers: Broker[];
   queues: QueueRow[];
+  outbox?: OutboxBacklog[];
   problems: Problem[];
   traffic: Traffic[];
 }
@@ -25,10 +26,16 @@ export function useClusterPolling(): Resource<ClusterState> {
     const overview = await get<Overview>("/overview");
     if (!signal.aborted) history.record(overview);
     const queues = overview.queues.map((queue) => ({ ...queue, traffic: history.of(queue.name) }));
-    return { brokers: overview.brokers, queues, problems: findProblems(overview), traffic: history.total };
+    return {
+      brokers: overview.brokers,
+      queues,
+      outbox: overview.outbox,
+      problems: findProblems(overview),
+      traffic: history.total,
+    };
   };
   return useLoader("overview", load, POLL_MS);
 }
 
-export const matching = (queues: QueueRow[], text: string) =>
-  queues.filter(({ name }) => name.toLowerCase().includes(text.trim().toLowerCase()));
+export const matching = <T extends { name: string }>(items: T[], text: string) =>
+  items.filter(({ name }) => name.toLowerCase().includes(text.trim().toLowerCase()));

@@ -3,7 +3,7 @@ import type { Notices, Queue, QueueSettings } from "../api/types";
 import { changes, type FormValues } from "../lib/form";
 import { queuePath } from "../lib/paths";
 import { navigate } from "../lib/router";
-import { formatDuration, formatSize, parseDuration, parseSize } from "../lib/units";
+import { formatDuration, formatSize } from "../lib/units";
 import { Field } from "../ui/Field";
 import { FormDialog } from "../ui/FormDialog";
 
@@ -18,6 +18,7 @@ export const FULL_POLICIES: Record<string, string> = {
 
 export const policyOf = (queue: QueueSettings) => (queue.keep_unread ? "keep_unread" : (queue.when_full ?? "reject"));
 export const dedupWindowOf = (queue: QueueSettings) => queue.dedup_window_ms ?? DEFAULT_DEDUP_WINDOW_MS;
+export const compressionOf = (queue: QueueSettings) => queue.compression ?? "none";
 
 const SettingsFields = ({ initial, minPartitions }: { initial: QueueSettings; minPartitions: number }) => (
   <div class="pairs">
@@ -59,28 +60,35 @@ const SettingsFields = ({ initial, minPartitions }: { initial: QueueSettings; mi
       required
       hint="How long idempotency keys are kept."
     />
+    <Field
+      label="Compression"
+      name="compression"
+      initial={compressionOf(initial)}
+      choices={Object.entries({ none: "None", zstd: "zstd" })}
+      hint="For new messages. The size limit counts original bytes."
+    />
   </div>
 );
 
-function readSettings(values: FormValues): QueueSettings {
-  const ttl_seconds = parseDuration(values.text("ttl")) / 1000;
-  if (!Number.isInteger(ttl_seconds)) throw new Error("The TTL must be a whole number of seconds.");
+/** Durations and sizes are sent as they were typed, so that they mean the same as on the command line. */
+function readSettings(values: FormValues): Record<string, unknown> {
   const settings = {
     partitions: Number(values.text("partitions")),
-    ttl_seconds,
-    dedup_window_ms: parseDuration(values.text("dedup")),
+    ttl: values.text("ttl"),
+    dedup_window: values.text("dedup"),
+    compression: values.text("compression"),
   };
-  const max_bytes = parseSize(values.text("limit") || "0");
+  const max_bytes = values.text("limit");
+  if (/^(0|none)?$/i.test(max_bytes)) return settings;
   const keep_unread = values.text("policy") === "keep_unread";
-  return max_bytes
-    ? { ...settings, max_bytes, keep_unread, when_full: keep_unread ? "drop_oldest" : values.text("policy") }
-    : settings;
+  return { ...settings, max_bytes, keep_unread, when_full: keep_unread ? "drop_oldest" : values.text("policy") };
 }
 
 export function CreateQueue() {
   const submit = async (values: FormValues) => {
     const name = values.text("name");
-    const { notices } = await send<Notices>("POST", "/queues", { name, ...readSettings(values) });
+    const settings = changes({ compression: "none" }, readSettings(values));
+    const { notices } = await send<Notices>("POST", "/queues", { name, ...settings });
     navigate(queuePath(name));
     return [`Created ${name}.`, ...notices].join(" ");
   };
@@ -94,7 +102,14 @@ export function CreateQueue() {
 
 export function AlterQueue({ queue }: { queue: Queue }) {
   const alter = (values: FormValues, dryRun: boolean) => {
-    const before: QueueSettings = { max_bytes: 0, keep_unread: false, ...queue, dedup_window_ms: dedupWindowOf(queue) };
+    const before: Record<string, unknown> = {
+      keep_unread: false,
+      ...queue,
+      ttl: formatDuration(queue.ttl_seconds * 1000),
+      dedup_window: formatDuration(dedupWindowOf(queue)),
+      compression: compressionOf(queue),
+      max_bytes: queue.max_bytes ? formatSize(queue.max_bytes) : 0,
+    };
     const changed = changes(before, { max_bytes: 0, ...readSettings(values) });
     if (!Object.keys(changed).length) throw new Error("No setting was changed.");
     return send<Notices>("PATCH", `${queuePath(queue.name)}?dry_run=${dryRun}`, changed);

@@ -9,7 +9,7 @@ import { FormDialog } from "../ui/FormDialog";
 import { Card, Facts } from "../ui/layout";
 import { openDialog, report } from "../ui/overlays";
 import { Time } from "../ui/Time";
-import { AlterQueue, dedupWindowOf, FULL_POLICIES, policyOf } from "./QueueForms";
+import { AlterQueue, compressionOf, dedupWindowOf, FULL_POLICIES, policyOf } from "./QueueForms";
 
 const DISABLE = "A disabled queue rejects new messages and suspends delivery. Its messages can still be read.";
 const TRUNCATE = "Truncating permanently deletes all messages, including delayed ones. Subscribers and dead letters are kept.";
@@ -27,6 +27,7 @@ export function Settings({ queue }: { queue: Queue }) {
             ["Size limit", queue.max_bytes ? bytes(queue.max_bytes) : "None"],
             ["When full", queue.max_bytes ? FULL_POLICIES[policyOf(queue)] : NONE],
             ["Deduplication window", formatDuration(dedupWindowOf(queue))],
+            ["Compression", compressionOf(queue)],
             ["Created", <Time at={queue.created} />],
             ...Object.entries({ ...queue.configuration, ...queue.stored }),
           ]}

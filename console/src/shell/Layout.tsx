@@ -9,11 +9,12 @@ import { BrokersPage } from "../overview/Brokers";
 import { Cluster, useClusterPolling } from "../overview/cluster";
 import { OverviewPage } from "../overview/OverviewPage";
 import { QueuesPage } from "../overview/Queues";
+import { SubscribersPage } from "../overview/SubscribersPage";
 import { QueuePage } from "../queue/QueuePage";
 import { SubscriberPage } from "../subscriber/SubscriberPage";
 import { openDialog, Overlays } from "../ui/overlays";
 import { Empty, Notice } from "../ui/states";
-import { QueueFinder } from "./QueueFinder";
+import { Finder } from "./Finder";
 import { Sidebar } from "./Sidebar";
 
 /** The key identifies the resource, so that a page keeps its state across its own tabs only. */
@@ -21,6 +22,7 @@ function pageFor({ segments, params }: Route, mayMonitor: boolean) {
   const [section, queue, tab, item, subtab, id = ""] = segments;
   if (!section) return mayMonitor ? <OverviewPage key="/" /> : <QueuesPage key="/queues" />;
   if (section === "brokers") return <BrokersPage key="/brokers" />;
+  if (section === "subscribers") return <SubscribersPage key="/subscribers" />;
   if (section === "queues") {
     if (!queue) return <QueuesPage key="/queues" />;
     if (!item) return <QueuePage key={queue} name={queue} tab={tab} params={params} />;
@@ -45,7 +47,7 @@ export function Layout({ session, onSignOut }: { session: Session; onSignOut: ()
     scrollTo(0, 0);
   }, [page.key]);
 
-  const find = () => openDialog(<QueueFinder />);
+  const find = () => openDialog(<Finder />);
   useWindowEvent("keydown", (event: KeyboardEvent) => {
     const typing = (event.target as Element).matches("input, textarea, select");
     const isShortcut = event.ctrlKey || event.metaKey ? event.key === "k" : event.key === "/" && !typing;

@@ -21,9 +21,9 @@ export function Sidebar({ session, section, onFind, onSignOut }: Props) {
         <Icon name="logo" />
         HQueue
       </a>
-      <button class="find" aria-label="Find a queue" onClick={onFind}>
+      <button class="find" aria-label="Find a queue or subscriber" onClick={onFind}>
         <Icon name="search" />
-        <span class="wide">Find a queue</span>
+        <span class="wide">Find by name</span>
         <kbd class="wide">/</kbd>
       </button>
       <nav aria-label="Main">
@@ -39,6 +39,10 @@ export function Sidebar({ session, section, onFind, onSignOut }: Props) {
         <a {...link("queues")}>
           <Icon name="queues" />
           Queues
+        </a>
+        <a {...link("subscribers")}>
+          <Icon name="subscribers" />
+          Subscribers
         </a>
         <a {...link("brokers")}>
           <Icon name="brokers" />

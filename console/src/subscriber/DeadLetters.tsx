@@ -2,13 +2,18 @@ import { useState } from "preact/hooks";
 import { useGrants } from "../api/grants";
 import { usePages } from "../api/pages";
 import type { DeadLetter, Page } from "../api/types";
+import type { FormValues } from "../lib/form";
 import { timeOfId } from "../lib/format";
-import { subscriberPath } from "../lib/paths";
+import { subscriberPath, type Query } from "../lib/paths";
+import { withLocalZone } from "../lib/units";
 import { refOf, topicOf } from "../messages/content";
 import { keyCell, valueCell } from "../messages/MessageTable";
 import { MessageDetails } from "../messages/Payload";
+import { Field } from "../ui/Field";
 import { Card, Chips } from "../ui/layout";
 import { openDialog } from "../ui/overlays";
+import { SearchForm } from "../ui/SearchForm";
+import { useSelection } from "../ui/selection";
 import { Empty, Loaded, Notice, Warnings } from "../ui/states";
 import { Table, type Column } from "../ui/Table";
 import { Time } from "../ui/Time";
@@ -34,20 +39,37 @@ const COLUMNS: Column<DeadLetter>[] = [
   { title: "Attempts", cell: (letter) => letter.attempts, class: "number wide" },
 ];
 
+function readFilter(values: FormValues): Query | undefined {
+  const time = (name: string) => withLocalZone(values.text(name));
+  const fields = { error: values.raw("error"), key: values.raw("key"), from: time("from"), to: time("to") };
+  const given = Object.entries(fields).filter(([, value]) => value);
+  return given.length ? Object.fromEntries(given) : undefined;
+}
+
+const LetterSearch = ({ onChange }: { onChange: (filter?: Query) => void }) => (
+  <SearchForm search={(values) => onChange(readFilter(values))}>
+    <Field label="Error" name="error" exact="name" placeholder="Text in the error" />
+    <Field label="Key" name="key" exact="name" placeholder="Any" />
+    <Field label="From" name="from" placeholder="-10m or a time" />
+    <Field label="To" name="to" placeholder="Now" />
+  </SearchForm>
+);
+
 export function DeadLetters({ queue, name, total }: { queue: string; name: string; total: number }) {
   const path = `${subscriberPath(queue, name)}/dead-letters`;
+  const [filter, setFilter] = useState<Query>();
   const page = usePages<Page & { dead_letters: DeadLetter[]; warnings?: string[] }>(
     path,
-    {},
+    filter ?? {},
     (listing) => listing.dead_letters,
     LETTERS_POLL_MS,
   );
   const rows = page.data?.dead_letters ?? [];
-  const [selected, checkboxes] = useSelection(rows);
+  const [selected, checkboxes] = useSelection(rows, refOf, { all: "Select this page", row: ({ id }) => `Select ${id}` });
   const isAdmin = useGrants(queue)("admin");
 
-  const target = { path, name, total, letters: selected.length ? selected : undefined };
-  const scope = selected.length ? `${selected.length} selected` : "all";
+  const target = { path, name, total, filter, letters: selected.length ? selected : undefined };
+  const scope = selected.length ? `${selected.length} selected` : filter ? "matching" : "all";
   const actions = (
     <>
       <button class="danger" onClick={() => openDialog(<DropLetters {...target} />)}>
@@ -76,6 +98,8 @@ export function DeadLetters({ queue, name, total }: { queue: string; name: strin
   const empty =
     page.previous || page.next || page.data?.warnings ? (
       <Empty title="No dead letters on this page" />
+    ) : filter ? (
+      <Empty icon="search" title="No dead letter matches" />
     ) : (
       <Empty icon="check" title="No dead letters">
         <p>Messages that {name} rejects or keeps failing on are kept here.</p>
@@ -83,37 +107,11 @@ export function DeadLetters({ queue, name, total }: { queue: string; name: strin
     );
   return (
     <Card title="Dead letters" actions={isAdmin && rows.length > 0 && actions}>
+      {(total > 0 || filter) && <LetterSearch onChange={setFilter} />}
       <Warnings items={page.data?.warnings} />
       <Loaded from={page}>
         {() => <Table rows={rows} rowKey={refOf} columns={columns} details={details} paging={page} empty={empty} />}
       </Loaded>
     </Card>
   );
-}
-
-/** Only visible rows count as selected. */
-function useSelection(rows: DeadLetter[]): [DeadLetter[], Column<DeadLetter>] {
-  const [refs, setRefs] = useState<string[]>([]);
-  const selected = rows.filter((row) => refs.includes(refOf(row)));
-  const checkbox = (label: string, group: DeadLetter[]) => {
-    const checked = group.every((row) => selected.includes(row));
-    const others = selected.filter((row) => !group.includes(row));
-    return (
-      <input
-        type="checkbox"
-        aria-label={label}
-        checked={checked}
-        onChange={() => setRefs((checked ? others : [...others, ...group]).map(refOf))}
-      />
-    );
-  };
-  return [
-    selected,
-    {
-      title: "Select",
-      header: checkbox("Select this page", rows),
-      cell: (row) => checkbox(`Select ${row.id}`, [row]),
-      class: "tight",
-    },
-  ];
 }

@@ -1,5 +1,6 @@
 import { useHistory, useLag } from "../api/figures";
 import type { MessageRef, Subscriber } from "../api/types";
+import { headerLines } from "../lib/headers";
 import { count, NONE, rate, timeOfId } from "../lib/format";
 import { queryString, queuePath } from "../lib/paths";
 import { withHistory } from "../lib/series";
@@ -10,41 +11,47 @@ import { Empty, Warnings } from "../ui/states";
 import { Table, type Column } from "../ui/Table";
 import { Time } from "../ui/Time";
 import type { DeliverySample } from "./history";
+import { Keys } from "./Obstacles";
 
 export function Delivery({ queue, subscriber, live }: { queue: string; subscriber: Subscriber; live: DeliverySample[] }) {
   const samples = withHistory(useHistory(queue, subscriber.name), live);
   return (
-    <div class="columns">
-      <Chart
-        title="Throughput"
-        samples={samples}
-        format={rate}
-        lines={[{ field: "delivered", label: "Delivered", color: COLORS.green }]}
-      />
-      <Chart title="Lag" samples={samples} format={count} lines={[{ field: "lag", label: "Messages", color: COLORS.amber }]} />
-      <Card title="Routing">
-        <Facts
-          items={[
-            ["Endpoints", <Chips items={subscriber.endpoints} empty="None" />],
-            ["Topics", <Chips items={subscriber.topics} empty="All" />],
-            ["Ordering", subscriber.options.ordering],
-            ["Connections", subscriber.options.connections],
-            ["Blocked keys", <Chips items={subscriber.blocked_keys ?? []} empty={NONE} />],
-          ]}
+    <>
+      {subscriber.keys && <Keys rows={subscriber.keys} />}
+      <div class="columns">
+        <Chart
+          title="Throughput"
+          samples={samples}
+          format={rate}
+          lines={[{ field: "delivered", label: "Delivered", color: COLORS.green }]}
         />
-      </Card>
-      <Card title="Failures">
-        <Facts
-          items={[
-            ["Last error", subscriber.last_error ? <code>{subscriber.last_error}</code> : NONE],
-            ["Last error at", <Time at={subscriber.last_error_time ?? ""} />],
-            ["Current attempts", count(subscriber.attempts)],
-            ["Failed calls", count(subscriber.failed)],
-            ["Expired unread", count(subscriber.expired_messages)],
-          ]}
-        />
-      </Card>
-    </div>
+        <Chart title="Lag" samples={samples} format={count} lines={[{ field: "lag", label: "Messages", color: COLORS.amber }]} />
+        <Card title="Routing">
+          <Facts
+            items={[
+              ["Endpoints", <Chips items={subscriber.endpoints} empty="None" />],
+              ["Topics", <Chips items={subscriber.topics} empty={subscriber.topic_prefixes ? NONE : "All"} />],
+              ["Topic prefixes", <Chips items={subscriber.topic_prefixes ?? []} empty={NONE} />],
+              ["Required headers", <Chips items={headerLines(subscriber.match)} empty={NONE} />],
+              ["Ordering", subscriber.options.ordering],
+              ["Connections", subscriber.options.connections],
+              ["Blocked keys", <Chips items={subscriber.blocked_keys ?? []} empty={NONE} />],
+            ]}
+          />
+        </Card>
+        <Card title="Failures">
+          <Facts
+            items={[
+              ["Last error", subscriber.last_error ? <code>{subscriber.last_error}</code> : NONE],
+              ["Last error at", <Time at={subscriber.last_error_time ?? ""} />],
+              ["Current attempts", count(subscriber.attempts)],
+              ["Failed calls", count(subscriber.failed)],
+              ["Expired unread", count(subscriber.expired_messages)],
+            ]}
+          />
+        </Card>
+      </div>
+    </>
   );
 }
 

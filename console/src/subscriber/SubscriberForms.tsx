@@ -2,6 +2,7 @@ import { send } from "../api/client";
 import type { Subscriber } from "../api/types";
 import { changes, type FormValues } from "../lib/form";
 import { plural } from "../lib/format";
+import { headerLines, parseHeaders } from "../lib/headers";
 import { queuePath, subscriberPath } from "../lib/paths";
 import { navigate } from "../lib/router";
 import { withLocalZone } from "../lib/units";
@@ -27,7 +28,27 @@ const RoutingFields = ({ current }: { current?: Subscriber }) => (
       hint="One host:port or webhook URL per line. Leave empty if the consumer registers or fetches."
     />
     <div class="pairs">
-      <Field label="Topics" name="topics" rows={2} initial={current?.topics.join("\n")} placeholder="All" hint="One per line." />
+      <Field
+        label="Topics"
+        name="topics"
+        rows={2}
+        initial={current?.topics.join("\n")}
+        hint="One per line. With no topic or prefix, all match."
+      />
+      <Field
+        label="Topic prefixes"
+        name="prefixes"
+        rows={2}
+        initial={current?.topic_prefixes?.join("\n")}
+        hint="One per line. A message needs one topic or prefix."
+      />
+      <Field
+        label="Required headers"
+        name="match"
+        rows={2}
+        initial={headerLines(current?.match).join("\n")}
+        hint="One name=value per line. A message needs them all."
+      />
       <Field
         label="Webhook secret"
         name="secret"
@@ -46,6 +67,8 @@ const RoutingFields = ({ current }: { current?: Subscriber }) => (
   </>
 );
 
+/** The broker replaces both lists together. */
+const readTopics = (values: FormValues) => ({ topics: values.lines("topics"), topic_prefixes: values.lines("prefixes") });
 const readSecrets = (values: FormValues) => values.text("secret").match(/\S+/g) ?? undefined;
 
 function readHeaders(values: FormValues): Record<string, string> | undefined {
@@ -66,7 +89,8 @@ export function AddSubscriber({ queue }: { queue: string }) {
     await send("POST", `${queuePath(queue)}/subscribers`, {
       name,
       addresses: values.lines("addresses"),
-      topics: values.lines("topics"),
+      ...readTopics(values),
+      match: parseHeaders(values.lines("match")),
       from: withLocalZone(values.text("from")),
       secrets: readSecrets(values),
       headers: readHeaders(values),
@@ -87,12 +111,12 @@ export function EditSubscriber({ queue, subscriber }: Props) {
   const { name } = subscriber;
   const options = optionsOf(subscriber);
   const submit = async (values: FormValues) => {
-    const ifEdited = (list: "addresses" | "topics") =>
-      values.raw(list) === subscriber[list].join("\n") ? undefined : values.lines(list);
+    const isEdited = (field: string, lines: string[] = []) => values.raw(field) !== lines.join("\n");
     const edited = changes(options, Object.fromEntries(Object.keys(options).map((option) => [option, values.text(option)])));
     const body = {
-      addresses: ifEdited("addresses"),
-      topics: ifEdited("topics"),
+      addresses: isEdited("addresses", subscriber.addresses) ? values.lines("addresses") : undefined,
+      ...((isEdited("topics", subscriber.topics) || isEdited("prefixes", subscriber.topic_prefixes)) && readTopics(values)),
+      match: isEdited("match", headerLines(subscriber.match)) ? (parseHeaders(values.lines("match")) ?? {}) : undefined,
       secrets: readSecrets(values),
       headers: readHeaders(values),
       options: Object.keys(edited).length ? edited : undefined,

@@ -10,10 +10,12 @@ import { Icon } from "../ui/Icon";
 import { PageHeader, Stat, Tabs, type Tab } from "../ui/layout";
 import { openDialog, report } from "../ui/overlays";
 import { Loaded, Notice, Restricted, Warnings } from "../ui/states";
+import { Attempts } from "./Attempts";
 import { DeadLetters } from "./DeadLetters";
 import { Checkpoints, Delivery } from "./Delivery";
 import { ADVICE, isFailing, lagText, oldestText } from "./diagnosis";
 import { useDeliveryHistory } from "./history";
+import { BlockedPartitions } from "./Obstacles";
 import { OptionList, optionsOf } from "./options";
 import { Seek } from "./Seek";
 import { Skip } from "./Skip";
@@ -42,7 +44,7 @@ const Deleted = ({ queue, name, total }: { queue: string; name: string; total: n
 );
 
 function Content({ queue, subscriber, tab }: Props & { tab?: string }) {
-  const { name, state, dead_letters, call_latency_ms } = subscriber;
+  const { name, state, dead_letters, blocked_partitions, call_latency_ms } = subscriber;
   const samples = useDeliveryHistory(subscriber);
   const letters = (
     <Restricted action="consume" queue={queue}>
@@ -51,6 +53,7 @@ function Content({ queue, subscriber, tab }: Props & { tab?: string }) {
   );
   const tabs: Tab[] = [
     { id: "delivery", label: "Delivery", content: <Delivery queue={queue} subscriber={subscriber} live={samples} /> },
+    { id: "attempts", label: "Attempts", content: <Attempts queue={queue} name={name} /> },
     { id: "dead-letters", label: "Dead letters", count: dead_letters, content: letters },
     { id: "checkpoints", label: "Checkpoints", content: <Checkpoints queue={queue} name={name} rows={subscriber.checkpoints} /> },
     { id: "options", label: "Options", content: <OptionList options={optionsOf(subscriber)} /> },
@@ -70,7 +73,7 @@ function Content({ queue, subscriber, tab }: Props & { tab?: string }) {
       {ADVICE[state] && (
         <Notice tone={toneOf(state)}>
           <strong>{ADVICE[state]}</strong>
-          {isFailing(subscriber) && (
+          {isFailing(subscriber) && !blocked_partitions && (
             <p>
               <code>{subscriber.last_error}</code>
             </p>
@@ -78,6 +81,7 @@ function Content({ queue, subscriber, tab }: Props & { tab?: string }) {
         </Notice>
       )}
       <Warnings items={subscriber.warnings} />
+      {blocked_partitions && <BlockedPartitions queue={queue} name={name} rows={blocked_partitions} />}
       <div class="stats">
         <Stat label="Lag" value={lagText(subscriber)} note={oldestText([subscriber])} />
         <Stat label="Delivered" value={count(subscriber.delivered)} />

@@ -5,6 +5,7 @@ import { age, count, plural } from "../lib/format";
 export const ADVICE: Record<string, string> = {
   waiting: "No endpoint is registered. Messages wait until a consumer connects or fetches them.",
   paused: "Delivery is paused. Messages wait until it is resumed.",
+  held: "The broker was started with --hold-delivery. Nothing is pushed until it is restarted without that flag.",
   retrying: "Calls are failing, and the broker is retrying with backoff.",
   failing: "The consumer fails on every message. The broker keeps retrying and has stopped dead-lettering.",
   blocked: "A message has used all its attempts and blocks its partition. Fix the consumer and resume, or skip the message.",

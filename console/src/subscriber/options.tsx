@@ -15,7 +15,8 @@ const KNOWN: Record<string, { hint: string; choices?: string[] }> = {
   "max-dead-in-a-row": { hint: "Limit on consecutive dead letters." },
   "batch-messages": { hint: "Maximum messages per call." },
   "batch-bytes": { hint: "Maximum bytes per call." },
-  "rate-messages": { hint: "Messages per second; 0 is unlimited." },
+  "rate-messages": { hint: "Such as 100/s, 30/m or 5/h; 0 is unlimited." },
+  "rate-per-key": { hint: "The rate of each key, with ordering by key." },
   "rate-bytes": { hint: "Bytes per second; 0 is unlimited." },
   "window-messages": { hint: "Messages in flight; 0 is unlimited." },
   "window-bytes": { hint: "Maximum bytes in flight." },
@@ -31,9 +32,12 @@ interface Props {
   options: Record<string, string>;
 }
 
-/** The broker omits `webhook-format` while it has its default value. */
-export const optionsOf = ({ addresses, options }: Subscriber) =>
-  addresses.some((address) => /^https?:/.test(address)) ? { "webhook-format": "raw", ...options } : options;
+/** The broker omits these options while they have their default values. */
+export const optionsOf = ({ addresses, options }: Subscriber): Props["options"] => ({
+  "rate-per-key": "0",
+  ...(addresses.some((address) => /^https?:/.test(address)) && { "webhook-format": "raw" }),
+  ...options,
+});
 
 const namesOf = (options: Props["options"]) => Object.keys({ ...KNOWN, ...options }).filter((name) => name in options);
 

@@ -2,14 +2,18 @@ export type Tone = "good" | "warn" | "bad" | "neutral";
 
 const STATES: [Tone, string[]][] = [
   ["good", ["active", "online", "enabled", "healthy", "stored", "delivered", "redriven"]],
-  ["warn", ["retrying", "paused", "disabled", "warning", "lagging", "dead letters", "expired", "dropped"]],
-  ["bad", ["failing", "blocked", "broken", "offline", "dead_lettered", "damaged"]],
+  [
+    "warn",
+    ["retrying", "paused", "held", "deferred", "busy", "disabled", "warning", "lagging", "dead letters", "expired", "dropped"],
+  ],
+  ["bad", ["failing", "failed", "rejected", "blocked", "broken", "offline", "dead_lettered", "damaged"]],
 ];
 const LABELS: Record<string, string> = {
   passed_over: "skipped",
   letter_gone: "dead letter removed",
   below_checkpoint: "finished",
   dead_lettered: "dead-lettered",
+  rate: "rate limit",
   never: "not found",
 };
 

@@ -2,6 +2,7 @@ const PATHS = {
   logo: "M5 6v12M11 6v12M5 12h15m-4-4 4 4-4 4",
   overview: "M3 13h4l3-8 4 14 3-6h4",
   queues: "M4 6h16M4 12h16M4 18h10",
+  subscribers: "M3 12h18M8 12l5-7h8M8 12l5 7h8",
   brokers: "M4 4h16v6H4zM4 14h16v6H4zM8 7h.01M8 17h.01",
   search: "M4 10.5a6.5 6.5 0 1 0 13 0 6.5 6.5 0 1 0-13 0M15.5 15.5 20 20",
   theme: "M20 14A8 8 0 1 1 10 4a7 7 0 0 0 10 10",

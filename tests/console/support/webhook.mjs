@@ -9,7 +9,7 @@ export async function startWebhook(t, fails = () => false) {
   const webhook = { fails, accepted: [] };
   const server = createServer((request, response) => {
     const consume = (value) => {
-      if (webhook.fails(value)) return response.writeHead(500).end();
+      if (webhook.fails(value)) return response.writeHead(500).end(`cannot take ${value}`);
       webhook.accepted.push(value);
       webhook.lastHeaders = request.headers;
       response.end();

@@ -1,0 +1,69 @@
+import { useState } from "preact/hooks";
+import { useResource } from "../api/resource";
+import type { Attempt, AttemptList } from "../api/types";
+import { age, count, NONE } from "../lib/format";
+import { messagePath, queryString, subscriberPath, type Query } from "../lib/paths";
+import { Badge } from "../ui/Badge";
+import { Field } from "../ui/Field";
+import { Facts } from "../ui/layout";
+import { SearchForm } from "../ui/SearchForm";
+import { Empty, Loaded, Warnings } from "../ui/states";
+import { Table, type Column } from "../ui/Table";
+import { Time } from "../ui/Time";
+
+const LIMIT = 200;
+const ATTEMPTS_POLL_MS = 5000;
+const OUTCOMES = Object.entries({ "": "Any", delivered: "Delivered", failed: "Failed", rejected: "Rejected", busy: "Busy" });
+
+const keyOf = ({ at, partition, id, attempt, outcome }: Attempt) => [at, partition, id, attempt, outcome].join();
+
+const details = (row: Attempt) => (
+  <Facts
+    items={[
+      ["Time", <Time at={row.at} />],
+      ["Endpoint", <code>{row.endpoint}</code>],
+      ["Partition", row.partition],
+      ["Messages", count(row.messages)],
+      ["Attempt", row.redelivery ? "Sent again by an operator" : row.attempt || "Not counted"],
+      ["webhook-id", row.webhook_id ? <code>{row.webhook_id}</code> : NONE],
+      ["Error", row.error ? <code>{row.error}</code> : NONE],
+    ]}
+  />
+);
+
+export function Attempts({ queue, name }: { queue: string; name: string }) {
+  const [filter, setFilter] = useState<Query>({});
+  const path = `${subscriberPath(queue, name)}/attempts${queryString({ ...filter, limit: LIMIT })}`;
+  const list = useResource<AttemptList>(path, ATTEMPTS_POLL_MS);
+  const columns: Column<Attempt>[] = [
+    { title: "Time", cell: ({ at }) => <Time at={at} />, class: "wide" },
+    { title: "Message", cell: (row) => <a href={`#${messagePath(queue, row)}`}>{row.id}</a> },
+    { title: "Outcome", cell: ({ outcome }) => <Badge state={outcome} /> },
+    { title: "Status", cell: ({ status }) => status ?? NONE, class: "number wide" },
+    { title: "Duration", cell: (row) => age(row.duration_ms / 1000), class: "number wide" },
+    { title: "Endpoint or error", cell: (row) => <span class="muted">{row.error ?? row.endpoint}</span>, class: "fill wide" },
+  ];
+  return (
+    <div class="card">
+      <SearchForm search={(values) => setFilter({ id: values.text("message"), outcome: values.text("outcome") })}>
+        <Field label="Message" name="message" placeholder="A message id or a webhook-id" />
+        <Field label="Outcome" name="outcome" choices={OUTCOMES} />
+      </SearchForm>
+      <Loaded from={list}>
+        {({ attempts, more, warnings }) => (
+          <>
+            <Warnings items={warnings} />
+            {more && <p class="caption muted">These are the newest {LIMIT} attempts. Search to find older ones.</p>}
+            <Table
+              rows={attempts}
+              rowKey={keyOf}
+              columns={columns}
+              details={details}
+              empty={<Empty title="No recent attempts" />}
+            />
+          </>
+        )}
+      </Loaded>
+    </div>
+  );
+}
