@@ -65,7 +65,7 @@ struct RunOptions {
     /// How long `soak` runs, in seconds
     #[arg(long, default_value_t = 600)]
     soak_seconds: u64,
-    /// Run only the `headline`, `handlers` or `jobs` cases whose name starts with this; for `spread`, `sync` or `async`
+    /// Run only the `headline`, `handlers`, `jobs` or `floods` cases whose name starts with this; for `spread`, `sync` or `async`
     #[arg(long, default_value = "")]
     case: String,
     /// Messages per second in `spread`
@@ -83,7 +83,7 @@ struct RunOptions {
     /// The `hqueue` binary; default: beside this program
     #[arg(long)]
     hqueue: Option<PathBuf>,
-    /// Another build of `hqueue`, which takes part in the rounds of throughput, latency and `handlers`
+    /// Another build of `hqueue`, which takes part in the rounds of throughput, latency, `handlers` and `floods`
     #[arg(long)]
     other: Option<PathBuf>,
     /// Peers that take part, with commas between them

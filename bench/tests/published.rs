@@ -1,8 +1,8 @@
-//! The `headline`, `soak`, `jobs` and `spread` scenarios run, count every message and produce the results page. Their speed is not checked.
+//! The `headline`, `soak`, `jobs`, `floods` and `spread` scenarios run, count every message and produce the results page. Their speed is not checked.
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use hqueue_bench::report::Report;
@@ -14,6 +14,11 @@ fn bench(directory: &Path) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_hqueue-bench"));
     command.current_dir(directory);
     command
+}
+
+fn broker() -> PathBuf {
+    let beside = Path::new(env!("CARGO_BIN_EXE_hqueue-bench")).with_file_name("hqueue");
+    std::env::var_os("HQUEUE_BIN").map_or(beside, Into::into)
 }
 
 fn succeed(command: &mut Command) {
@@ -65,13 +70,33 @@ fn the_published_scenarios_count_every_message() {
 
 #[test]
 #[ignore = "slow"]
+fn floods_measures_quiet_keys_on_both_builds() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut run = bench(directory.path());
+    run.args(["run", "floods", "--rounds", "1", "--puts", "600", "--json", "run.json"]);
+    succeed(run.arg("--hqueue").arg(broker()).arg("--other").arg(broker()));
+
+    let report = Report::read_all(&directory.path().join("run.json")).unwrap().remove(0);
+    assert_eq!(report.scenarios.len(), 4);
+    for scenario in &report.scenarios {
+        assert_eq!(scenario.failures, [""; 0]);
+        assert_eq!(scenario.sides(), ["hqueue-sdk", "other"]);
+        for (side, figures) in scenario.rounds.iter().flat_map(|round| &round.sides) {
+            assert_eq!(figures.get("messages"), Some(600.0), "{side} in {}", scenario.name);
+            assert!(figures.get("p99 during/before") > Some(0.0), "{side} in {}", scenario.name);
+        }
+        let goals: Vec<_> = scenario.ratios.iter().map(|ratio| ratio.goal.as_str()).collect();
+        assert_eq!(goals, ["at most 2", "at least 0.9"]);
+    }
+}
+
+#[test]
+#[ignore = "slow"]
 fn spread_compares_partition_counts_within_each_round() {
     let directory = tempfile::tempdir().unwrap();
-    let beside = Path::new(env!("CARGO_BIN_EXE_hqueue-bench")).with_file_name("hqueue");
-    let binary = std::env::var_os("HQUEUE_BIN").map_or(beside, Into::into);
     let mut run = bench(directory.path());
     run.args(["run", "spread", "--case", "sync", "--rounds", "2", "--puts", "300", "--json", "run.json"]);
-    succeed(run.arg("--hqueue").arg(&binary).arg("--other").arg(&binary));
+    succeed(run.arg("--hqueue").arg(broker()).arg("--other").arg(broker()));
 
     let report = Report::read_all(&directory.path().join("run.json")).unwrap().remove(0);
     let [one, _, many, queues] = report.scenarios.as_slice() else { panic!("{:?}", report.scenarios) };

@@ -27,3 +27,4 @@ pub use load::{Load, Plan, queue_name};
 pub use producer::{Pace, Producers, Puts, Until};
 pub use receiver::Receiver;
 pub(crate) use relay::Relay;
+pub(crate) use ticker::Ticker;

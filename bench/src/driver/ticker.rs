@@ -8,11 +8,11 @@ use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, 
 use tokio::io::unix::AsyncFd;
 
 #[derive(Debug)]
-pub(super) struct Ticker(AsyncFd<OwnedFd>);
+pub(crate) struct Ticker(AsyncFd<OwnedFd>);
 
 impl Ticker {
     /// The first tick comes after `first`.
-    pub(super) fn every(first: Duration, period: Duration) -> io::Result<Self> {
+    pub(crate) fn every(first: Duration, period: Duration) -> io::Result<Self> {
         let timer = timerfd_create(TimerfdClockId::Monotonic, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
         let spec = Itimerspec { it_interval: timespec(period), it_value: timespec(first.max(Duration::from_nanos(1))) };
         timerfd_settime(&timer, TimerfdTimerFlags::empty(), &spec)?;
@@ -23,7 +23,7 @@ impl Ticker {
     }
 
     /// Waits for the next tick; those that were missed come with it. Cancel safe.
-    pub(super) async fn tick(&self) -> io::Result<()> {
+    pub(crate) async fn tick(&self) -> io::Result<()> {
         loop {
             let mut ready = self.0.readable().await?;
             let mut count = [0; 8];

@@ -47,11 +47,11 @@ const JAVA: [&str; 8] = [
 /// Messages whose position is stored together.
 const TOGETHER: usize = 1000;
 
-fn failed<E: fmt::Display>(doing: &'static str) -> impl Fn(E) -> Failure {
+pub(crate) fn failed<E: fmt::Display>(doing: &'static str) -> impl Fn(E) -> Failure {
     move |error| Failure::Side(format!("Kafka, {doing}: {error}"))
 }
 
-fn client(address: SocketAddr) -> ClientConfig {
+pub(crate) fn client(address: SocketAddr) -> ClientConfig {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", address.to_string()).set("broker.address.family", "v4");
     config
@@ -324,7 +324,7 @@ impl Drop for Polling {
 
 /// Takes all partitions from where their positions are. The client would not come back to it if the broker that keeps the positions did
 /// not know yet that it does, so that is waited for.
-fn assign(consumer: &BaseConsumer, all: &TopicPartitionList, stop: &AtomicBool) -> Outcome<()> {
+pub(crate) fn assign(consumer: &BaseConsumer, all: &TopicPartitionList, stop: &AtomicBool) -> Outcome<()> {
     let deadline = Instant::now() + PATIENCE;
     while let Err(error) = consumer.committed_offsets(all.clone(), Duration::from_secs(5)) {
         if Instant::now() > deadline || stop.load(Ordering::Acquire) {

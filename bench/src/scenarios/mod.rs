@@ -3,6 +3,7 @@
 mod delayed;
 mod end_to_end;
 mod features;
+mod floods;
 mod flow;
 mod goals;
 mod handlers;
@@ -49,6 +50,8 @@ pub enum Scenario {
     Handlers,
     /// 12 worker processes share one partition with jobs of 10 ms to 10 s
     Jobs,
+    /// The delay of quiet keys while 1, 10 or 200 other keys are flooded
+    Floods,
     /// The published comparison: the SDK against warm, tuned peers
     Headline,
     /// The cost of TLS, idempotency keys, HTTP puts and webhooks
@@ -109,6 +112,7 @@ pub async fn run(scenario: Scenario, bench: &Bench) -> Outcome<Vec<ScenarioRepor
         Scenario::Syncs => syncs::run(bench).await,
         Scenario::Handlers => handlers::run(bench, &bench.case).await,
         Scenario::Jobs => jobs::run(bench, &bench.case).await,
+        Scenario::Floods => floods::run(bench, &bench.case).await,
         Scenario::Headline => headline::run(bench, &bench.case).await,
         Scenario::Features => features::run(bench).await,
         Scenario::Spread => spread::run(bench, &bench.case, bench.spread_rate).await,
