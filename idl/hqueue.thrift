@@ -789,13 +789,32 @@ struct TQueueSummary {
   11: optional string state
 }
 
+/** The rows for one queue in an application's outbox. */
+struct TOutboxBacklog {
+  /** The hosts and the name of the database. */
+  1: string database,
+  /** The queue may not exist. */
+  2: string queue,
+  3: i64 waiting,
+  /** The age of the oldest waiting row. */
+  4: double oldestSeconds,
+  /** Rows that were rejected permanently. */
+  5: i64 failed,
+  /** The error that keeps the rows waiting. */
+  6: optional string cause,
+  /** The TErrorCode of that error. */
+  7: optional i32 code
+}
+
 struct TClusterStatus {
   1: list<TBrokerStatus> brokers,
   2: list<TQueueSummary> queues,
   /** A problem with the metadata store, as seen by the broker that answered. */
   3: optional string trouble,
   /** Conditions that need an operator's attention, as sentences. */
-  4: optional list<string> warnings
+  4: optional list<string> warnings,
+  /** The queues that have waiting or failed rows in an outbox. */
+  15: optional list<TOutboxBacklog> outbox
 }
 
 /** The partitions of one queue that a decommissioned broker owned. */

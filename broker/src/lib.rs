@@ -15,6 +15,8 @@ mod memory;
 #[cfg(not(feature = "postgres"))]
 mod no_postgres;
 mod options;
+#[cfg(feature = "postgres")]
+mod outbox;
 mod partition;
 mod peer;
 mod placement;
@@ -38,8 +40,8 @@ pub use hqueue_security::Security;
 pub use hqueue_storage::store::Durability;
 pub use memory::MIN_MEMORY_LIMIT;
 pub use options::{
-    Coordination, HttpApi, MESSAGE_BYTES_LIMIT, Options, OptionsError, PostgresOptions, PostgresUrl, ProcessOptions,
-    SMALLEST_TAIL_CACHE, Store, memory_limit,
+    Coordination, HttpApi, MESSAGE_BYTES_LIMIT, Options, OptionsError, OutboxOptions, PostgresOptions, PostgresUrl,
+    ProcessOptions, SMALLEST_TAIL_CACHE, Store, memory_limit,
 };
 pub use startup::Broker;
 pub use startup::StartError;

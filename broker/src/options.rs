@@ -104,6 +104,8 @@ pub struct ProcessOptions {
     /// Join the cluster that keeps its messages and metadata in this database. [`Options::coordination`] and [`Options::store`] must
     /// have their defaults.
     pub postgres: Option<PostgresOptions>,
+    /// The outboxes to relay.
+    pub outboxes: Vec<OutboxOptions>,
 }
 
 /// A cluster on PostgreSQL.
@@ -119,6 +121,22 @@ impl PostgresOptions {
     #[must_use]
     pub const fn new(url: PostgresUrl, session_timeout: Duration) -> Self {
         Self { url, session_timeout }
+    }
+}
+
+/// An outbox in an application's PostgreSQL database.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct OutboxOptions {
+    pub url: PostgresUrl,
+    /// The principal whose grants limit the queues. A secured broker requires one.
+    pub principal: Option<String>,
+}
+
+impl OutboxOptions {
+    #[must_use]
+    pub const fn new(url: PostgresUrl, principal: Option<String>) -> Self {
+        Self { url, principal }
     }
 }
 

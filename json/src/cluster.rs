@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use hqueue_protocol::generated::{TBrokerStatus, TClusterStatus, TQueueSummary};
+use hqueue_protocol::generated::{TBrokerStatus, TClusterStatus, TOutboxBacklog, TQueueSummary};
 use serde::{Deserialize, Serialize};
 
 use crate::subscriber::Subscription;
@@ -18,6 +18,9 @@ pub struct ClusterStatus {
     trouble: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
+    /// The queues that have waiting or failed rows in an outbox.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    outbox: Vec<OutboxBacklog>,
 }
 
 impl From<TClusterStatus> for ClusterStatus {
@@ -27,6 +30,36 @@ impl From<TClusterStatus> for ClusterStatus {
             queues: list(status.queues),
             trouble: status.trouble,
             warnings: status.warnings.unwrap_or_default(),
+            outbox: list(status.outbox),
+        }
+    }
+}
+
+#[derive(Debug, Serialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+struct OutboxBacklog {
+    database: String,
+    /// The queue may not exist.
+    queue: String,
+    waiting: i64,
+    /// The age of the oldest waiting row.
+    oldest_seconds: f64,
+    /// Rows that were rejected permanently.
+    failed: i64,
+    /// The error that keeps the rows waiting.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cause: Option<String>,
+}
+
+impl From<TOutboxBacklog> for OutboxBacklog {
+    fn from(backlog: TOutboxBacklog) -> Self {
+        Self {
+            database: backlog.database.unwrap_or_default(),
+            queue: backlog.queue.unwrap_or_default(),
+            waiting: backlog.waiting.unwrap_or_default(),
+            oldest_seconds: backlog.oldest_seconds.map_or(0.0, f64::from),
+            failed: backlog.failed.unwrap_or_default(),
+            cause: backlog.cause,
         }
     }
 }
@@ -100,6 +133,9 @@ pub struct Overview {
     warnings: Vec<String>,
     /// A dead-letter queue is listed only if it is offline or has subscribers.
     queues: Vec<QueueOverview>,
+    /// The queues that have waiting or failed rows in an outbox.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    outbox: Vec<OutboxBacklog>,
 }
 
 impl Overview {
@@ -109,7 +145,7 @@ impl Overview {
             !summary.name.ends_with(".dlq") || summary.offline > 0 || summary.subscriptions > 0
         });
         let warnings = status.trouble.into_iter().chain(status.warnings.unwrap_or_default()).collect();
-        Self { time_ms, brokers: list(status.brokers), warnings, queues }
+        Self { time_ms, brokers: list(status.brokers), warnings, queues, outbox: list(status.outbox) }
     }
 }
 

@@ -9,6 +9,8 @@ mod connection;
 mod coordinator;
 mod database;
 mod error;
+#[doc(hidden)]
+pub mod outbox;
 mod pooler;
 mod schema;
 mod server;

@@ -81,6 +81,10 @@ impl Policy {
         self.by_id.get(&id)
     }
 
+    pub fn by_name(&self, name: &str) -> Option<&Arc<Principal>> {
+        self.by_id.values().find(|principal| principal.name == name)
+    }
+
     pub fn by_token(&self, token: &Digest) -> Option<&Arc<Principal>> {
         self.by_token.get(token)
     }

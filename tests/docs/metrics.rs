@@ -19,6 +19,10 @@ fn every_metric_is_in_the_document() {
         let labels: BTreeSet<String> = labels.split(", ").filter(|label| !label.is_empty()).map(str::to_owned).collect();
         let said = (kind.clone(), labels);
         assert!(!meaning.is_empty(), "{name}: what does it mean?");
+        // The PostgreSQL tests check these.
+        if meaning.starts_with("With an outbox:") {
+            continue;
+        }
         if meaning.starts_with("With security:") {
             secured.insert(name.clone(), said);
             continue;

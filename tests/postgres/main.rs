@@ -12,6 +12,7 @@ mod history;
 mod identity;
 mod manual;
 mod operating;
+mod outbox;
 mod pooler;
 mod roles;
 mod secrets;

@@ -15,7 +15,7 @@ fn block(word: &str) -> &'static str {
 }
 
 /// Returns standard output. Background jobs end with the script.
-fn run(script: &str, directory: &Path, url: &str) -> String {
+pub(crate) fn run(script: &str, directory: &Path, url: &str) -> String {
     let programs = [hqueue().to_owned(), Postgres::program("pg_dump")].map(|path| path.parent().unwrap().display().to_string());
     let script = format!("trap 'kill -9 $(jobs -p) 2>/dev/null || true' EXIT\n{script}");
     let mut bash = Command::new("timeout");

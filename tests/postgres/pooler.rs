@@ -10,13 +10,13 @@ use hqueue_tests::{PATIENCE, free_port, wait};
 use crate::connecting::{assert_fails, open};
 
 /// The shell ends PgBouncer when its standard input ends.
-struct PgBouncer {
+pub(crate) struct PgBouncer {
     keeper: Child,
-    url: String,
+    pub(crate) url: String,
 }
 
 impl PgBouncer {
-    fn start(server: &Postgres, settings: &str) -> Self {
+    pub(crate) fn start(server: &Postgres, settings: &str) -> Self {
         let port = free_port();
         server.write("users", "\"hqueue\" \"secret\"\n");
         let common =

@@ -10,6 +10,7 @@ mod handlers;
 mod hbase;
 mod headline;
 mod jobs;
+mod outbox;
 mod postgres;
 mod postgres_far;
 mod put_latency;
@@ -66,6 +67,8 @@ pub enum Scenario {
     Postgres,
     /// Puts, a start and a takeover with 1,000 queues, at 0 and 20 ms from the server of `--postgres`
     PostgresFar,
+    /// An outbox on the server of `--postgres`: the relay's rate and latency, and the cost of a put
+    Outbox,
     /// Messages in the HBase of `--hbase`, beside rows that are only written; not without that option
     #[value(name = "hbase")]
     HBase,
@@ -120,6 +123,7 @@ pub async fn run(scenario: Scenario, bench: &Bench) -> Outcome<Vec<ScenarioRepor
         Scenario::Soak => soak::run(bench, bench.soak).await,
         Scenario::Postgres => postgres::run(bench, bench.postgres.as_deref()).await,
         Scenario::PostgresFar => postgres_far::run(bench, bench.postgres.as_deref()).await,
+        Scenario::Outbox => outbox::run(bench, bench.postgres.as_deref()).await,
         Scenario::HBase => hbase::run(bench).await,
     }
 }

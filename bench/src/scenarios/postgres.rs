@@ -65,7 +65,7 @@ impl From<tokio_postgres::Error> for Failure {
     }
 }
 
-async fn connect(url: &str) -> Outcome<Client> {
+pub(super) async fn connect(url: &str) -> Outcome<Client> {
     let (client, connection) = tokio_postgres::connect(url, NoTls).await?;
     // It ends with the client.
     tokio::spawn(connection);

@@ -7,6 +7,7 @@ use hqueue_metadata::MetadataStore;
 use hqueue_storage::admin::StoreAdmin;
 
 use super::access::AccessControl;
+use super::outbox_report::OutboxReports;
 use crate::catalog::QueueRegistry;
 use crate::peer::Router;
 use crate::subscription::CheckpointUpdater;
@@ -30,6 +31,7 @@ pub struct Context {
     pub registry: Arc<QueueRegistry>,
     pub router: Arc<Router>,
     pub store: Arc<dyn StoreAdmin>,
+    pub outboxes: Arc<OutboxReports>,
     pub checkpoints: Arc<CheckpointUpdater>,
     /// The broker was started with `--hold-delivery`.
     pub hold_delivery: bool,

@@ -9,6 +9,7 @@ mod consume;
 mod context;
 mod leases;
 mod members;
+mod outbox_report;
 mod produce;
 mod status;
 mod subscribers;
@@ -41,6 +42,9 @@ pub use self::context::{BrokerIdentity, Context};
 use self::members::attach::{AttachContext, Attachments};
 use self::members::enrollment::Enrollment;
 use self::members::registrations::Registrations;
+#[cfg(feature = "postgres")]
+pub use self::outbox_report::OutboxReport;
+pub use self::outbox_report::{OutboxReports, RelayState};
 pub use self::produce::forward::EncodedPut;
 pub use self::produce::producer::Producer;
 use self::status::figures::Figures;

@@ -108,6 +108,8 @@ table! {
     Releases:        Elastic(1, 4),  All,           Some("delayed");
     /// Small releases that pass waiting large ones. Queues take turns.
     SmallReleases:   Fixed(1),       Quarter,       Some("delayed");
+    /// Rows from outboxes. Queues take turns.
+    Outbox:          Elastic(0, 16), All,           Some("outbox");
     /// Journals of delayed puts. They are compacted early.
     DelayJournals:   Fixed(4),       All,           None;
     /// HTTP requests in progress. They get 503.

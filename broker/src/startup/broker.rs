@@ -86,6 +86,7 @@ impl Broker {
             registry: Arc::clone(&context.registry),
             router: Arc::clone(&context.router),
             store: Arc::clone(&context.store),
+            outboxes: Arc::clone(&context.outboxes),
             server: server.counters(),
             http_responses: Default::default(),
             memory,
@@ -110,6 +111,11 @@ impl Broker {
         services.reconciler.loaded(Duration::MAX).await;
         announce(context.router.placement(), &context.scope).await;
         abandoned.disarm();
+        #[cfg(feature = "postgres")]
+        for outbox in config.outboxes.iter().filter(|_| !config.hold_delivery) {
+            let memory = source.memory.budget(crate::memory::Use::Outbox);
+            crate::outbox::start(outbox, &services.api, context, memory, config.max_message_bytes);
+        }
         source.started.store(true, Ordering::Relaxed);
         tracing::info!(broker = context.identity.name, %address, data = %folder.path().display(), "serving");
         Ok(Self { address, http_address, console_url, services, listeners, _folder: folder })

@@ -13,7 +13,7 @@ use hqueue_storage::store::{Durability, StoreError};
 use super::advertised::check_advertised;
 use super::start_error::StartError;
 use crate::api::AccessControl;
-use crate::options::{Coordination, HttpApi, Options, PostgresOptions, ProcessOptions, Store};
+use crate::options::{Coordination, HttpApi, Options, OutboxOptions, PostgresOptions, ProcessOptions, Store};
 
 /// Where messages are stored.
 #[derive(Debug)]
@@ -32,6 +32,8 @@ pub enum Backend {
 pub struct Config {
     pub backend: Backend,
     pub zookeeper: Option<ZooKeeperOptions>,
+    #[cfg_attr(not(feature = "postgres"), allow(dead_code))]
+    pub outboxes: Vec<OutboxOptions>,
     pub data: PathBuf,
     pub listen: SocketAddr,
     pub advertise: Option<String>,
@@ -71,6 +73,7 @@ impl Config {
         Ok(Self {
             backend,
             zookeeper,
+            outboxes: process.outboxes,
             data: options.data,
             listen: options.listen,
             advertise: options.advertise,

@@ -94,6 +94,7 @@ impl Services {
             store,
             checkpoints,
             hold_delivery,
+            outboxes: Arc::default(),
             scope: scope.clone(),
         });
         let api = Arc::new(Api::new(&context, memory, allow, attached));

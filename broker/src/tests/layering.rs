@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 const LAYERS: &[&str] = &[
     "lib",
     "startup",
-    "gateway http",
+    "gateway http outbox",
     "api",
     "reconcile",
     "explain",

@@ -1,12 +1,12 @@
 //! `hqueue broker`
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
-use hqueue_broker::{Coordination, PostgresOptions, PostgresUrl};
+use hqueue_broker::{Coordination, PostgresOptions};
 use hqueue_coordination::zookeeper::{MAX_SESSION_TIMEOUT, MIN_SESSION_TIMEOUT, ZooKeeperOptions};
 
+use super::postgres_url::ParsedUrl;
 use super::serving::Serving;
 use crate::connection::{UserAndPassword, UserAndPasswordParser};
 use crate::failure::Failure;
@@ -24,7 +24,7 @@ use crate::{paths, values};
 pub(crate) struct Broker {
     /// The database for messages and metadata: postgres://USER@HOST:PORT[,HOST:PORT]/DATABASE[?sslmode=MODE&schema=NAME]. A password
     /// is best kept in PGPASSWORD, a password file or the environment variable.
-    #[arg(long, value_name = "URL", env = "HQUEUE_POSTGRES", hide_env_values = true, value_parser = postgres,
+    #[arg(long, value_name = "URL", env = "HQUEUE_POSTGRES", hide_env_values = true,
           conflicts_with_all = ["store", "hbase", "hbase_namespace", "hbase_own_tables"])]
     postgres: Option<ParsedUrl>,
     /// ZooKeeper servers and root znode: HOST:PORT[,HOST:PORT][/ROOT]. The root is created if it does not exist.
@@ -46,14 +46,6 @@ pub(crate) struct Broker {
 
 fn zookeeper(text: &str) -> Result<ZooKeeperOptions, String> {
     ZooKeeperOptions::parse(text).map_err(|error| error.to_string())
-}
-
-/// The error is reported later, because clap would quote the value with its password.
-#[derive(Clone, Debug)]
-struct ParsedUrl(Result<PostgresUrl, String>);
-
-fn postgres(text: &str) -> Result<ParsedUrl, Infallible> {
-    Ok(ParsedUrl(text.parse::<PostgresUrl>().map_err(|error| error.to_string())))
 }
 
 impl Broker {

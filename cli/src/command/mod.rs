@@ -26,9 +26,11 @@ mod list_subscribers;
 mod locations;
 mod man;
 mod move_partition;
+mod outbox;
 mod pause;
 mod poll;
 mod positions;
+mod postgres_url;
 mod put;
 mod resume;
 mod scan;
@@ -119,6 +121,7 @@ pub(crate) enum Command {
     Move(move_partition::Move),
     Balancer(balancer::Balancer),
     Decommission(decommission::Decommission),
+    Outbox(outbox::Outbox),
     Auth(auth::Auth),
     Verify(verify::Verify),
 }
@@ -181,6 +184,7 @@ impl Command {
             Self::Move(command) => command.run().await,
             Self::Balancer(command) => command.run().await,
             Self::Decommission(command) => command.run().await,
+            Self::Outbox(command) => command.run(),
             Self::Auth(command) => command.run(),
             Self::Verify(command) => command.run(),
         }

@@ -25,6 +25,10 @@ pub(super) struct SecurityFlags {
 }
 
 impl SecurityFlags {
+    pub(super) const fn is_on(&self) -> bool {
+        self.security.is_some()
+    }
+
     /// Loads the directory into `process`, and returns the task that reloads it. From now on SIGHUP does not end the process.
     pub(super) fn apply(&self, process: &mut ProcessOptions) -> Result<AbortOnDropHandle<()>, Failure> {
         let hangups = signal(SignalKind::hangup())?;

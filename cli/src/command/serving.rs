@@ -5,12 +5,13 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 use hqueue_broker::{
-    Broker, Coordination, Durability, HBaseOptions, HttpApi, MESSAGE_BYTES_LIMIT, MIN_MEMORY_LIMIT, Options, PostgresOptions,
-    ProcessOptions, SMALLEST_TAIL_CACHE, Store,
+    Broker, Coordination, Durability, HBaseOptions, HttpApi, MESSAGE_BYTES_LIMIT, MIN_MEMORY_LIMIT, Options, OutboxOptions,
+    PostgresOptions, ProcessOptions, SMALLEST_TAIL_CACHE, Store,
 };
 use hqueue_protocol::dial::AllowRule;
 use hqueue_protocol::size;
 
+use super::postgres_url::ParsedUrl;
 use super::security_flags::SecurityFlags;
 use crate::failure::Failure;
 use crate::paths;
@@ -60,6 +61,13 @@ pub(crate) struct Serving {
     /// memory, at most 2GiB]
     #[arg(long, value_name = "SIZE", value_parser = values::bytes::<usize>(MIN_MEMORY_LIMIT as i128, UNLIMITED))]
     memory_limit: Option<usize>,
+    /// Relay the messages that applications put in this PostgreSQL database: postgres://USER@HOST:PORT[,HOST:PORT]/DATABASE. See
+    /// `hqueue outbox`. Can be repeated.
+    #[arg(long, value_name = "URL", env = "HQUEUE_OUTBOX", hide_env_values = true)]
+    outbox: Vec<ParsedUrl>,
+    /// With --security: the principal whose grants limit the queues of an outbox. Give one for all outboxes, or one for each in order.
+    #[arg(long, value_name = "NAME", requires_all = ["outbox", "security"])]
+    outbox_principal: Vec<String>,
     /// Push only to these CIDRs, IP addresses and host patterns, such as 10.0.0.0/8 or *.example.com. Can be repeated or
     /// comma-separated [default: any address]
     #[arg(long, value_name = "RULE", value_delimiter = ',')]
@@ -129,6 +137,18 @@ impl Serving {
         }
     }
 
+    fn outboxes(&self) -> Result<Vec<OutboxOptions>, Failure> {
+        if self.security.is_on() && ![1, self.outbox.len()].contains(&self.outbox_principal.len()) {
+            return Err(Failure::usage("with --security, give --outbox-principal once, or once for each --outbox"));
+        }
+        let mut principals = self.outbox_principal.iter().cloned().cycle();
+        let options = |ParsedUrl(url)| match url {
+            Ok(url) => Ok(OutboxOptions::new(url, principals.next())),
+            Err(error) => Err(Failure::Usage(format!("--outbox: {error}"))),
+        };
+        self.outbox.iter().cloned().map(options).collect()
+    }
+
     fn process_options(&self) -> Result<ProcessOptions, Failure> {
         if let Some(half) = self.memory_limit.map(|limit| limit / 2)
             && self.tail_cache_bytes > half
@@ -138,6 +158,7 @@ impl Serving {
             return Err(Failure::Usage(format!("--tail-cache-bytes can be at most {half}, half of --memory-limit")));
         }
         let mut process = ProcessOptions::default();
+        process.outboxes = self.outboxes()?;
         process.memory_limit = self.memory_limit;
         process.dropped_log_lines = Some(crate::stderr::dropped_lines);
         process.push_allow.clone_from(&self.push_allow);

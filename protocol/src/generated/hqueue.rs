@@ -6497,6 +6497,162 @@ impl Default for TQueueSummary {
 }
 
 //
+// TOutboxBacklog
+//
+
+/// The rows for one queue in an application's outbox.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TOutboxBacklog {
+  /// The hosts and the name of the database.
+  pub database: Option<String>,
+  /// The queue may not exist.
+  pub queue: Option<String>,
+  pub waiting: Option<i64>,
+  /// The age of the oldest waiting row.
+  pub oldest_seconds: Option<OrderedFloat<f64>>,
+  /// Rows that were rejected permanently.
+  pub failed: Option<i64>,
+  /// The error that keeps the rows waiting.
+  pub cause: Option<String>,
+  /// The TErrorCode of that error.
+  pub code: Option<i32>,
+}
+
+impl TOutboxBacklog {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7>(database: F1, queue: F2, waiting: F3, oldest_seconds: F4, failed: F5, cause: F6, code: F7) -> TOutboxBacklog where F1: Into<Option<String>>, F2: Into<Option<String>>, F3: Into<Option<i64>>, F4: Into<Option<OrderedFloat<f64>>>, F5: Into<Option<i64>>, F6: Into<Option<String>>, F7: Into<Option<i32>> {
+    TOutboxBacklog {
+      database: database.into(),
+      queue: queue.into(),
+      waiting: waiting.into(),
+      oldest_seconds: oldest_seconds.into(),
+      failed: failed.into(),
+      cause: cause.into(),
+      code: code.into(),
+    }
+  }
+}
+
+impl TSerializable for TOutboxBacklog {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TOutboxBacklog> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<String> = Some("".to_owned());
+    let mut f_2: Option<String> = Some("".to_owned());
+    let mut f_3: Option<i64> = Some(0);
+    let mut f_4: Option<OrderedFloat<f64>> = Some(OrderedFloat::from(0.0));
+    let mut f_5: Option<i64> = Some(0);
+    let mut f_6: Option<String> = None;
+    let mut f_7: Option<i32> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_string()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_string()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i64()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = OrderedFloat::from(i_prot.read_double()?);
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_i64()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let val = i_prot.read_string()?;
+          f_6 = Some(val);
+        },
+        7 => {
+          let val = i_prot.read_i32()?;
+          f_7 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TOutboxBacklog {
+      database: f_1,
+      queue: f_2,
+      waiting: f_3,
+      oldest_seconds: f_4,
+      failed: f_5,
+      cause: f_6,
+      code: f_7,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TOutboxBacklog");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.database {
+      o_prot.write_field_begin(&TFieldIdentifier::new("database", TType::String, 1))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.queue {
+      o_prot.write_field_begin(&TFieldIdentifier::new("queue", TType::String, 2))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.waiting {
+      o_prot.write_field_begin(&TFieldIdentifier::new("waiting", TType::I64, 3))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.oldest_seconds {
+      o_prot.write_field_begin(&TFieldIdentifier::new("oldestSeconds", TType::Double, 4))?;
+      o_prot.write_double(fld_var.into())?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.failed {
+      o_prot.write_field_begin(&TFieldIdentifier::new("failed", TType::I64, 5))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.cause {
+      o_prot.write_field_begin(&TFieldIdentifier::new("cause", TType::String, 6))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.code {
+      o_prot.write_field_begin(&TFieldIdentifier::new("code", TType::I32, 7))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TOutboxBacklog {
+  fn default() -> Self {
+    TOutboxBacklog{
+      database: Some("".to_owned()),
+      queue: Some("".to_owned()),
+      waiting: Some(0),
+      oldest_seconds: Some(OrderedFloat::from(0.0)),
+      failed: Some(0),
+      cause: Some("".to_owned()),
+      code: Some(0),
+    }
+  }
+}
+
+//
 // TClusterStatus
 //
 
@@ -6508,15 +6664,18 @@ pub struct TClusterStatus {
   pub trouble: Option<String>,
   /// Conditions that need an operator's attention, as sentences.
   pub warnings: Option<Vec<String>>,
+  /// The queues that have waiting or failed rows in an outbox.
+  pub outbox: Option<Vec<TOutboxBacklog>>,
 }
 
 impl TClusterStatus {
-  pub fn new<F1, F2, F3, F4>(brokers: F1, queues: F2, trouble: F3, warnings: F4) -> TClusterStatus where F1: Into<Option<Vec<TBrokerStatus>>>, F2: Into<Option<Vec<TQueueSummary>>>, F3: Into<Option<String>>, F4: Into<Option<Vec<String>>> {
+  pub fn new<F1, F2, F3, F4, F15>(brokers: F1, queues: F2, trouble: F3, warnings: F4, outbox: F15) -> TClusterStatus where F1: Into<Option<Vec<TBrokerStatus>>>, F2: Into<Option<Vec<TQueueSummary>>>, F3: Into<Option<String>>, F4: Into<Option<Vec<String>>>, F15: Into<Option<Vec<TOutboxBacklog>>> {
     TClusterStatus {
       brokers: brokers.into(),
       queues: queues.into(),
       trouble: trouble.into(),
       warnings: warnings.into(),
+      outbox: outbox.into(),
     }
   }
 }
@@ -6528,6 +6687,7 @@ impl TSerializable for TClusterStatus {
     let mut f_2: Option<Vec<TQueueSummary>> = Some(Vec::new());
     let mut f_3: Option<String> = None;
     let mut f_4: Option<Vec<String>> = None;
+    let mut f_15: Option<Vec<TOutboxBacklog>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -6569,6 +6729,16 @@ impl TSerializable for TClusterStatus {
           i_prot.read_list_end()?;
           f_4 = Some(val);
         },
+        15 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TOutboxBacklog> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_67 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_67);
+          }
+          i_prot.read_list_end()?;
+          f_15 = Some(val);
+        },
         _ => {
           i_prot.skip(field_ident.field_type)?;
         },
@@ -6581,6 +6751,7 @@ impl TSerializable for TClusterStatus {
       queues: f_2,
       trouble: f_3,
       warnings: f_4,
+      outbox: f_15,
     };
     Ok(ret)
   }
@@ -6619,6 +6790,15 @@ impl TSerializable for TClusterStatus {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.outbox {
+      o_prot.write_field_begin(&TFieldIdentifier::new("outbox", TType::List, 15))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -6631,6 +6811,7 @@ impl Default for TClusterStatus {
       queues: Some(Vec::new()),
       trouble: Some("".to_owned()),
       warnings: Some(Vec::new()),
+      outbox: Some(Vec::new()),
     }
   }
 }
@@ -6675,8 +6856,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_67 = i_prot.read_i16()?;
-            val.push(list_elem_67);
+            let list_elem_68 = i_prot.read_i16()?;
+            val.push(list_elem_68);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -6920,8 +7101,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_68 = i_prot.read_string()?;
-            val.push(list_elem_68);
+            let list_elem_69 = i_prot.read_string()?;
+            val.push(list_elem_69);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -6930,8 +7111,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_69 = i_prot.read_bytes()?;
-            val.push(list_elem_69);
+            let list_elem_70 = i_prot.read_bytes()?;
+            val.push(list_elem_70);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -6940,9 +7121,9 @@ impl TSerializable for TSubscriberChanges {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_70 = i_prot.read_string()?;
-            let map_val_71 = i_prot.read_string()?;
-            val.insert(map_key_70, map_val_71);
+            let map_key_71 = i_prot.read_string()?;
+            let map_val_72 = i_prot.read_string()?;
+            val.insert(map_key_71, map_val_72);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -6951,8 +7132,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_72 = i_prot.read_string()?;
-            val.push(list_elem_72);
+            let list_elem_73 = i_prot.read_string()?;
+            val.push(list_elem_73);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -7419,8 +7600,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_73 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_73);
+            let list_elem_74 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_74);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -10831,8 +11012,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_74 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_74);
+            let list_elem_75 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_75);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -11125,8 +11306,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_75 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_75);
+            let list_elem_76 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_76);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -11382,8 +11563,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_76 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_76);
+            let list_elem_77 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_77);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -11572,8 +11753,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_77 = i_prot.read_bytes()?;
-            val.push(list_elem_77);
+            let list_elem_78 = i_prot.read_bytes()?;
+            val.push(list_elem_78);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -11707,8 +11888,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_78 = i_prot.read_bytes()?;
-            val.push(list_elem_78);
+            let list_elem_79 = i_prot.read_bytes()?;
+            val.push(list_elem_79);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -11788,8 +11969,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_79 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_79);
+            let list_elem_80 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_80);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -13106,8 +13287,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_80 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_80);
+            let list_elem_81 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_81);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -13465,8 +13646,8 @@ impl HQueueServicePublishManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_81 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_81);
+            let list_elem_82 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_82);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -13546,8 +13727,8 @@ impl HQueueServicePublishManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_82 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_82);
+            let list_elem_83 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_83);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -16974,8 +17155,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_83 = i_prot.read_string()?;
-            val.push(list_elem_83);
+            let list_elem_84 = i_prot.read_string()?;
+            val.push(list_elem_84);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -17097,8 +17278,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_84 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_84);
+            let list_elem_85 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_85);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -17949,9 +18130,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_85 = i_prot.read_string()?;
-            let map_val_86 = i_prot.read_string()?;
-            val.insert(map_key_85, map_val_86);
+            let map_key_86 = i_prot.read_string()?;
+            let map_val_87 = i_prot.read_string()?;
+            val.insert(map_key_86, map_val_87);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -18323,8 +18504,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_87 = i_prot.read_i16()?;
-            val.push(list_elem_87);
+            let list_elem_88 = i_prot.read_i16()?;
+            val.push(list_elem_88);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -18464,8 +18645,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_88 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_88);
+            let list_elem_89 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_89);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -18621,8 +18802,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_89 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_89);
+            let list_elem_90 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_90);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -18990,8 +19171,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_90 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_90);
+            let list_elem_91 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_91);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -19717,8 +19898,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_91 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_91);
+            let list_elem_92 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_92);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -19874,8 +20055,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_92 = i_prot.read_string()?;
-            val.push(list_elem_92);
+            let list_elem_93 = i_prot.read_string()?;
+            val.push(list_elem_93);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20087,8 +20268,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_93 = i_prot.read_i16()?;
-            val.push(list_elem_93);
+            let list_elem_94 = i_prot.read_i16()?;
+            val.push(list_elem_94);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -20251,8 +20432,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_94 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_94);
+            let list_elem_95 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_95);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -20586,8 +20767,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_95 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_95);
+            let list_elem_96 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_96);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -20672,8 +20853,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_96 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_96);
+            let list_elem_97 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_97);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -21340,8 +21521,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_97 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_97);
+            let list_elem_98 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_98);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -21578,8 +21759,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_98 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_98);
+            let list_elem_99 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_99);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -21665,8 +21846,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_99 = i_prot.read_i16()?;
-            val.push(list_elem_99);
+            let list_elem_100 = i_prot.read_i16()?;
+            val.push(list_elem_100);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -21756,8 +21937,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_100 = i_prot.read_i16()?;
-            val.push(list_elem_100);
+            let list_elem_101 = i_prot.read_i16()?;
+            val.push(list_elem_101);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);

@@ -28,6 +28,13 @@ impl Handle {
         self.partition
     }
 
+    /// A listing after this handle starts with the puts that are due at `due_ms`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn last_before(due_ms: i64) -> Self {
+        Self { due_ms: due_ms.clamp(1, 1 << 47) - 1, partition: i16::MAX, sequence: u64::MAX }
+    }
+
     /// The lowest possible handle of `partition` that sorts after this one.
     pub(super) fn next_in(self, partition: i16) -> Self {
         match self.sequence.checked_add(1) {

@@ -80,6 +80,12 @@ impl AccessControl {
         self.caller(session.peer(), credential)
     }
 
+    /// The caller for work that the broker does on behalf of a configured principal.
+    #[cfg(feature = "postgres")]
+    pub fn acting_as(&self, principal: Option<&str>) -> Caller {
+        self.caller(([0, 0, 0, 0], 0).into(), Credential::Name(principal.unwrap_or_default().to_owned()))
+    }
+
     /// Identifies a caller by a token from now on. After a failure it is unauthenticated.
     pub async fn authenticate(&self, caller: &Caller, token: &str) -> Result<(), Refusal> {
         caller.present(Credential::Token(Digest::of_token(token)));

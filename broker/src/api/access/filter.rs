@@ -26,6 +26,9 @@ impl Filter<TClusterStatus> for rpc::ClusterStatusArgs {
             hide_content(principal, name, queue.unhealthy.as_deref_mut().unwrap_or_default());
             principal.may(Action::Monitor, name, None)
         });
+        if let Some(outbox) = &mut status.outbox {
+            outbox.retain(|rows| rows.queue.as_ref().is_some_and(|name| principal.may(Action::Monitor, name.as_bytes(), None)));
+        }
         if !principal.may_everywhere(Action::Monitor) {
             // They name other queues. A queue's own warnings are also in its status.
             status.warnings = Some(Vec::new());

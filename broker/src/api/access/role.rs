@@ -15,6 +15,9 @@ pub(super) enum Credential {
     /// Nothing is required: the broker is unsecured, or accepts this plaintext connection.
     Plaintext,
     Token(Digest),
+    /// A part of the broker acts as the principal of this name.
+    #[cfg(feature = "postgres")]
+    Name(String),
     /// The session's client certificate.
     Certificate(Session),
 }
@@ -27,6 +30,8 @@ impl Credential {
         match self {
             Self::None => Role::Unknown("authentication required: give a token or a client certificate"),
             Self::Plaintext => Role::Plaintext,
+            #[cfg(feature = "postgres")]
+            Self::Name(name) => known(policy.by_name(name), "the configured principal does not exist"),
             Self::Token(digest) => {
                 known(policy.by_token(digest), "invalid token: it is wrong, revoked, or newer than the broker's last reload")
             }

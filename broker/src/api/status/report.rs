@@ -80,6 +80,7 @@ impl Status {
         let (mut partitions, mut subscriptions, probe) = (Vec::new(), Vec::new(), StoreProbe::new(&*self.broker.store));
         let mut warnings =
             unserved_data(&*self.broker.store, &self.broker.registry, &self.broker.identity.name, Some(&args.queue_name)).await;
+        warnings.extend(self.broker.outboxes.queue_warnings(&args.queue_name));
         let mut delayed = None;
         let state = match self.broker.registry.find(&args.queue_name).await {
             Ok(queue) => {
@@ -147,6 +148,7 @@ impl Status {
                 continue;
             };
             status.warnings = union(status.warnings, report.warnings);
+            status.outbox = union(status.outbox, report.outbox);
             // Only a broker itself knows whether it is the balancer.
             if let Some(known) = status.brokers.iter_mut().flatten().find(|known| known.name.as_ref() == Some(&broker)) {
                 known.balancer = report.brokers.iter().flatten().find(|b| b.name == known.name).and_then(|b| b.balancer);
@@ -180,7 +182,9 @@ impl Status {
         }
         warnings.extend(self.broker.router.conflict());
         warnings.extend(probe.warning(&self.broker.identity.name));
+        warnings.extend(self.broker.outboxes.warnings(&self.broker.identity.name));
         Ok(TClusterStatus {
+            outbox: Some(self.broker.outboxes.backlogs()),
             brokers: Some(self.brokers()),
             queues: Some(queues.into_values().collect()),
             trouble: self.session_warning(),

@@ -4,6 +4,7 @@ mod cluster;
 mod dead_letters;
 mod deadline;
 mod delayed;
+mod outbox;
 mod queues;
 mod responses;
 mod rotation;
@@ -25,13 +26,14 @@ use self::cluster::cluster_metrics;
 use self::dead_letters::DeadLetterMetrics;
 use self::deadline::Deadline;
 use self::delayed::DelayedMetrics;
+use self::outbox::outbox_metrics;
 use self::queues::QueueMetrics;
 use self::responses::ResponseCounters;
 use self::security::security_metrics;
 use self::series::{Count, Level, count, level};
 use self::subscriptions::SubscriptionMetrics;
 use self::sync_time::SyncTime;
-use crate::api::AccessControl;
+use crate::api::{AccessControl, OutboxReports};
 use crate::catalog::QueueRegistry;
 use crate::memory::MemoryBudgets;
 use crate::memory::limit::Limit;
@@ -53,6 +55,7 @@ pub struct MetricsSource {
     pub registry: Arc<QueueRegistry>,
     pub router: Arc<Router>,
     pub store: Arc<dyn StoreAdmin>,
+    pub outboxes: Arc<OutboxReports>,
     pub server: Arc<ServerCounters>,
     pub http_responses: ResponseCounters,
     pub memory: MemoryBudgets,
@@ -72,6 +75,7 @@ impl MetricsSource {
         self.process_metrics(&mut registry);
         cluster_metrics(&mut registry, &self.registry, &self.router);
         security_metrics(&mut registry, &self.access);
+        outbox_metrics(&mut registry, &self.outboxes);
         let mut left_out = 0;
         let queues = QueueMetrics::register(&mut registry);
         let subscriptions = SubscriptionMetrics::register(&mut registry);

@@ -1,0 +1,46 @@
+//! Counts waiting and failed rows. It has its own connection, so that counting a large backlog does not delay the relay.
+
+use super::source::{Source, query};
+use crate::connection::Connection;
+use crate::error::Error;
+
+const COUNT: &str = "
+    SELECT queue, sum(waiting)::int8, greatest(date_part('epoch', clock_timestamp() - min(oldest)), 0), sum(failed)::int8 FROM (
+        SELECT name AS queue, waiting, oldest, 0 AS failed FROM unnest($1::text[], $2::int8[]) AS lanes (name, after), LATERAL (
+            SELECT count(*) AS waiting, min(created_at) AS oldest FROM hqueue_outbox.messages
+            WHERE (queue, id) > (name, after) AND queue <= name AND queue <> ''
+        ) AS counted WHERE waiting > 0
+        UNION ALL SELECT queue, 0, NULL, count(*) FROM hqueue_outbox.failed GROUP BY queue
+    ) AS both_tables GROUP BY queue ORDER BY min(oldest), queue LIMIT 1000";
+
+/// The rows of one queue.
+#[derive(Debug)]
+pub struct Backlog {
+    pub queue: String,
+    pub waiting: i64,
+    pub oldest_seconds: f64,
+    pub failed: i64,
+}
+
+#[derive(Debug)]
+pub struct Census(Connection);
+
+impl Census {
+    pub async fn open(source: &Source) -> Result<Self, Error> {
+        source.connect().await.map(Self)
+    }
+
+    /// Counts all failures, and the rows of each given queue above an id. Returns up to 1,000 queues, the longest waiting first.
+    pub async fn count(&self, queues: Vec<(String, i64)>) -> Result<Vec<Backlog>, Error> {
+        let (names, after): (Vec<_>, Vec<_>) = queues.into_iter().unzip();
+        query(&self.0, COUNT, &[&names, &after], |row| {
+            Ok(Backlog {
+                queue: row.try_get(0)?,
+                waiting: row.try_get(1)?,
+                oldest_seconds: row.try_get(2)?,
+                failed: row.try_get(3)?,
+            })
+        })
+        .await
+    }
+}

@@ -1,0 +1,65 @@
+//! The rows of `messages` and `claims`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hqueue_protocol::id::MessageId;
+
+/// A message that waits in the outbox.
+#[derive(Debug)]
+pub struct Row {
+    pub id: i64,
+    pub created_micros: i64,
+    pub deliver_at_ms: Option<i64>,
+    pub topic: String,
+    pub key: Option<String>,
+    /// A JSON object.
+    pub headers: Option<String>,
+    pub value: Vec<u8>,
+}
+
+impl Row {
+    pub(super) const COLUMNS: &str = "id, (date_part('epoch', created_at) * 1e6::float8)::int8,
+        ceil(date_part('epoch', deliver_at) * 1e3::float8)::int8, topic, key, headers::text, value";
+
+    pub(super) fn decode(row: &tokio_postgres::Row) -> Result<Self, tokio_postgres::Error> {
+        Ok(Self {
+            id: row.try_get(0)?,
+            created_micros: row.try_get(1)?,
+            deliver_at_ms: row.try_get(2)?,
+            topic: row.try_get(3)?,
+            key: row.try_get(4)?,
+            headers: row.try_get(5)?,
+            value: row.try_get(6)?,
+        })
+    }
+}
+
+/// A batch that is recorded before it is put, so that any relay can repeat the same requests. A queue has at most one.
+#[derive(Debug)]
+pub struct Claim {
+    pub producer: String,
+    pub sequence: i64,
+    pub queue: String,
+    pub queue_uid: String,
+    /// The partition of each row, by id.
+    pub rows: BTreeMap<i64, i16>,
+    /// Where a search for the batch starts in each of those partitions.
+    pub positions: BTreeMap<i16, MessageId>,
+}
+
+impl Claim {
+    pub(super) const COLUMNS: &str = "producer::text, sequence, queue, queue_uid::text, ids, partitions, positions";
+
+    pub(super) fn decode(row: &tokio_postgres::Row) -> Result<Self, tokio_postgres::Error> {
+        let (ids, partitions, positions): (Vec<i64>, Vec<i16>, Vec<&str>) = (row.try_get(4)?, row.try_get(5)?, row.try_get(6)?);
+        let distinct: BTreeSet<_> = partitions.iter().copied().collect();
+        Ok(Self {
+            producer: row.try_get(0)?,
+            sequence: row.try_get(1)?,
+            queue: row.try_get(2)?,
+            queue_uid: row.try_get(3)?,
+            rows: ids.into_iter().zip(partitions).collect(),
+            positions: distinct.into_iter().zip(positions.iter().map(|id| id.parse().unwrap_or(MessageId::MIN))).collect(),
+        })
+    }
+}

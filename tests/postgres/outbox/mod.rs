@@ -1,0 +1,9 @@
+//! The outbox in an application's database.
+
+mod blocked;
+mod guide;
+mod history;
+mod recovery;
+mod rig;
+mod schema;
+mod snapshots;
