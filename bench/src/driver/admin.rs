@@ -56,6 +56,11 @@ impl Admin {
         self.call::<AlterQueue>(&AlterQueueArgs { queue_name: queue.into(), changes, dry_run: false }).await.map(drop)
     }
 
+    pub(crate) async fn compress(&mut self, queue: &str) -> Outcome<()> {
+        let changes = TQueueChanges::new(None, None, None, None, None, None, "zstd".to_owned());
+        self.call::<AlterQueue>(&AlterQueueArgs { queue_name: queue.into(), changes, dry_run: false }).await.map(drop)
+    }
+
     /// Adds a subscriber with fixed endpoints that speak framed binary. It begins at the oldest message.
     pub async fn subscribe(&mut self, queue: &str, name: &str, endpoints: &[SocketAddr]) -> Outcome<()> {
         let options = [("transport", "framed"), ("protocol", "binary"), ("call-timeout", "10m")];

@@ -13,7 +13,7 @@ use super::dialect::Dialect;
 use super::frames::Frames;
 use super::load::{Load, queue_name};
 use crate::failure::{Doing, Failure, Outcome};
-use crate::messages::{PutTemplate, Stamp};
+use crate::messages::{BareValues, PutTemplate, Stamp};
 
 /// Where a put goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +25,11 @@ pub struct Place {
 
 /// A producer's connection: puts go out in order, and are answered in order.
 pub trait Link: Debug + Send {
+    /// The values that it sends, if they can be replaced.
+    fn values(&mut self) -> Option<&mut BareValues> {
+        None
+    }
+
     /// Sends a put whose messages are numbered from `first`, without waiting for its answer.
     fn send(&mut self, place: Place, first: Stamp) -> BoxFuture<'_, Outcome<()>>;
 

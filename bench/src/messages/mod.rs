@@ -13,6 +13,7 @@
 mod bare;
 mod keys;
 mod ledger;
+mod orders;
 mod stamp;
 mod template;
 mod walk;

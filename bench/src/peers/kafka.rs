@@ -199,7 +199,7 @@ async fn create_topics(address: SocketAddr, queues: Range<u16>, plan: &Plan) -> 
 fn link(address: SocketAddr, load: &Load, keys: Option<Keys>, setting: Option<&str>) -> Outcome<Box<dyn Link>> {
     let mut config = client(address);
     config.set("acks", "all").set("enable.idempotence", "true").set("linger.ms", linger(load));
-    if let Some((name, value)) = setting.and_then(|setting| setting.split_once('=')) {
+    for (name, value) in setting.unwrap_or_default().split(',').filter_map(|setting| setting.split_once('=')) {
         config.set(name, value);
     }
     let producer = config.create_with_context(Reports).map_err(failed("connecting"))?;
@@ -253,6 +253,10 @@ impl fmt::Debug for KafkaLink {
 }
 
 impl Link for KafkaLink {
+    fn values(&mut self) -> Option<&mut BareValues> {
+        Some(&mut self.values)
+    }
+
     fn send(&mut self, place: Place, first: Stamp) -> BoxFuture<'_, Outcome<()>> {
         Box::pin(async move {
             let topic = queue_name(self.keys.as_ref().map_or(0, |keys| keys.queues.start) + place.queue);

@@ -1,5 +1,6 @@
 //! What is measured.
 
+mod compression;
 mod delayed;
 mod end_to_end;
 mod features;
@@ -59,6 +60,8 @@ pub enum Scenario {
     Features,
     /// Latency of keyed messages on 1, 32 and 256 partitions, and on 128 queues
     Spread,
+    /// Throughput and size on disk for batches of JSON with zstd
+    Compression,
     /// A million pending delayed messages
     Delayed,
     /// One broker at full speed with retention active
@@ -119,6 +122,7 @@ pub async fn run(scenario: Scenario, bench: &Bench) -> Outcome<Vec<ScenarioRepor
         Scenario::Headline => headline::run(bench, &bench.case).await,
         Scenario::Features => features::run(bench).await,
         Scenario::Spread => spread::run(bench, &bench.case, bench.spread_rate).await,
+        Scenario::Compression => compression::run(bench).await,
         Scenario::Delayed => delayed::run(bench).await,
         Scenario::Soak => soak::run(bench, bench.soak).await,
         Scenario::Postgres => postgres::run(bench, bench.postgres.as_deref()).await,

@@ -49,6 +49,10 @@ pub(super) async fn connect(broker: SocketAddr, load: &Load, keys: Option<Keys>)
 }
 
 impl Link for SdkLink {
+    fn values(&mut self) -> Option<&mut BareValues> {
+        Some(&mut self.values)
+    }
+
     fn send(&mut self, place: Place, first: Stamp) -> BoxFuture<'_, Outcome<()>> {
         Box::pin(async move {
             let queue = self.queues.get(usize::from(place.queue));
