@@ -817,6 +817,23 @@ struct TClusterStatus {
   15: optional list<TOutboxBacklog> outbox
 }
 
+/** A backup that is ready to be read. */
+struct TBackup {
+  1: i64 id,
+  /** The number of files, which counts the file named format twice, and their total size. */
+  2: i32 files,
+  3: i64 totalBytes
+}
+
+/** A piece of one file of a backup. An empty file has one empty part. */
+struct TBackupPart {
+  /** Relative to the data directory. */
+  1: string path,
+  2: i64 fileBytes,
+  3: i64 offset,
+  4: binary data
+}
+
 /** The partitions of one queue that a decommissioned broker owned. */
 struct TLostPartitions {
   1: Text queueName,
@@ -909,6 +926,15 @@ service HQueueAdminService {
    * their ids keep rising. Returns those partitions. With dryRun nothing is changed.
    */
   list<TLostPartitions> decommissionBroker(1: string broker, 2: bool dryRun) throws (1: HQueueError error),
+  /** Begins a backup of a standalone broker with the log store. It is closed after two minutes without a call. */
+  TBackup openBackup() throws (1: HQueueError error),
+  /**
+   * Returns the next parts, or none at the end. The first file, format, marks the copy as incomplete. The last file replaces it, and must
+   * be written only when all others are durable. If a reply is lost, begin another backup.
+   */
+  list<TBackupPart> readBackup(1: i64 id) throws (1: HQueueError error),
+  /** Releases the files of a backup. An unknown id is not an error. */
+  void closeBackup(1: i64 id) throws (1: HQueueError error),
   /** Changes a queue while it is in use. Returns the consequences, such as messages that expire, as sentences. With dryRun nothing is changed. */
   list<string> alterQueue(1: Text queueName, 2: TQueueChanges changes, 3: bool dryRun) throws (1: HQueueError error),
   /** Like setSubscriber, but can also change addresses, topics and secrets. Checkpoints are kept. */

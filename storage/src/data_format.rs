@@ -22,7 +22,9 @@ pub(crate) enum Content {
 /// The file whose first line is the broker's name.
 pub const BROKER_NAME_FILE: &str = "broker-name";
 
-const FORMAT_FILE: &str = "format";
+pub(crate) const FORMAT_FILE: &str = "format";
+/// What the format file of a backup says until all other files are written.
+pub(crate) const INCOMPLETE_BACKUP: &str = "incomplete backup";
 const MAX_FILE_BYTES: u64 = 4096;
 
 /// The first release ignores the format file. It does read the broker's name before anything else, standalone or clustered, and
@@ -42,6 +44,9 @@ pub fn check(disk: &dyn Disk, data: &Path) -> io::Result<u32> {
     let text = String::from_utf8_lossy(&bytes);
     match text.trim_start_matches('\u{feff}').trim().parse() {
         Ok(version @ 1..=MAX_VERSION) => Ok(version),
+        Err(_) if text.trim() == INCOMPLETE_BACKUP => {
+            Err(invalid("it is an incomplete backup, which was interrupted or is still being written".to_owned()))
+        }
         Ok(0) | Err(_) => Err(invalid(format!("{} must contain a format version, found {text:?}", path.display()))),
         Ok(version) => Err(unsupported(format_args!("data directory format version {version} (supported: 1 to {MAX_VERSION})"))),
     }
@@ -63,6 +68,11 @@ pub fn upgrade(disk: &dyn Disk, data: &Path, version: u32) -> io::Result<()> {
 /// Whether the directory's version says that it may have this content.
 pub(crate) fn has(disk: &dyn Disk, data: &Path, content: Content) -> io::Result<bool> {
     Ok((check(disk, data)? - 1) & content as u32 != 0)
+}
+
+/// The version of a copy that has no journal.
+pub(crate) fn without_journal(disk: &dyn Disk, data: &Path) -> io::Result<u32> {
+    Ok(((check(disk, data)? - 1) & !(Content::Journal as u32)) + 1)
 }
 
 /// Durably changes the version, before `content` is first stored or after the last of it is deleted. Calls must not overlap.

@@ -7,6 +7,8 @@
 //! `conformance` says as tests what every store must do. It, `memory` and `disk::SimulatedDisk` need the default feature `testing`.
 
 pub mod admin;
+#[doc(hidden)]
+pub mod backup;
 pub mod clock;
 #[cfg(any(test, feature = "testing"))]
 pub mod conformance;

@@ -24,6 +24,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::PutBatch;
 use uuid::Uuid;
 
+use crate::backup::PinnedFile;
 use crate::clock::{Clock, SystemClock};
 use crate::dedup::{Tag, TaggedAppend};
 use crate::delayed::DelayTable;
@@ -166,6 +167,13 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
     /// Makes acknowledged appends survive a power cut, whatever the [`Durability`]. Fails while a log waits to be reopened.
     fn sync(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(std::future::ready(Ok(())))
+    }
+
+    /// Pins the files that hold the queue's committed and delayed messages at one moment. Appends and retention continue.
+    #[doc(hidden)]
+    fn pin_files(&self) -> BoxFuture<'_, Result<Vec<PinnedFile>, StoreError>> {
+        let reason = "not supported by this store".to_owned();
+        Box::pin(std::future::ready(Err(StoreError::Remote { what: "backing up a queue", reason, retryable: false })))
     }
 
     /// New ids of the partition will be above `floor`.

@@ -1,4 +1,4 @@
-//! Data in format versions 1 and 2 opens with nothing missing.
+//! Data in format versions 1 to 4 opens with nothing missing.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -76,6 +76,19 @@ fn segments_are_completed_from_the_journal() {
         assert_eq!(values, (0..count).map(|number| json!(number.to_string())).collect::<Vec<_>>(), "{queue}");
     }
     assert!(!broker.data().join("format").exists(), "the directory is back at version 1");
+}
+
+#[test]
+fn compressed_blocks_are_read() {
+    for archive in ["v3/compressed.tar.gz", "v4/compressed.tar.gz"] {
+        let dir = unpack(archive);
+        let mut broker = Broker::with(Setup { data: Some(dir.path().join("data")), ..Setup::default() });
+        let values: Vec<_> = output(&broker, &["scan", "mixed"]).iter().map(|message| message["value"].clone()).collect();
+        assert_eq!(values, (0..300).map(|number| json!(format!("{number:0>1000}"))).collect::<Vec<_>>(), "{archive}");
+        assert_eq!(output(&broker, &["describe", "mixed"])[0]["compression"], "zstd");
+        broker.stop();
+        assert_eq!(fs::read_to_string(broker.data().join("format")).unwrap(), "3\n");
+    }
 }
 
 #[test]

@@ -43,7 +43,7 @@ const RULES: &[(&str, &str)] = &[
         "setSubscriber updateSubscriber pauseSubscriber resumeSubscriber deleteSubscriber skipMessage continueRedrive",
     ),
     ("owner root", "locateDeadLetters"),
-    ("root", "movePartition switchBalancer decommissionBroker"),
+    ("root", "movePartition switchBalancer decommissionBroker openBackup readBackup closeBackup"),
     ("", "addDeadLetter redeliver findDeadLetters seekOwned"),
 ];
 

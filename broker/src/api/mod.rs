@@ -22,6 +22,7 @@ use hqueue_protocol::stored::StoredSlice;
 
 pub use self::access::{AccessControl, Caller, RequestContext};
 use self::admin::alter::QueueAlter;
+use self::admin::backup::Backups;
 use self::admin::cluster::ClusterAdmin;
 use self::admin::delayed::DelayedAdmin;
 pub use self::admin::delayed::ReadDelayed;
@@ -90,6 +91,7 @@ pub struct Api {
     attachments: Attachments,
     messages: MessageAdmin,
     delayed: DelayedAdmin,
+    backups: Backups,
     cluster: ClusterAdmin,
     status: Status,
     greeter: Greeter,
@@ -141,6 +143,7 @@ impl Api {
             ),
             messages: MessageAdmin::new(broker(), records(), letters, memory.budget(Use::Redrives)),
             delayed: DelayedAdmin::new(broker()),
+            backups: Backups::new(broker(), memory.budget(Use::Backups)),
             cluster: ClusterAdmin::new(broker()),
             greeter: Greeter::new(broker()),
             status: Status::new(broker()),
@@ -218,6 +221,10 @@ impl Api {
 
     pub fn delayed(&self) -> &DelayedAdmin {
         &self.delayed
+    }
+
+    pub fn backups(&self) -> &Backups {
+        &self.backups
     }
 
     pub fn cluster(&self) -> &ClusterAdmin {

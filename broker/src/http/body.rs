@@ -135,6 +135,9 @@ impl BodyBudget {
 
     /// Reserves a response's memory until it has been written. Waiting would hold that memory too, so this fails instead.
     pub(super) async fn reserve(&self, tenant: Tenant, response: Response) -> Result<Response, Problem> {
+        if is_streamed(&response) {
+            return Ok(response);
+        }
         let (head, body) = response.into_parts();
         let mut bytes = to_bytes(body, usize::MAX).await.map_err(Refusal::failed)?;
         if bytes.len() > FREE_BYTES {
@@ -148,6 +151,11 @@ impl BodyBudget {
         }
         Ok(Response::from_parts(head, bytes.into()))
     }
+}
+
+/// Whether a body is produced while it is sent. Its handler then accounts for its memory.
+pub(super) fn is_streamed(response: &Response) -> bool {
+    response.body().size_hint().exact().is_none()
 }
 
 fn busy(peer: Option<SocketAddr>) -> Problem {

@@ -13,9 +13,12 @@ use std::task::Poll;
 use std::time::Duration;
 
 use axum::Router;
+use axum::body::Body;
 use axum::http::{Method, Request};
+use axum::response::Response;
 use futures_util::FutureExt;
 use hqueue_protocol::tls::{Stream, TlsAcceptor, starts_with_handshake};
+use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
@@ -27,7 +30,7 @@ use tokio::task::{AbortHandle, Id, JoinSet};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::body::CONTENDED_STALL;
+use super::body::{CONTENDED_STALL, is_streamed};
 use super::socket::{Blocked, Socket};
 use crate::memory::limit::Limit;
 
@@ -157,9 +160,10 @@ async fn connection(
         *activity.idle.lock() = None;
         activity.is_reading.store(request.method() == Method::GET, Relaxed);
         request.extensions_mut().insert(peer);
-        routes.call(request).inspect(move |_| {
+        routes.call(request).map(move |response| {
             *activity.idle.lock() = idle_for(IDLE_TIMEOUT);
             activity.is_reading.store(false, Relaxed);
+            response.map(|response| renew_while_streaming(response, activity))
         })
     });
     let mut builder = http1::Builder::new();
@@ -185,6 +189,18 @@ async fn connection(
     // Closing with unread input resets the connection, and the client would lose the response to a rejected upload.
     stop.run_until_cancelled(timeout(LINGER_TIMEOUT, tokio::io::copy(&mut socket, &mut tokio::io::sink()))).await;
     Ok(())
+}
+
+/// A streamed response may take any time, as long as its client keeps reading.
+fn renew_while_streaming(response: Response, activity: Arc<Activity>) -> Response {
+    if !is_streamed(&response) {
+        return response;
+    }
+    let renew = move |frame| {
+        *activity.idle.lock() = idle_for(IDLE_TIMEOUT);
+        frame
+    };
+    response.map(|body| Body::new(body.map_frame(renew)))
 }
 
 /// A TLS port accepts plaintext too. The routes decide what it may be used for.

@@ -84,6 +84,8 @@ table! {
     RelayedReplies:  Elastic(1, 8),  Half,          Some("replies");
     /// Messages that scanners have read ahead. They are read again.
     ScannerBuffers:  Elastic(0, 4),  All,           Some("replies");
+    /// Backups that are being read. A fifth one gets `BUSY`.
+    Backups:         Elastic(0, 8),  All,           Some("replies");
     /// Open scanners. New ones are rejected.
     Scanners:        Elastic(1, 10), Half,          Some("readers");
     /// Fetches that wait for messages. They get `BUSY`.
@@ -185,6 +187,7 @@ impl MemoryPlan {
             Use::DelayJournals => self.max(Use::ReadCache) / 2,
             Use::IndexCache => bytes.clamp(MIB, 16 * MIB),
             Use::Connections => 10_000 * cost::CONNECTION,
+            Use::Backups => 4 * cost::BACKUP,
             Use::Scanners => 20_000 * cost::SCANNER,
             Use::LargeBatches => bytes.max(hqueue_protocol::limits::MAX_PUBLISH_REQUESTS * cost::BATCHED_REQUEST),
             Use::RelayedPolls => bytes.min(2048 * cost::RELAYED_POLL),
@@ -231,6 +234,8 @@ pub mod cost {
     pub const CONNECTION: usize = 4 << 10;
     /// One decoded request of a `publishMany`, however small it was on the wire.
     pub const BATCHED_REQUEST: usize = 1 << 10;
+    /// A few copies of one reply.
+    pub const BACKUP: usize = 2 << 20;
     /// A scanner without a filter.
     pub const SCANNER: usize = 512;
     pub const POLL: usize = 4 << 10;

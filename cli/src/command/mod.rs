@@ -3,6 +3,7 @@
 mod add_subscriber;
 mod alter;
 mod auth;
+mod backup;
 mod balancer;
 mod broker;
 mod check;
@@ -123,6 +124,7 @@ pub(crate) enum Command {
     Decommission(decommission::Decommission),
     Outbox(outbox::Outbox),
     Auth(auth::Auth),
+    Backup(backup::Backup),
     Verify(verify::Verify),
 }
 
@@ -186,6 +188,7 @@ impl Command {
             Self::Decommission(command) => command.run().await,
             Self::Outbox(command) => command.run(),
             Self::Auth(command) => command.run(),
+            Self::Backup(command) => command.run().await,
             Self::Verify(command) => command.run(),
         }
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use hqueue_coordination::embedded::JOURNAL_NAME;
-use hqueue_storage::data_format::BROKER_NAME_FILE;
+use hqueue_storage::data_format::{self, BROKER_NAME_FILE};
 use hqueue_storage::disk::{Disk, RealDisk};
 use hqueue_storage::journal::Journal;
 use hqueue_storage::log::{self, Finding, Report};
@@ -45,6 +45,8 @@ impl Verify {
 }
 
 fn verify(dir: &Path) -> io::Result<Report> {
+    // An incomplete backup may have no other file.
+    data_format::check(&RealDisk, dir)?;
     if !fs::read_dir(dir)?.flatten().any(|entry| entry.file_name() == "queues" || entry.file_name() == BROKER_NAME_FILE) {
         return Err(io::Error::other("not a data directory; pass the directory that was given to --data"));
     }

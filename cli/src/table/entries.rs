@@ -176,6 +176,7 @@ pub(crate) const ENTRIES: &[Entry] = &[
     plain("broker", Group::Brokers, Scope::CommandLine, "broker --zookeeper zk1:2181,zk2:2181,zk3:2181/hqueue"),
     plain("outbox", Group::Brokers, Scope::CommandLine, "outbox sql"),
     plain("auth", Group::Brokers, Scope::CommandLine, "auth init ./security --host mq1.example.com"),
+    plain("backup", Group::Brokers, Scope::CommandLine, "backup ./hqueue-backup"),
     plain("verify", Group::Brokers, Scope::CommandLine, "verify ./hqueue-data"),
     plain("shell", Group::Shell, Scope::CommandLine, "shell -e list"),
     plain("completions", Group::Shell, Scope::CommandLine, "completions bash"),

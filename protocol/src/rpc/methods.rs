@@ -128,6 +128,9 @@ methods! {
     SwitchBalancer = "switchBalancer" SwitchBalancerArgs(1: on: bool) -> ();
     IsBalancerOn = "isBalancerOn" IsBalancerOnArgs() -> bool;
     DecommissionBroker = "decommissionBroker" DecommissionBrokerArgs(1: broker: String, 2: dry_run: bool) -> Vec<TLostPartitions>;
+    OpenBackup = "openBackup" OpenBackupArgs() -> TBackup;
+    ReadBackup = "readBackup" ReadBackupArgs(1: id: i64) -> Vec<TBackupPart>;
+    CloseBackup = "closeBackup" CloseBackupArgs(1: id: i64) -> ();
     AlterQueue = "alterQueue" AlterQueueArgs(1: queue_name: Text, 2: changes: TQueueChanges, 3: dry_run: bool) -> Vec<String>;
     UpdateSubscriber = "updateSubscriber"
         UpdateSubscriberArgs(1: queue_name: Text, 2: subscriber: Text, 3: changes: TSubscriberChanges) -> ();

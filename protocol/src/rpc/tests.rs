@@ -45,6 +45,8 @@ samples! {
     Vec<TDelayedPut> = vec![TDelayedPut { handle: Some("h".to_owned()), ..Default::default() }];
     TQueueChanges = TQueueChanges { partitions: Some(4), ..Default::default() };
     TSubscriberChanges = TSubscriberChanges { topics: Some(texts()), ..Default::default() };
+    TBackup = TBackup::new(7, 3, 1 << 40);
+    Vec<TBackupPart> = vec![TBackupPart::new("a/b".to_owned(), 9, 7, vec![0, 255])];
     TSeekPreview = TSeekPreview::new(3, 4, true);
     TRegistered = TRegistered::new(9, 10_000, "id".to_owned(), Vec::sample());
     TRegistration = TRegistration { start_position: Some("latest".to_owned()), partitions: Some(vec![1, 2]), ..Default::default() };
@@ -215,6 +217,9 @@ same_bytes! {
     IsBalancerOn is_balancer_on handle_is_balancer_on IsBalancerOnArgs() -> bool;
     DecommissionBroker decommission_broker handle_decommission_broker
         DecommissionBrokerArgs(broker: String, dry_run: bool) -> Vec<TLostPartitions>;
+    OpenBackup open_backup handle_open_backup OpenBackupArgs() -> TBackup;
+    ReadBackup read_backup handle_read_backup ReadBackupArgs(id: i64) -> Vec<TBackupPart>;
+    CloseBackup close_backup handle_close_backup CloseBackupArgs(id: i64) -> ();
     AlterQueue alter_queue handle_alter_queue AlterQueueArgs(queue_name: Text, changes: TQueueChanges, dry_run: bool) -> Vec<String>;
     UpdateSubscriber update_subscriber handle_update_subscriber
         UpdateSubscriberArgs(queue_name: Text, subscriber: Text, changes: TSubscriberChanges) -> ();

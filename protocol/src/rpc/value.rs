@@ -170,6 +170,8 @@ structs!(
     TExplanation,
     TKeptLetter,
     TLostPartitions,
+    TBackup,
+    TBackupPart,
     HQueueError,
     TMessage,
     TMessageScan,

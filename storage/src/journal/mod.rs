@@ -117,6 +117,11 @@ impl Journal {
         Ok(found.torn.map(|_| found.end))
     }
 
+    /// The length of a journal file without the append that may be in progress.
+    pub(crate) fn intact_len(file: &dyn DiskFile, path: &Path) -> Result<u64, JournalError> {
+        Ok(recover(file, path, &mut |_| Ok(()))?.end)
+    }
+
     /// Makes a poisoned journal writable again by a [`rewrite`](Self::rewrite), which does not depend on the old file. Does nothing
     /// to a healthy one.
     ///

@@ -10,6 +10,7 @@ mod format;
 mod index;
 mod layout;
 mod options;
+mod pins;
 mod queue;
 mod read;
 mod recover;

@@ -12,6 +12,7 @@ use parking_lot::{RwLock, RwLockReadGuard};
 
 use super::delayed::LocalTable;
 use super::layout::manifest::Expected;
+use super::pins::Pins;
 use super::read::{Counter, LogReader};
 use super::recover::queue_dirs::QueueDirs;
 use super::recover::recovery::Scan;
@@ -22,6 +23,7 @@ use super::write::committer::Committer;
 use super::write::indexing;
 use super::write::intake::Command;
 use super::write::receipts::{self, Receipts};
+use crate::backup::PinnedFile;
 use crate::dedup::{Tag, TaggedAppend};
 use crate::delayed::DelayTable;
 use crate::expiry::GuardedTime;
@@ -88,6 +90,7 @@ pub(super) struct QueueHandle {
     /// Write-locked only to swap in a recovered log.
     log: RwLock<QueueLog>,
     delayed: Arc<LocalTable>,
+    pub(super) pins: Arc<Pins>,
     closed: AtomicBool,
 }
 
@@ -101,7 +104,7 @@ impl QueueHandle {
         let spec = Arc::new(LiveSpec::new(spec));
         let log = QueueLog::recover(shared, spec, listener, ending)?;
         let delayed = LocalTable::new(Arc::clone(shared), log.state.dir.clone(), log.state.spec.uid);
-        Ok(Self { log: RwLock::new(log), delayed, closed: AtomicBool::new(false) })
+        Ok(Self { log: RwLock::new(log), delayed, pins: Arc::default(), closed: AtomicBool::new(false) })
     }
 
     pub(super) fn state(&self) -> Arc<LogState> {
@@ -292,6 +295,11 @@ impl QueueStore for QueueHandle {
 
     fn sync(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(self.committer().sync())
+    }
+
+    fn pin_files(&self) -> BoxFuture<'_, Result<Vec<PinnedFile>, StoreError>> {
+        let (delayed, pins) = (Arc::clone(&self.delayed), Arc::clone(&self.pins));
+        self.read_blocking(0, move |log| delayed.pin_with(|| log.committer.between_commits(|| pins.pin(&log.state))))
     }
 
     fn now(&self) -> GuardedTime {

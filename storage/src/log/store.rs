@@ -261,6 +261,7 @@ impl Core {
             && let Some(queue) = slot.remove(name)
         {
             queue.close();
+            queue.pins.open_all();
         }
         let shared = Arc::clone(&self.shared);
         self.shared.threads.upkeep.submit(move || shared.data.index.remove_queue(uid));

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, clippy::panic)]
 
 mod at_once;
+mod backup;
 mod commands;
 mod compression;
 mod conformance;

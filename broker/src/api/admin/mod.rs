@@ -1,6 +1,7 @@
 //! The operator's commands.
 
 pub mod alter;
+pub(super) mod backup;
 pub mod cluster;
 mod compression;
 pub mod delayed;

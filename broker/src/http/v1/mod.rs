@@ -15,6 +15,7 @@ macro_rules! routes {
     };
 }
 
+mod backup;
 mod cluster;
 mod dead_letters;
 mod delayed;
@@ -31,6 +32,7 @@ mod publish_raw;
 mod pull;
 mod queues;
 mod subscribers;
+mod tar;
 mod trace_context;
 
 use std::sync::Arc;
@@ -50,6 +52,7 @@ use crate::memory::Tenant;
 pub(super) fn routes(backend: Backend) -> Router {
     let groups = [
         cluster::routes(),
+        backup::routes(),
         queues::routes(),
         publish::routes(),
         publish_many::routes(),

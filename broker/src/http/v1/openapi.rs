@@ -35,6 +35,7 @@ fn complete(document: &mut utoipa::openapi::OpenApi) {
 fn the_committed_document_describes_the_routes() {
     let groups = [
         super::cluster::Document::openapi(),
+        super::backup::Document::openapi(),
         super::queues::Document::openapi(),
         super::publish::Document::openapi(),
         super::publish_many::Document::openapi(),

@@ -14,6 +14,7 @@ use uuid::Uuid;
 
 use super::tree::Tree;
 use super::view::key_in;
+use crate::backup::PinnedFile;
 use crate::delayed::{Change, DelayTable, GROUP_PUTS, KEY_ROWS, Row};
 use crate::log::layout::folder;
 use crate::log::shared::Shared;
@@ -76,6 +77,11 @@ impl LocalTable {
             }
             Ok(())
         })
+    }
+
+    /// Pins the table and the log at the same moment, so that a copy recovers a release in progress as it would after a crash. Blocks.
+    pub(crate) fn pin_with(&self, pin_log: impl Fn() -> io::Result<Vec<PinnedFile>>) -> io::Result<Vec<PinnedFile>> {
+        self.with_tree(false, |tree| Ok(Some(tree.pin_with(&pin_log)))).map_err(io::Error::other)?.unwrap_or_else(pin_log)
     }
 
     fn dir(&self) -> PathBuf {

@@ -17,6 +17,7 @@ use super::compaction::{first_to_merge, is_mostly_garbage};
 use super::merge::{Source, merge};
 use super::run::{EXTENSION, Run, RunInfo};
 use super::view::{ALL_KEYS, Replay, View, missing_journal};
+use crate::backup::PinnedFile;
 use crate::data_format::invalid;
 use crate::delayed::{Change, Row, Value};
 use crate::disk::list_if_exists;
@@ -152,6 +153,18 @@ impl Tree {
         self.count_memory(&writer.journal);
         self.start_merging(&mut writer);
         Ok(())
+    }
+
+    /// Pins the table's files, and calls `pin_log` before the table can change.
+    pub(super) fn pin_with(&self, pin_log: impl Fn() -> io::Result<Vec<PinnedFile>>) -> io::Result<Vec<PinnedFile>> {
+        self.repair()?;
+        let (_writer, data) = (self.writer.lock(), &self.shared.data);
+        let mut files = vec![PinnedFile::with_text(data.manifest.delayed_path(self.uid), String::new())];
+        for path in self.view().runs().iter().map(|run| run.info().path(&self.dir)).chain([self.dir.join(JOURNAL)]) {
+            files.push(PinnedFile::open(&*data.disk, &path)?);
+        }
+        files.extend(pin_log()?);
+        Ok(files)
     }
 
     /// Stops merging and marks the journal as complete.

@@ -20,7 +20,7 @@ use uuid::Uuid;
 use crate::disk::{Disk, create_dir_durably, read_exact_at, read_file, write_file_atomically};
 use crate::log::format::header::{FIXED_LEN, SegmentHeader};
 
-const UID_FILE: &str = "uid";
+pub(crate) const UID_FILE: &str = "uid";
 const SEGMENT: &str = ".segment";
 const SPARE: &str = ".spare";
 const RECEIPTS: &str = ".receipts";

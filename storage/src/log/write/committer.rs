@@ -170,6 +170,12 @@ impl Committer {
         self.pipeline.lock().writer.set_listener(listener);
     }
 
+    /// Runs `job` while no group or command is being committed.
+    pub(crate) fn between_commits<T>(&self, job: impl FnOnce() -> T) -> T {
+        let _pipeline = self.pipeline.lock();
+        job()
+    }
+
     pub(crate) fn recycled_bytes(&self) -> u64 {
         self.recycled.bytes()
     }
