@@ -654,6 +654,57 @@ struct TExplanation {
   7: list<TMessageStanding> subscriptions
 }
 
+struct TAttemptQuery {
+  /** Absent or empty: every outcome. */
+  1: optional list<string> outcomes,
+  2: optional i16 partition,
+  /** A message id (1700000000000:12), or the webhook-id of a request. */
+  3: optional string id,
+  /** 1 to 1,000. The default is 100. */
+  4: optional i32 limit
+}
+
+/** One call to a subscriber. */
+struct TAttempt {
+  /** When it ended, in milliseconds since 1970. */
+  1: i64 timeMs,
+  2: i16 partition,
+  /** The first and the last of the messages that the outcome applies to. */
+  3: TMessageID first,
+  4: TMessageID last,
+  5: i32 messages,
+  /** The attempt number of the first message. It repeats after a call that did not count against the message. */
+  6: i32 attempt,
+  7: string endpoint,
+  /** delivered, failed, rejected or busy. New values may be added. */
+  8: string outcome,
+  /** The HTTP status, if a webhook responded. */
+  9: optional i32 status,
+  10: i64 durationMs,
+  11: optional string error,
+  /** The webhook-id of the first request. */
+  12: optional string webhookID,
+  /** A redrive or a resend made the call. */
+  13: bool redelivery
+}
+
+struct TAttempts {
+  /** The newest come first. */
+  1: list<TAttempt> attempts,
+  /** Older attempts match too. */
+  2: bool more,
+  /** Brokers whose attempts are missing. */
+  3: list<string> warnings
+}
+
+struct TResent {
+  1: bool accepted,
+  /** The call has not ended yet: repeat resendMessage to get its result. */
+  2: bool running,
+  /** Why the subscriber failed. */
+  3: optional string error
+}
+
 struct TCheckpoint {
   1: i16 partition,
   /** 1700000000000:12 */
@@ -941,6 +992,10 @@ service HQueueAdminService {
   void updateSubscriber(1: Text queueName, 2: Text subscriber, 3: TSubscriberChanges changes) throws (1: HQueueError error),
   /** Counts what seekSubscriber would replay and skip. Changes nothing. */
   TSeekPreview previewSeek(1: Text queueName, 2: Text subscriber, 3: string position, 4: list<i16> partitions) throws (1: HQueueError error),
+  /** Lists the recent calls to a subscriber that the running brokers have made. */
+  TAttempts listAttempts(1: Text queueName, 2: Text subscriber, 3: TAttemptQuery query) throws (1: HQueueError error),
+  /** Pushes a message once more, out of order. WRONG_STATE: it is unfinished, filtered or a dead letter, or no call can be made now. */
+  TResent resendMessage(1: Text queueName, 2: Text subscriber, 3: i16 partitionID, 4: TMessageID id) throws (1: HQueueError error),
   /** Continues redriveDeadLetters, with the same ids, after the dead letters that it has tried. */
   TRedriven continueRedrive(1: Text queueName, 2: Text subscriber, 3: list<TDeadLetterID> ids, 4: TMessageID resumeID)
       throws (1: HQueueError error),

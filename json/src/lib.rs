@@ -2,6 +2,7 @@
 //!
 //! Field names and their order are part of the released output. Doc comments become the descriptions in `openapi.json`.
 
+mod attempt;
 mod cluster;
 mod explanation;
 mod message;
@@ -13,6 +14,7 @@ mod queue;
 mod subscriber;
 mod text;
 
+pub use self::attempt::*;
 pub use self::cluster::*;
 pub use self::explanation::*;
 pub use self::message::*;

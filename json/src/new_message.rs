@@ -26,6 +26,18 @@ pub struct NewMessage<'a> {
     #[serde(rename = "id")]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>))]
     _id: Option<IgnoredAny>,
+    /// Ignored, so that a listed dead letter can be stored again.
+    #[serde(rename = "attempts")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<u32>))]
+    _attempts: Option<IgnoredAny>,
+    /// Ignored, so that a listed dead letter can be stored again.
+    #[serde(rename = "last_error")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>))]
+    _last_error: Option<IgnoredAny>,
+    /// Ignored, so that a listed dead letter can be stored again.
+    #[serde(rename = "since")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>))]
+    _since: Option<IgnoredAny>,
     #[serde(borrow)]
     #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, example = "created"))]
     topic: Option<Text<'a>>,

@@ -39,3 +39,10 @@ fn rotation_and_a_410_reach_every_broker() {
     brokers[0].put("q", 0, &["gone"]);
     wait("it is paused", PATIENCE, || brokers.iter().all(|broker| broker.subscription("q", "s").state() == "paused"));
 }
+
+#[test]
+fn any_broker_lists_attempts_and_resends() {
+    let mut cluster = Cluster::start(2);
+    cluster.brokers[0].create("q", 2);
+    hqueue_tests::attempts::list_and_repair_through_any_broker(&mut cluster.brokers);
+}

@@ -36,6 +36,10 @@ fn every_example_of_the_help_works() {
                 assert!(code == Some(1) && printed.contains("no message blocks partition 3"), "{printed}");
             }
             continue;
+        } else if name == "resend" {
+            let (code, printed) = session.run(&on_command_line);
+            assert!(code == Some(1) && printed.contains("has no message 1700000000000:0"), "{printed}");
+            continue;
         } else if FOR_SEVERAL.contains(&name.as_str()) {
             let (code, printed) = session.run(&on_command_line);
             assert!(code == Some(1) && printed.contains("this broker is the only one"), "{on_command_line}: {printed}");

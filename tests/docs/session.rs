@@ -28,6 +28,8 @@ pub(crate) struct Session {
     choosy: Consumer,
     /// Nothing listens here: 127.0.0.1:9502.
     closed: u16,
+    /// For a webhook that a document starts: port 9508.
+    webhook: u16,
     zookeeper: Option<String>,
     goes_on: Vec<(String, Child)>,
 }
@@ -45,6 +47,7 @@ impl Session {
             consumer: Consumer::start(),
             choosy: choosy(),
             closed: free_port(),
+            webhook: free_port(),
             zookeeper: None,
             goes_on: Vec::new(),
         };
@@ -94,6 +97,8 @@ impl Session {
             text = text.replace("zk1:2181,zk2:2181,zk3:2181/hqueue", place);
         }
         text.replace("target/release/hqueue", "hqueue")
+            .replace("127.0.0.1:9508", &format!("127.0.0.1:{}", self.webhook))
+            .replace(", 9508)", &format!(", {})", self.webhook))
             .replace("any-broker:", "127.0.0.1:")
             .replace("0.0.0.0:9190", "127.0.0.1:9190")
             .replace(":9190", &format!(":{}", self.port))

@@ -29,7 +29,10 @@ const RULES: &[(&str, &str)] = &[
         "monitor operator producer consumer mailer billing owner root",
         "identify describeQueue getQueueLocations getDataLocations listDelayed",
     ),
-    ("monitor operator consumer mailer billing owner root", "queueStatus listSubscribers explainMessage previewSeek"),
+    (
+        "monitor operator consumer mailer billing owner root",
+        "queueStatus listSubscribers explainMessage previewSeek listAttempts",
+    ),
     ("operator root", "isBalancerOn"),
     (
         "producer owner root",
@@ -42,8 +45,8 @@ const RULES: &[(&str, &str)] = &[
         "owner root",
         "setSubscriber updateSubscriber pauseSubscriber resumeSubscriber deleteSubscriber skipMessage continueRedrive",
     ),
-    ("owner root", "locateDeadLetters"),
     ("root", "movePartition switchBalancer decommissionBroker openBackup readBackup closeBackup"),
+    ("owner root", "locateDeadLetters resendMessage"),
     ("", "addDeadLetter redeliver findDeadLetters seekOwned"),
 ];
 

@@ -17,6 +17,14 @@ fn two(session_timeout: &str) -> [Broker; 2] {
 }
 
 #[test]
+fn any_broker_lists_attempts_and_resends() {
+    let mut brokers = two(SESSION);
+    brokers[0].create("q", 2);
+    wait_until_even(&brokers, "q");
+    hqueue_tests::attempts::list_and_repair_through_any_broker(&mut brokers);
+}
+
+#[test]
 fn any_broker_puts_pushes_truncates_and_drops() {
     let brokers = two(SESSION);
     let ([a, b], consumer) = (&brokers, Consumer::start());

@@ -10,6 +10,7 @@
 pub mod acknowledged;
 pub mod alerts;
 pub mod alter;
+pub mod attempts;
 mod binary;
 mod broker;
 pub mod clock;

@@ -23,6 +23,8 @@ use hqueue_protocol::stored::StoredSlice;
 pub use self::access::{AccessControl, Caller, RequestContext};
 use self::admin::alter::QueueAlter;
 use self::admin::backup::Backups;
+use self::admin::attempts::Attempts;
+pub use self::admin::attempts::ReadAttempts;
 use self::admin::cluster::ClusterAdmin;
 use self::admin::delayed::DelayedAdmin;
 pub use self::admin::delayed::ReadDelayed;
@@ -89,7 +91,8 @@ pub struct Api {
     seeks: Seeks,
     registrations: Arc<Registrations>,
     attachments: Attachments,
-    messages: MessageAdmin,
+    messages: Arc<MessageAdmin>,
+    attempts: Attempts,
     delayed: DelayedAdmin,
     backups: Backups,
     cluster: ClusterAdmin,
@@ -124,6 +127,7 @@ impl Api {
         let leftovers = Arc::new(Leftovers::new(broker()));
         let endpoints = SubscriberEndpoints::new(metadata.clone(), records());
         let letters = DeadLetters::new(Arc::clone(registry), Arc::clone(router), metadata.clone());
+        let messages = Arc::new(MessageAdmin::new(broker(), records(), letters, memory.budget(Use::Redrives)));
         Self {
             producer: Producer::new(broker(), memory.budget(Use::LargeBatches)),
             reader: Reader::new(broker(), Arc::clone(replies)),
@@ -141,7 +145,8 @@ impl Api {
                 Arc::clone(&positions),
                 Arc::clone(&registrations),
             ),
-            messages: MessageAdmin::new(broker(), records(), letters, memory.budget(Use::Redrives)),
+            attempts: Attempts::new(broker(), records(), Arc::clone(&messages)),
+            messages,
             delayed: DelayedAdmin::new(broker()),
             backups: Backups::new(broker(), memory.budget(Use::Backups)),
             cluster: ClusterAdmin::new(broker()),
@@ -217,6 +222,10 @@ impl Api {
 
     pub fn messages(&self) -> &MessageAdmin {
         &self.messages
+    }
+
+    pub fn attempts(&self) -> &Attempts {
+        &self.attempts
     }
 
     pub fn delayed(&self) -> &DelayedAdmin {

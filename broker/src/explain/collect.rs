@@ -231,6 +231,7 @@ mod tests {
             attempt: 1,
             result: CallResult::Busy,
             is_redelivery: false,
+            details: None,
         });
         let topics = |names: &[&str]| names.iter().map(|name| name.as_bytes().to_vec()).collect::<Arc<[_]>>();
         let changed = |before: &[&str]| What::Topics { before: topics(before) };

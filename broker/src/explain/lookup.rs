@@ -8,7 +8,7 @@ use hqueue_storage::store::{Block, Cursor, Missing, MissingReason, QueueStore, S
 
 /// What was found of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub enum Found {
     /// The message alone.
     Stored(StoredSlice),
     /// There is none of this id, and was none. `next`: the first one behind it.
@@ -18,7 +18,7 @@ pub(super) enum Found {
 }
 
 /// Looks for the message of this id.
-pub(super) async fn look_up(store: &dyn QueueStore, partition: i16, id: MessageId) -> Result<Found, StoreError> {
+pub async fn look_up(store: &dyn QueueStore, partition: i16, id: MessageId) -> Result<Found, StoreError> {
     if store.committed(partition)?.last.is_none_or(|last| id > last) {
         return Ok(Found::Never { next: None });
     }

@@ -16,4 +16,5 @@ mod words;
 pub use collect::Explainer;
 #[cfg(test)]
 pub use collect::state_of;
+pub use lookup::{Found, look_up};
 pub use words::hide_key;

@@ -65,6 +65,7 @@ fn call(first: i64, last: i64, consumed_to: Option<i64>, result: CallResult) -> 
         attempt: 3,
         result,
         is_redelivery: false,
+        details: None,
     }
 }
 

@@ -12,7 +12,7 @@ use hqueue_protocol::stored::{self, PutShape};
 
 use self::connection::Connection;
 use crate::api::{Api, Caller, FindLeftover, RequestContext, SearchMessages};
-use crate::api::{AwaitMessages, Narrowing, ReadDelayed, ReadHistory, ReadLag, ReadUsage};
+use crate::api::{AwaitMessages, Narrowing, ReadAttempts, ReadDelayed, ReadHistory, ReadLag, ReadUsage};
 use crate::cluster::Greet;
 use crate::memory::limit;
 use crate::memory::{Budget, MemoryBudgets, Share, Use};
@@ -120,6 +120,7 @@ fn routed_call(api: Arc<Api>, caller: Caller, method: &[u8], call: &Call) -> Rep
         ExplainMessage => messages.explain,
         RedriveDeadLetters => messages.redrive,
         ContinueRedrive => messages.continue_redrive,
+        ResendMessage => messages.resend,
         SkipMessage => messages.skip,
         DropDeadLetters => messages.drop_dead_letters,
         LocateDeadLetters => messages.locate_dead_letters,
@@ -158,6 +159,7 @@ fn client_call(api: Arc<Api>, caller: Caller, method: &[u8], call: &Call) -> Rep
         PrepareSubscriber => registrations.prepare,
         Renew => registrations.renew,
         Unsubscribe => registrations.unsubscribe,
+        ListAttempts => attempts.list,
         ListSubscribers => status.subscribers,
         QueueStatus => status.queue,
         ClusterStatus => status.cluster,
@@ -206,6 +208,7 @@ fn owner_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call
     answer! {
         AwaitMessages => poller.await_local,
         Narrowing => registrations.count_skipped,
+        ReadAttempts => attempts.list_local,
         ReadDelayed => delayed.read,
         ReadEvidence => subscriptions.evidence_local,
         ReadHistory => figures.history_local,

@@ -124,6 +124,8 @@ table! {
     SmallResponses:  Elastic(1, 2),  Quarter,       Some("http");
     /// Read buffers of HTTP connections. Reads get smaller.
     HttpBuffers:     Fixed(4),       All,           None;
+    /// Failed attempts. The subscriber with the most loses its oldest.
+    FailedAttempts:  Fixed(1),       All,           None;
     /// The console's charts. Fewer series are kept.
     History:         Fixed(1),       All,           None;
     /// The cache of the log's index. The disk is read.
@@ -186,6 +188,7 @@ impl MemoryPlan {
             // The log derives this size from that of its read cache.
             Use::DelayJournals => self.max(Use::ReadCache) / 2,
             Use::IndexCache => bytes.clamp(MIB, 16 * MIB),
+            Use::FailedAttempts => bytes.min(8 * MIB),
             Use::Connections => 10_000 * cost::CONNECTION,
             Use::Backups => 4 * cost::BACKUP,
             Use::Scanners => 20_000 * cost::SCANNER,

@@ -41,6 +41,7 @@ impl Retention for Weak<Queue> {
 fn parts_of(queue: &Arc<Queue>) -> QueueParts {
     QueueParts {
         name: queue.name.as_str().to_owned(),
+        uid: queue.uid,
         store: Arc::clone(&queue.store),
         retention: Arc::new(Arc::downgrade(queue)),
         waiters: Arc::clone(&queue.waiters),

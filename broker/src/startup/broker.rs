@@ -27,6 +27,7 @@ use crate::http::{self, Guard, MetricsSource};
 use crate::memory::MemoryBudgets;
 use crate::options::{Options, ProcessOptions};
 use crate::placement::Placement;
+use crate::subscription::FailureFile;
 use crate::tasks::TaskScope;
 use crate::time::Moment;
 
@@ -41,6 +42,7 @@ pub struct Broker {
     console_url: Option<String>,
     services: Services,
     listeners: Listeners,
+    failures: Arc<FailureFile>,
     _folder: DataFolder,
 }
 
@@ -81,6 +83,7 @@ impl Broker {
             None => starting.await?,
         };
         let (server, context) = (services.thrift_server(&memory, config.max_message_bytes)?, &services.context);
+        let failures = FailureFile::start(folder.path(), Arc::clone(&services.calls.failures), &context.scope).await;
         let source = Arc::new(MetricsSource {
             access: Arc::clone(&context.access),
             registry: Arc::clone(&context.registry),
@@ -118,7 +121,7 @@ impl Broker {
         }
         source.started.store(true, Ordering::Relaxed);
         tracing::info!(broker = context.identity.name, %address, data = %folder.path().display(), "serving");
-        Ok(Self { address, http_address, console_url, services, listeners, _folder: folder })
+        Ok(Self { address, http_address, console_url, services, listeners, failures, _folder: folder })
     }
 
     /// Where clients reach it.
@@ -146,8 +149,9 @@ impl Broker {
 
     fn shut_down(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let Self { services, listeners, _folder, .. } = self;
+            let Self { services, listeners, failures, _folder, .. } = self;
             services.stop(listeners).await;
+            failures.close().await;
             tracing::info!("stopped");
         })
     }

@@ -16,11 +16,11 @@ use crate::catalog::QueueRegistry;
 use crate::cluster::{ClockKeeper, Lease, retry_startup};
 use crate::dead_letters::DeadLetters;
 use crate::gateway::ThriftGateway;
-use crate::memory::MemoryBudgets;
+use crate::memory::{MemoryBudgets, Use};
 use crate::peer::{OtherOwners, Router};
 use crate::placement::Placement;
 use crate::reconcile::Reconciler;
-use crate::subscription::{AttachedConsumers, BrokerParts, CheckpointUpdater, Network};
+use crate::subscription::{AttachedConsumers, BrokerParts, CallLog, CheckpointUpdater, Network};
 use crate::tasks::TaskScope;
 
 /// How long shutdown waits for calls to subscribers that are in flight.
@@ -44,6 +44,7 @@ pub struct Services {
     pub context: Arc<Context>,
     pub api: Arc<Api>,
     pub reconciler: Arc<Reconciler>,
+    pub calls: Arc<CallLog>,
 }
 
 impl Services {
@@ -62,13 +63,14 @@ impl Services {
         let dead_letters = Arc::new(DeadLetters::new(Arc::clone(&registry), Arc::clone(&router), metadata.clone()));
         let allow = push.allow.clone().unwrap_or_default();
         let attached = Arc::<AttachedConsumers>::default();
+        let calls = Arc::new(CallLog::new(memory.plan.max(Use::FailedAttempts)));
         let subscriptions = BrokerParts {
             metadata: metadata.clone(),
             checkpoints: Arc::clone(&checkpoints),
             letters: dead_letters,
             owners: OtherOwners::in_cluster(&registry, &router),
             budget: Arc::clone(&memory.deliveries),
-            calls: Arc::default(),
+            calls: Arc::clone(&calls),
             transports: Arc::new(Network { dial: push, attached: Arc::clone(&attached) }),
             attached: Arc::clone(&attached),
             hold_delivery,
@@ -98,7 +100,7 @@ impl Services {
             scope: scope.clone(),
         });
         let api = Arc::new(Api::new(&context, memory, allow, attached));
-        Ok(Self { context, api, reconciler })
+        Ok(Self { context, api, reconciler, calls })
     }
 
     /// Builds the server of the Thrift port.

@@ -54,7 +54,9 @@ pub use health::Evidence;
 pub use letter::{DeadLetter, DeadLetterBox};
 pub use outcome::Unaccepted;
 pub use parts::{BrokerParts, QueueParts};
-pub use report::{Call, CallResult, Event, InFlightCall, Mover, Standing, What};
+pub use report::{
+    Attempt, AttemptFilter, AttemptOutcome, Call, CallLog, CallResult, Event, FailureFile, InFlightCall, Mover, Standing, What,
+};
 pub use status::SubscriptionState;
 pub use subscription::Subscription;
 pub use transport::{AttachedConsumers, ConsumerName, EndpointSpec, Link, Network, NotForwarded, Reach, Takes, WebhookForwarder};

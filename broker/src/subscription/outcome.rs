@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use crate::time::Moment;
+
 /// The longest wait for an endpoint to recover. `--retry-max` can be longer, which applies only to a message's own attempts.
 pub const MAX_OUTAGE_DELAY: Duration = Duration::from_secs(3600);
 /// How long a worker has to name its running jobs, after its stream broke or their partition got a new owner.
@@ -54,6 +56,18 @@ pub struct Doubt {
     pub may_be_too_large: bool,
     /// A ping reaches the handler, so it can tell whether the endpoint is up.
     pub can_ping: bool,
+}
+
+/// What a webhook's transport adds to the outcome of a call, for the list of attempts.
+#[derive(Clone, Debug, Default)]
+pub struct Exchange {
+    /// The HTTP status of the last request that was accepted.
+    pub success_status: Option<u16>,
+    pub error_status: Option<u16>,
+    /// The `webhook-id` of a JSON batch.
+    pub batch_id: Option<Box<str>>,
+    /// When the last request began, if each message has a request of its own.
+    pub single_began: Option<Moment>,
 }
 
 impl Outcome {

@@ -37,7 +37,7 @@ impl Subscription {
     pub fn new(broker: &BrokerParts, queue: QueueParts, name: &str, record: SubscriptionRecord, filter: TopicFilter) -> Self {
         let gate =
             Gate::new(Arc::clone(&queue.ownership), Arc::clone(&queue.disabled), broker.hold_delivery, broker.scope.stop.clone());
-        let reporter = Reporter::new(queue.name.clone(), name.to_owned(), Calls::new(&broker.calls));
+        let reporter = Reporter::new(queue.name.clone(), name.to_owned(), Calls::new(&broker.calls, (queue.uid, name.into())));
         let context = assemble(broker, &queue, record.options.clone(), filter, Arc::new(gate), Arc::new(reporter));
         Self {
             endpoints: EndpointSet::new(Arc::clone(&context.dispatcher), Arc::clone(&broker.transports)),

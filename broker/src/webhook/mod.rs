@@ -3,10 +3,12 @@
 mod client;
 mod excerpt;
 mod headers;
+mod id;
 mod request;
 mod signature;
 
 pub use client::{HttpClient, Post, PostError, Response};
 pub use excerpt::{excerpt, without_excerpt};
 pub use headers::{FixedHeaders, HEADERS_OPTION, Secrets};
+pub use id::WebhookId;
 pub use request::{Encoder, WebhookTarget};

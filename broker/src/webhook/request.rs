@@ -1,7 +1,7 @@
 //! Turns messages into signed requests, as described in `docs/webhooks.md`.
 
 use base64::Engine;
-use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
+use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use hqueue_metadata::{SigningSecret, WebhookUrl};
 use hqueue_protocol::stored::{StoredMessage, StoredSlice};
@@ -14,6 +14,7 @@ use serde::Serialize;
 use uuid::Uuid;
 
 use super::headers::FixedHeaders;
+use super::id::WebhookId;
 use super::signature::Signer;
 use crate::time::Moment;
 
@@ -36,7 +37,7 @@ pub struct Encoder {
     uri: Uri,
     /// The headers that all requests have, with room for the others.
     common: HeaderMap,
-    id_prefix: String,
+    queue_uid: Uuid,
     signer: Signer,
 }
 
@@ -72,7 +73,7 @@ impl Encoder {
         Self {
             // `WebhookUrl` has validated it.
             uri: target.url.target().parse().unwrap_or_default(),
-            id_prefix: format!("msg_{}", target.queue_uid.simple()),
+            queue_uid: target.queue_uid,
             signer: Signer::new(&target.secrets),
             // A clone keeps the size of the index, but not the unused entries.
             common: common.clone(),
@@ -136,11 +137,11 @@ impl Encoder {
         let body = serde_json::to_vec(&JsonBatch { messages }).map_err(|error| error.to_string())?;
         let mut headers = self.common.clone();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        Ok(self.finish(headers, format!("batch_{}", URL_SAFE_NO_PAD.encode(ids.finish())), attempt, wrap(body.into())))
+        Ok(self.finish(headers, WebhookId::Batch(ids.finish().as_ref().to_vec()).to_string(), attempt, wrap(body.into())))
     }
 
     fn id(&self, message: &StoredMessage<'_>) -> String {
-        format!("{}_{}_{}_{}", self.id_prefix, message.partition, message.id.timestamp, message.id.sequence)
+        WebhookId::Message { queue: self.queue_uid, partition: message.partition, id: message.id }.to_string()
     }
 
     fn finish(&self, mut headers: HeaderMap, id: String, attempt: u32, body: Bytes) -> Request<Full<Bytes>> {

@@ -1,5 +1,6 @@
 //! The messages of the trials. They are marked, so that a consumer can tell them: topic `hq-check`, and a header of that name.
 
+use std::sync::{Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use hqueue_protocol::id::MessageId;
@@ -11,6 +12,9 @@ pub(crate) const MARK: &str = "hq-check";
 const MOST_VALUE_BYTES: usize = 1 << 20;
 /// More than a message has beside its value.
 const BESIDE_VALUE: usize = 128;
+
+/// Ids never repeat between trials, because a receiver may discard duplicates.
+static LAST_ID: Mutex<MessageId> = Mutex::new(MessageId::MIN);
 
 /// So many messages of a few bytes.
 pub(super) fn small(count: u32) -> Option<StoredSlice> {
@@ -28,10 +32,11 @@ fn sealed(values: impl Iterator<Item = Vec<u8>>) -> Option<StoredSlice> {
     let mut batch = PutBatch::default();
     values.for_each(|value| batch.push(MARK.as_bytes(), &value, &[(MARK, b"1")]));
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-    let mut id = MessageId::new(i64::try_from(now).unwrap_or_default(), 0);
+    let mut id = LAST_ID.lock().unwrap_or_else(PoisonError::into_inner);
+    *id = MessageId::new(i64::try_from(now).unwrap_or_default(), 0).max(*id);
     batch.seal(0, || {
-        id = id.successor();
-        id
+        *id = id.successor();
+        *id
     })
 }
 

@@ -12,6 +12,7 @@ mod messages;
 mod print;
 mod stranger;
 mod trials;
+mod webhook;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,6 +27,7 @@ use self::idle::Idle;
 pub(crate) use self::print::{print_stranger, print_subscriber};
 pub(crate) use self::stranger::Stranger;
 use self::trials::{EmptyCalls, SecondConnection, Trial};
+pub(crate) use self::webhook::WebhookPlan;
 use crate::stderr::say;
 
 /// For each answer of an endpoint that was silent for as long as a broker waits.

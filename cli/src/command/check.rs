@@ -1,12 +1,17 @@
 //! `hqueue check`
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::PossibleValuesParser;
 use hqueue::tls::{Roots, TlsConnector};
+use hqueue_broker::{SubscriptionConfig, WebhookForwarder};
+use hqueue_metadata::{SigningSecret, WebhookUrl};
 use hqueue_protocol::dial::{DialOptions, split_tls};
 
-use crate::check::{Plan, print_stranger, print_subscriber};
+use super::endpoints::{headers_in, is_url, secrets_in};
+use crate::check::{Plan, WebhookPlan, print_stranger, print_subscriber};
 use crate::connection::Format;
 use crate::credentials::TlsFiles;
 use crate::failure::Failure;
@@ -19,10 +24,12 @@ use crate::values;
 /// only empty calls are sent, which a subscriber answers with 0. An endpoint that misses the one-second probe timeout is retried
 /// with a longer one. Other kinds of server are identified where possible. The exit code is 0 if the endpoint is a subscriber,
 /// even if optional tests fail, and 1 otherwise.
+///
+/// A webhook has no empty call, so it gets one test message with the topic hq-check. The exit code is 0 if it accepts that message.
 #[derive(Args, Debug)]
 pub(crate) struct Check {
-    /// The endpoint's address. With a tls:// prefix, --tls-ca, --tls-cert and --tls-key apply.
-    #[arg(value_name = "HOST:PORT", value_parser = values::endpoint)]
+    /// A Thrift server's HOST:PORT, or a webhook's URL. With tls:// or https://, --tls-ca, --tls-cert and --tls-key apply.
+    #[arg(value_name = "ADDRESS", value_parser = address)]
     address: String,
     /// Also send N small test messages in one call (topic hq-check, header hq-check, partition 0). The consumer processes them
     /// like any other message.
@@ -37,6 +44,15 @@ pub(crate) struct Check {
     /// Timeout for each call.
     #[arg(long, value_name = "D", default_value = "30s", value_parser = values::length(Duration::from_millis(100), Duration::from_secs(3600)))]
     call_timeout: Duration,
+    /// For a webhook: sign the requests with each secret (whsec_...) in this file, one per line. "-" reads standard input.
+    #[arg(long, value_name = "FILE")]
+    secret_file: Option<PathBuf>,
+    /// For a webhook: send the headers in this file, one "Name: value" per line. "-" reads standard input.
+    #[arg(long, value_name = "FILE")]
+    header_file: Option<PathBuf>,
+    /// For a webhook: whether the body is one message's value or a JSON batch [default: raw]
+    #[arg(long, value_name = "F", value_parser = PossibleValuesParser::new(["raw", "json"]))]
+    webhook_format: Option<String>,
     /// Output format.
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t = Format::Text)]
     format: Format,
@@ -46,16 +62,48 @@ pub(crate) struct Check {
 
 impl Check {
     pub(crate) async fn run(self) -> Result<(), Failure> {
-        let Self { address, batch, large, idle, call_timeout, format, tls } = self;
-        let mut dial = DialOptions::default();
-        if split_tls(&address).0 {
-            let roots = tls.ca()?.map_or_else(Roots::system, |ca| ca.with_system());
-            dial.tls = Some(TlsConnector::new(roots, tls.identity()?.as_ref()).map_err(Failure::failed)?);
+        if is_url(&self.address) {
+            return self.webhook_plan().await?.run(self.format).await;
         }
+        if self.secret_file.is_some() || self.header_file.is_some() || self.webhook_format.is_some() {
+            return Err(Failure::usage("--secret-file, --header-file and --webhook-format need an http:// or https:// URL"));
+        }
+        let dial = self.dial(&self.address)?;
+        let Self { address, batch, large, idle, call_timeout, format, .. } = self;
         let plan = Plan { address, dial, call_timeout, batch, large, idle };
         match plan.run().await {
             Ok(found) => print_subscriber(format, &found),
             Err(stranger) => print_stranger(format, &plan.address, &stranger),
         }
     }
+
+    async fn webhook_plan(&self) -> Result<WebhookPlan, Failure> {
+        let url = WebhookUrl::parse(&self.address).map_err(Failure::usage)?;
+        let secrets = secrets_in(self.secret_file.as_deref()).await?;
+        let secrets = secrets.into_iter().map(SigningSecret::try_from).collect::<Result<_, _>>().map_err(Failure::failed)?;
+        let headers = headers_in(self.header_file.as_deref()).await?.unwrap_or_default();
+        let mut options = SubscriptionConfig::default();
+        options.base.call_timeout = self.call_timeout;
+        self.webhook_format.iter().try_for_each(|format| options.set("webhook-format", format)).map_err(Failure::usage)?;
+        let (address, dial) = (url.to_string(), self.dial(&url.dial_address())?);
+        let webhook = WebhookForwarder::for_check(url, secrets, &headers, dial, &options).map_err(Failure::failed)?;
+        Ok(WebhookPlan { address, webhook, batch: self.batch, large: self.large, idle: self.idle })
+    }
+
+    fn dial(&self, address: &str) -> Result<DialOptions, Failure> {
+        let mut dial = DialOptions::default();
+        if split_tls(address).0 {
+            let roots = self.tls.ca()?.map_or_else(Roots::system, |ca| ca.with_system());
+            dial.tls = Some(TlsConnector::new(roots, self.tls.identity()?.as_ref()).map_err(Failure::failed)?);
+        }
+        Ok(dial)
+    }
+}
+
+/// A URL is validated later, because clap's errors would repeat its credentials.
+fn address(text: &str) -> Result<String, String> {
+    if is_url(text) {
+        return Ok(hqueue_protocol::text::trim(text).to_owned());
+    }
+    values::endpoint(text).map_err(|expected| format!("{expected}, or an http:// or https:// URL"))
 }

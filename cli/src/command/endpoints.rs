@@ -51,13 +51,18 @@ impl Endpoints {
 
     /// The option for `--header-file`, which the broker validates.
     pub(super) async fn headers(&self) -> Result<Option<(String, String)>, Failure> {
-        let Some(path) = &self.header_file else { return Ok(None) };
-        if path.to_string_lossy().contains(':') && !path.exists() {
-            return Err(Failure::usage("--header-file takes the name of a file that contains the headers"));
-        }
-        let text = read_headers(path).await.map_err(|error| Failure::failed(format!("{}: {error}", path.display())))?;
-        Ok(Some((HEADERS_OPTION.to_owned(), text)))
+        Ok(headers_in(self.header_file.as_deref()).await?.map(|text| (HEADERS_OPTION.to_owned(), text)))
     }
+}
+
+/// The headers in the file, one per line.
+pub(super) async fn headers_in(file: Option<&Path>) -> Result<Option<String>, Failure> {
+    let Some(path) = file else { return Ok(None) };
+    if path.to_string_lossy().contains(':') && !path.exists() {
+        return Err(Failure::usage("--header-file takes the name of a file that contains the headers"));
+    }
+    let text = read_headers(path).await.map_err(|error| Failure::failed(format!("{}: {error}", path.display())))?;
+    Ok(Some(text))
 }
 
 /// Empty without a file.
@@ -80,7 +85,7 @@ impl fmt::Debug for Endpoints {
     }
 }
 
-fn is_url(address: &str) -> bool {
+pub(super) fn is_url(address: &str) -> bool {
     is_webhook(address) || address.contains(['@', '?'])
 }
 

@@ -13,7 +13,7 @@ use crate::values;
 /// Show the delivery status of one message for each subscriber.
 ///
 /// A message can be delivered (when, where and on which attempt), in flight, waiting (and why), filtered out, expired,
-/// dead-lettered, or before the checkpoint. Details are available for the last 10,000 calls that the partition's broker has made
+/// dead-lettered, or before the checkpoint. Details are available for 10,000 recent calls that the partition's broker has made
 /// since it started.
 #[derive(Args, Debug)]
 pub(crate) struct Explain {

@@ -26,7 +26,7 @@ const BATCH_BYTES: usize = 1 << 20;
 /// A partial batch is stored when the input pauses for this long.
 const LINGER: Duration = Duration::from_millis(50);
 
-/// Store the messages that `scan --format json` printed.
+/// Store the messages that `scan` or `dlq list` printed with `--format json`.
 ///
 /// Each line is one message. Its partition, order, topic, headers and value are kept; it gets a new id, and its TTL starts again. The
 /// import stops at the first line that cannot be stored, after storing every line before it.

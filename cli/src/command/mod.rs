@@ -2,6 +2,7 @@
 
 mod add_subscriber;
 mod alter;
+mod attempts;
 mod auth;
 mod backup;
 mod balancer;
@@ -33,6 +34,7 @@ mod poll;
 mod positions;
 mod postgres_url;
 mod put;
+mod resend;
 mod resume;
 mod scan;
 mod security_flags;
@@ -118,6 +120,8 @@ pub(crate) enum Command {
     Skip(skip::Skip),
     Dlq(Box<dlq::Dlq>),
     Explain(explain::Explain),
+    Attempts(Box<attempts::Attempts>),
+    Resend(resend::Resend),
     Locations(locations::Locations),
     Move(move_partition::Move),
     Balancer(balancer::Balancer),
@@ -179,6 +183,8 @@ impl Command {
             Self::Pause(command) => command.run().await,
             Self::Resume(command) => command.run().await,
             Self::Seek(command) => command.run().await,
+            Self::Attempts(command) => command.run().await,
+            Self::Resend(command) => command.run().await,
             Self::Skip(command) => command.run().await,
             Self::Dlq(command) => command.run().await,
             Self::Explain(command) => command.run().await,

@@ -157,6 +157,8 @@ pub(crate) const ENTRIES: &[Entry] = &[
         example: "explain q1 0 1700000000000:0 --name mailer",
         destroys: false,
     },
+    plain("attempts", Group::Subscribers, Scope::Everywhere, "attempts q1 mailer --outcome failed"),
+    plain("resend", Group::Subscribers, Scope::Everywhere, "resend q1 mailer 0 1700000000000:0"),
     Entry { destroys: true, ..plain("dlq", Group::Subscribers, Scope::Everywhere, "dlq redrive q1 mailer") },
     Entry {
         name: "status",

@@ -4887,6 +4887,578 @@ impl Default for TExplanation {
 }
 
 //
+// TAttemptQuery
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TAttemptQuery {
+  /// Absent or empty: every outcome.
+  pub outcomes: Option<Vec<String>>,
+  pub partition: Option<i16>,
+  /// A message id (1700000000000:12), or the webhook-id of a request.
+  pub id: Option<String>,
+  /// 1 to 1,000. The default is 100.
+  pub limit: Option<i32>,
+}
+
+impl TAttemptQuery {
+  pub fn new<F1, F2, F3, F4>(outcomes: F1, partition: F2, id: F3, limit: F4) -> TAttemptQuery where F1: Into<Option<Vec<String>>>, F2: Into<Option<i16>>, F3: Into<Option<String>>, F4: Into<Option<i32>> {
+    TAttemptQuery {
+      outcomes: outcomes.into(),
+      partition: partition.into(),
+      id: id.into(),
+      limit: limit.into(),
+    }
+  }
+}
+
+impl TSerializable for TAttemptQuery {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TAttemptQuery> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Vec<String>> = None;
+    let mut f_2: Option<i16> = None;
+    let mut f_3: Option<String> = None;
+    let mut f_4: Option<i32> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_44 = i_prot.read_string()?;
+            val.push(list_elem_44);
+          }
+          i_prot.read_list_end()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i16()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_string()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = i_prot.read_i32()?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TAttemptQuery {
+      outcomes: f_1,
+      partition: f_2,
+      id: f_3,
+      limit: f_4,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TAttemptQuery");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.outcomes {
+      o_prot.write_field_begin(&TFieldIdentifier::new("outcomes", TType::List, 1))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.partition {
+      o_prot.write_field_begin(&TFieldIdentifier::new("partition", TType::I16, 2))?;
+      o_prot.write_i16(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.id {
+      o_prot.write_field_begin(&TFieldIdentifier::new("id", TType::String, 3))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.limit {
+      o_prot.write_field_begin(&TFieldIdentifier::new("limit", TType::I32, 4))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TAttemptQuery {
+  fn default() -> Self {
+    TAttemptQuery{
+      outcomes: Some(Vec::new()),
+      partition: Some(0),
+      id: Some("".to_owned()),
+      limit: Some(0),
+    }
+  }
+}
+
+//
+// TAttempt
+//
+
+/// One call to a subscriber.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TAttempt {
+  /// When it ended, in milliseconds since 1970.
+  pub time_ms: Option<i64>,
+  pub partition: Option<i16>,
+  /// The first and the last of the messages that the outcome applies to.
+  pub first: Option<TMessageID>,
+  pub last: Option<TMessageID>,
+  pub messages: Option<i32>,
+  /// The attempt number of the first message. It repeats after a call that did not count against the message.
+  pub attempt: Option<i32>,
+  pub endpoint: Option<String>,
+  /// delivered, failed, rejected or busy. New values may be added.
+  pub outcome: Option<String>,
+  /// The HTTP status, if a webhook responded.
+  pub status: Option<i32>,
+  pub duration_ms: Option<i64>,
+  pub error: Option<String>,
+  /// The webhook-id of the first request.
+  pub webhook_i_d: Option<String>,
+  /// A redrive or a resend made the call.
+  pub redelivery: Option<bool>,
+}
+
+impl TAttempt {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13>(time_ms: F1, partition: F2, first: F3, last: F4, messages: F5, attempt: F6, endpoint: F7, outcome: F8, status: F9, duration_ms: F10, error: F11, webhook_i_d: F12, redelivery: F13) -> TAttempt where F1: Into<Option<i64>>, F2: Into<Option<i16>>, F3: Into<Option<TMessageID>>, F4: Into<Option<TMessageID>>, F5: Into<Option<i32>>, F6: Into<Option<i32>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<String>>, F12: Into<Option<String>>, F13: Into<Option<bool>> {
+    TAttempt {
+      time_ms: time_ms.into(),
+      partition: partition.into(),
+      first: first.into(),
+      last: last.into(),
+      messages: messages.into(),
+      attempt: attempt.into(),
+      endpoint: endpoint.into(),
+      outcome: outcome.into(),
+      status: status.into(),
+      duration_ms: duration_ms.into(),
+      error: error.into(),
+      webhook_i_d: webhook_i_d.into(),
+      redelivery: redelivery.into(),
+    }
+  }
+}
+
+impl TSerializable for TAttempt {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TAttempt> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<i64> = Some(0);
+    let mut f_2: Option<i16> = Some(0);
+    let mut f_3: Option<TMessageID> = None;
+    let mut f_4: Option<TMessageID> = None;
+    let mut f_5: Option<i32> = Some(0);
+    let mut f_6: Option<i32> = Some(0);
+    let mut f_7: Option<String> = Some("".to_owned());
+    let mut f_8: Option<String> = Some("".to_owned());
+    let mut f_9: Option<i32> = None;
+    let mut f_10: Option<i64> = Some(0);
+    let mut f_11: Option<String> = None;
+    let mut f_12: Option<String> = None;
+    let mut f_13: Option<bool> = Some(false);
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_i64()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i16()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = TMessageID::read_from_in_protocol(i_prot)?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = TMessageID::read_from_in_protocol(i_prot)?;
+          f_4 = Some(val);
+        },
+        5 => {
+          let val = i_prot.read_i32()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let val = i_prot.read_i32()?;
+          f_6 = Some(val);
+        },
+        7 => {
+          let val = i_prot.read_string()?;
+          f_7 = Some(val);
+        },
+        8 => {
+          let val = i_prot.read_string()?;
+          f_8 = Some(val);
+        },
+        9 => {
+          let val = i_prot.read_i32()?;
+          f_9 = Some(val);
+        },
+        10 => {
+          let val = i_prot.read_i64()?;
+          f_10 = Some(val);
+        },
+        11 => {
+          let val = i_prot.read_string()?;
+          f_11 = Some(val);
+        },
+        12 => {
+          let val = i_prot.read_string()?;
+          f_12 = Some(val);
+        },
+        13 => {
+          let val = i_prot.read_bool()?;
+          f_13 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TAttempt {
+      time_ms: f_1,
+      partition: f_2,
+      first: f_3,
+      last: f_4,
+      messages: f_5,
+      attempt: f_6,
+      endpoint: f_7,
+      outcome: f_8,
+      status: f_9,
+      duration_ms: f_10,
+      error: f_11,
+      webhook_i_d: f_12,
+      redelivery: f_13,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TAttempt");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.time_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("timeMs", TType::I64, 1))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.partition {
+      o_prot.write_field_begin(&TFieldIdentifier::new("partition", TType::I16, 2))?;
+      o_prot.write_i16(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.first {
+      o_prot.write_field_begin(&TFieldIdentifier::new("first", TType::Struct, 3))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.last {
+      o_prot.write_field_begin(&TFieldIdentifier::new("last", TType::Struct, 4))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.messages {
+      o_prot.write_field_begin(&TFieldIdentifier::new("messages", TType::I32, 5))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.attempt {
+      o_prot.write_field_begin(&TFieldIdentifier::new("attempt", TType::I32, 6))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.endpoint {
+      o_prot.write_field_begin(&TFieldIdentifier::new("endpoint", TType::String, 7))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.outcome {
+      o_prot.write_field_begin(&TFieldIdentifier::new("outcome", TType::String, 8))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.status {
+      o_prot.write_field_begin(&TFieldIdentifier::new("status", TType::I32, 9))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.duration_ms {
+      o_prot.write_field_begin(&TFieldIdentifier::new("durationMs", TType::I64, 10))?;
+      o_prot.write_i64(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::String, 11))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.webhook_i_d {
+      o_prot.write_field_begin(&TFieldIdentifier::new("webhookID", TType::String, 12))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.redelivery {
+      o_prot.write_field_begin(&TFieldIdentifier::new("redelivery", TType::Bool, 13))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TAttempt {
+  fn default() -> Self {
+    TAttempt{
+      time_ms: Some(0),
+      partition: Some(0),
+      first: None,
+      last: None,
+      messages: Some(0),
+      attempt: Some(0),
+      endpoint: Some("".to_owned()),
+      outcome: Some("".to_owned()),
+      status: Some(0),
+      duration_ms: Some(0),
+      error: Some("".to_owned()),
+      webhook_i_d: Some("".to_owned()),
+      redelivery: Some(false),
+    }
+  }
+}
+
+//
+// TAttempts
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TAttempts {
+  /// The newest come first.
+  pub attempts: Option<Vec<TAttempt>>,
+  /// Older attempts match too.
+  pub more: Option<bool>,
+  /// Brokers whose attempts are missing.
+  pub warnings: Option<Vec<String>>,
+}
+
+impl TAttempts {
+  pub fn new<F1, F2, F3>(attempts: F1, more: F2, warnings: F3) -> TAttempts where F1: Into<Option<Vec<TAttempt>>>, F2: Into<Option<bool>>, F3: Into<Option<Vec<String>>> {
+    TAttempts {
+      attempts: attempts.into(),
+      more: more.into(),
+      warnings: warnings.into(),
+    }
+  }
+}
+
+impl TSerializable for TAttempts {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TAttempts> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Vec<TAttempt>> = Some(Vec::new());
+    let mut f_2: Option<bool> = Some(false);
+    let mut f_3: Option<Vec<String>> = Some(Vec::new());
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<TAttempt> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_45 = TAttempt::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_45);
+          }
+          i_prot.read_list_end()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bool()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_46 = i_prot.read_string()?;
+            val.push(list_elem_46);
+          }
+          i_prot.read_list_end()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TAttempts {
+      attempts: f_1,
+      more: f_2,
+      warnings: f_3,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TAttempts");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.attempts {
+      o_prot.write_field_begin(&TFieldIdentifier::new("attempts", TType::List, 1))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
+      for e in fld_var {
+        e.write_to_out_protocol(o_prot)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.more {
+      o_prot.write_field_begin(&TFieldIdentifier::new("more", TType::Bool, 2))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.warnings {
+      o_prot.write_field_begin(&TFieldIdentifier::new("warnings", TType::List, 3))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_string(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TAttempts {
+  fn default() -> Self {
+    TAttempts{
+      attempts: Some(Vec::new()),
+      more: Some(false),
+      warnings: Some(Vec::new()),
+    }
+  }
+}
+
+//
+// TResent
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TResent {
+  pub accepted: Option<bool>,
+  /// The call has not ended yet: repeat resendMessage to get its result.
+  pub running: Option<bool>,
+  /// Why the subscriber failed.
+  pub error: Option<String>,
+}
+
+impl TResent {
+  pub fn new<F1, F2, F3>(accepted: F1, running: F2, error: F3) -> TResent where F1: Into<Option<bool>>, F2: Into<Option<bool>>, F3: Into<Option<String>> {
+    TResent {
+      accepted: accepted.into(),
+      running: running.into(),
+      error: error.into(),
+    }
+  }
+}
+
+impl TSerializable for TResent {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TResent> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<bool> = Some(false);
+    let mut f_2: Option<bool> = Some(false);
+    let mut f_3: Option<String> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bool()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bool()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_string()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TResent {
+      accepted: f_1,
+      running: f_2,
+      error: f_3,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TResent");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.accepted {
+      o_prot.write_field_begin(&TFieldIdentifier::new("accepted", TType::Bool, 1))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(fld_var) = self.running {
+      o_prot.write_field_begin(&TFieldIdentifier::new("running", TType::Bool, 2))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::String, 3))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TResent {
+  fn default() -> Self {
+    TResent{
+      accepted: Some(false),
+      running: Some(false),
+      error: Some("".to_owned()),
+    }
+  }
+}
+
+//
 // TCheckpoint
 //
 
@@ -5340,8 +5912,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_44 = i_prot.read_string()?;
-            val.push(list_elem_44);
+            let list_elem_47 = i_prot.read_string()?;
+            val.push(list_elem_47);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -5350,8 +5922,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_45 = i_prot.read_bytes()?;
-            val.push(list_elem_45);
+            let list_elem_48 = i_prot.read_bytes()?;
+            val.push(list_elem_48);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -5404,8 +5976,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCheckpoint> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_46 = TCheckpoint::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_46);
+            let list_elem_49 = TCheckpoint::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_49);
           }
           i_prot.read_list_end()?;
           f_16 = Some(val);
@@ -5414,8 +5986,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_47 = i_prot.read_string()?;
-            val.push(list_elem_47);
+            let list_elem_50 = i_prot.read_string()?;
+            val.push(list_elem_50);
           }
           i_prot.read_list_end()?;
           f_17 = Some(val);
@@ -5424,8 +5996,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_48 = i_prot.read_bytes()?;
-            val.push(list_elem_48);
+            let list_elem_51 = i_prot.read_bytes()?;
+            val.push(list_elem_51);
           }
           i_prot.read_list_end()?;
           f_18 = Some(val);
@@ -5438,9 +6010,9 @@ impl TSerializable for TSubscriptionStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_49 = i_prot.read_string()?;
-            let map_val_50 = i_prot.read_string()?;
-            val.insert(map_key_49, map_val_50);
+            let map_key_52 = i_prot.read_string()?;
+            let map_val_53 = i_prot.read_string()?;
+            val.insert(map_key_52, map_val_53);
           }
           i_prot.read_map_end()?;
           f_20 = Some(val);
@@ -5453,8 +6025,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_51 = i_prot.read_string()?;
-            val.push(list_elem_51);
+            let list_elem_54 = i_prot.read_string()?;
+            val.push(list_elem_54);
           }
           i_prot.read_list_end()?;
           f_22 = Some(val);
@@ -5463,8 +6035,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeyStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_52 = TKeyStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_52);
+            let list_elem_55 = TKeyStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_55);
           }
           i_prot.read_list_end()?;
           f_23 = Some(val);
@@ -5473,8 +6045,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBlockedPartition> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_53 = TBlockedPartition::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_53);
+            let list_elem_56 = TBlockedPartition::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_56);
           }
           i_prot.read_list_end()?;
           f_24 = Some(val);
@@ -5943,8 +6515,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPartitionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_54 = TPartitionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_54);
+            let list_elem_57 = TPartitionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_57);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -5953,8 +6525,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_55 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_55);
+            let list_elem_58 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_58);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -5963,8 +6535,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_56 = i_prot.read_string()?;
-            val.push(list_elem_56);
+            let list_elem_59 = i_prot.read_string()?;
+            val.push(list_elem_59);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -5981,9 +6553,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_57 = i_prot.read_string()?;
-            let map_val_58 = i_prot.read_i64()?;
-            val.insert(map_key_57, map_val_58);
+            let map_key_60 = i_prot.read_string()?;
+            let map_val_61 = i_prot.read_i64()?;
+            val.insert(map_key_60, map_val_61);
           }
           i_prot.read_map_end()?;
           f_8 = Some(val);
@@ -5992,9 +6564,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_59 = i_prot.read_string()?;
-            let map_val_60 = i_prot.read_i64()?;
-            val.insert(map_key_59, map_val_60);
+            let map_key_62 = i_prot.read_string()?;
+            let map_val_63 = i_prot.read_i64()?;
+            val.insert(map_key_62, map_val_63);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -6359,8 +6931,8 @@ impl TSerializable for TQueueSummary {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_61 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_61);
+            let list_elem_64 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_64);
           }
           i_prot.read_list_end()?;
           f_8 = Some(val);
@@ -6369,9 +6941,9 @@ impl TSerializable for TQueueSummary {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_62 = i_prot.read_string()?;
-            let map_val_63 = i_prot.read_i64()?;
-            val.insert(map_key_62, map_val_63);
+            let map_key_65 = i_prot.read_string()?;
+            let map_val_66 = i_prot.read_i64()?;
+            val.insert(map_key_65, map_val_66);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -6699,8 +7271,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBrokerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_64 = TBrokerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_64);
+            let list_elem_67 = TBrokerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_67);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -6709,8 +7281,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueSummary> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_65 = TQueueSummary::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_65);
+            let list_elem_68 = TQueueSummary::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_68);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -6723,8 +7295,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_66 = i_prot.read_string()?;
-            val.push(list_elem_66);
+            let list_elem_69 = i_prot.read_string()?;
+            val.push(list_elem_69);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -6733,8 +7305,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TOutboxBacklog> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_67 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_67);
+            let list_elem_70 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_70);
           }
           i_prot.read_list_end()?;
           f_15 = Some(val);
@@ -7060,8 +7632,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_68 = i_prot.read_i16()?;
-            val.push(list_elem_68);
+            let list_elem_71 = i_prot.read_i16()?;
+            val.push(list_elem_71);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -7305,8 +7877,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_69 = i_prot.read_string()?;
-            val.push(list_elem_69);
+            let list_elem_72 = i_prot.read_string()?;
+            val.push(list_elem_72);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -7315,8 +7887,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_70 = i_prot.read_bytes()?;
-            val.push(list_elem_70);
+            let list_elem_73 = i_prot.read_bytes()?;
+            val.push(list_elem_73);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -7325,9 +7897,9 @@ impl TSerializable for TSubscriberChanges {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_71 = i_prot.read_string()?;
-            let map_val_72 = i_prot.read_string()?;
-            val.insert(map_key_71, map_val_72);
+            let map_key_74 = i_prot.read_string()?;
+            let map_val_75 = i_prot.read_string()?;
+            val.insert(map_key_74, map_val_75);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -7336,8 +7908,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_73 = i_prot.read_string()?;
-            val.push(list_elem_73);
+            let list_elem_76 = i_prot.read_string()?;
+            val.push(list_elem_76);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -7804,8 +8376,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_74 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_74);
+            let list_elem_77 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_77);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -11216,8 +11788,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_75 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_75);
+            let list_elem_78 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_78);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -11510,8 +12082,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_76 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_76);
+            let list_elem_79 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_79);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -11767,8 +12339,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_77 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_77);
+            let list_elem_80 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_80);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -11957,8 +12529,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_78 = i_prot.read_bytes()?;
-            val.push(list_elem_78);
+            let list_elem_81 = i_prot.read_bytes()?;
+            val.push(list_elem_81);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -12092,8 +12664,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_79 = i_prot.read_bytes()?;
-            val.push(list_elem_79);
+            let list_elem_82 = i_prot.read_bytes()?;
+            val.push(list_elem_82);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -12173,8 +12745,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_80 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_80);
+            let list_elem_83 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_83);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -13491,8 +14063,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_81 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_81);
+            let list_elem_84 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_84);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -13850,8 +14422,8 @@ impl HQueueServicePublishManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_82 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_82);
+            let list_elem_85 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_85);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -13931,8 +14503,8 @@ impl HQueueServicePublishManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_83 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_83);
+            let list_elem_86 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_86);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -14445,6 +15017,10 @@ pub trait THQueueAdminServiceSyncClient {
   fn update_subscriber(&mut self, queue_name: Text, subscriber: Text, changes: TSubscriberChanges) -> thrift::Result<()>;
   /// Counts what seekSubscriber would replay and skip. Changes nothing.
   fn preview_seek(&mut self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<TSeekPreview>;
+  /// Lists the recent calls to a subscriber that the running brokers have made.
+  fn list_attempts(&mut self, queue_name: Text, subscriber: Text, query: TAttemptQuery) -> thrift::Result<TAttempts>;
+  /// Pushes a message once more, out of order. WRONG_STATE: it is unfinished, filtered or a dead letter, or no call can be made now.
+  fn resend_message(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, id: TMessageID) -> thrift::Result<TResent>;
   /// Continues redriveDeadLetters, with the same ids, after the dead letters that it has tried.
   fn continue_redrive(&mut self, queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>, resume_i_d: TMessageID) -> thrift::Result<TRedriven>;
   /// Dead-letters the oldest message of a partition that has failed or is waiting for a retry, and returns its id. WRONG_STATE: there is
@@ -15261,6 +15837,60 @@ impl <C: TThriftClient + THQueueAdminServiceSyncClientMarker> THQueueAdminServic
       result.ok_or()
     }
   }
+  fn list_attempts(&mut self, queue_name: Text, subscriber: Text, query: TAttemptQuery) -> thrift::Result<TAttempts> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("listAttempts", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceListAttemptsArgs { queue_name, subscriber, query };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("listAttempts", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceListAttemptsResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn resend_message(&mut self, queue_name: Text, subscriber: Text, partition_i_d: i16, id: TMessageID) -> thrift::Result<TResent> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("resendMessage", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceResendMessageArgs { queue_name, subscriber, partition_i_d, id };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("resendMessage", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceResendMessageResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
   fn continue_redrive(&mut self, queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>, resume_i_d: TMessageID) -> thrift::Result<TRedriven> {
     (
       {
@@ -15405,6 +16035,10 @@ pub trait HQueueAdminServiceSyncHandler {
   fn handle_update_subscriber(&self, queue_name: Text, subscriber: Text, changes: TSubscriberChanges) -> thrift::Result<()>;
   /// Counts what seekSubscriber would replay and skip. Changes nothing.
   fn handle_preview_seek(&self, queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> thrift::Result<TSeekPreview>;
+  /// Lists the recent calls to a subscriber that the running brokers have made.
+  fn handle_list_attempts(&self, queue_name: Text, subscriber: Text, query: TAttemptQuery) -> thrift::Result<TAttempts>;
+  /// Pushes a message once more, out of order. WRONG_STATE: it is unfinished, filtered or a dead letter, or no call can be made now.
+  fn handle_resend_message(&self, queue_name: Text, subscriber: Text, partition_i_d: i16, id: TMessageID) -> thrift::Result<TResent>;
   /// Continues redriveDeadLetters, with the same ids, after the dead letters that it has tried.
   fn handle_continue_redrive(&self, queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>, resume_i_d: TMessageID) -> thrift::Result<TRedriven>;
   /// Dead-letters the oldest message of a partition that has failed or is waiting for a retry, and returns its id. WRONG_STATE: there is
@@ -15510,6 +16144,12 @@ impl <H: HQueueAdminServiceSyncHandler> HQueueAdminServiceSyncProcessor<H> {
   }
   fn process_preview_seek(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_preview_seek(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_list_attempts(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_list_attempts(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_resend_message(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_resend_message(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
   fn process_continue_redrive(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_continue_redrive(&self.handler, incoming_sequence_number, i_prot, o_prot)
@@ -17265,6 +17905,126 @@ impl THQueueAdminServiceProcessFunctions {
       },
     }
   }
+  pub fn process_list_attempts<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceListAttemptsArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_list_attempts(args.queue_name, args.subscriber, args.query) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("listAttempts", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceListAttemptsResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceListAttemptsResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("listAttempts", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("listAttempts", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("listAttempts", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("listAttempts", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_resend_message<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceResendMessageArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_resend_message(args.queue_name, args.subscriber, args.partition_i_d, args.id) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("resendMessage", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceResendMessageResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceResendMessageResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("resendMessage", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("resendMessage", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("resendMessage", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("resendMessage", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
   pub fn process_continue_redrive<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let args = HQueueAdminServiceContinueRedriveArgs::read_from_in_protocol(i_prot)?;
     match handler.handle_continue_redrive(args.queue_name, args.subscriber, args.ids, args.resume_i_d) {
@@ -17538,6 +18298,12 @@ impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncPro
       "previewSeek" => {
         self.process_preview_seek(message_ident.sequence_number, i_prot, o_prot)
       },
+      "listAttempts" => {
+        self.process_list_attempts(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "resendMessage" => {
+        self.process_resend_message(message_ident.sequence_number, i_prot, o_prot)
+      },
       "continueRedrive" => {
         self.process_continue_redrive(message_ident.sequence_number, i_prot, o_prot)
       },
@@ -17652,8 +18418,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_84 = i_prot.read_string()?;
-            val.push(list_elem_84);
+            let list_elem_87 = i_prot.read_string()?;
+            val.push(list_elem_87);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -17775,8 +18541,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_85 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_85);
+            let list_elem_88 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_88);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -18627,9 +19393,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_86 = i_prot.read_string()?;
-            let map_val_87 = i_prot.read_string()?;
-            val.insert(map_key_86, map_val_87);
+            let map_key_89 = i_prot.read_string()?;
+            let map_val_90 = i_prot.read_string()?;
+            val.insert(map_key_89, map_val_90);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -19001,8 +19767,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_88 = i_prot.read_i16()?;
-            val.push(list_elem_88);
+            let list_elem_91 = i_prot.read_i16()?;
+            val.push(list_elem_91);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -19142,8 +19908,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_89 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_89);
+            let list_elem_92 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_92);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -19299,8 +20065,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_90 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_90);
+            let list_elem_93 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_93);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -19668,8 +20434,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_91 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_91);
+            let list_elem_94 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_94);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20395,8 +21161,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_92 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_92);
+            let list_elem_95 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_95);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20904,8 +21670,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_93 = i_prot.read_string()?;
-            val.push(list_elem_93);
+            let list_elem_96 = i_prot.read_string()?;
+            val.push(list_elem_96);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -21117,8 +21883,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_94 = i_prot.read_i16()?;
-            val.push(list_elem_94);
+            let list_elem_97 = i_prot.read_i16()?;
+            val.push(list_elem_97);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -21244,6 +22010,311 @@ impl HQueueAdminServicePreviewSeekResult {
 }
 
 //
+// HQueueAdminServiceListAttemptsArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceListAttemptsArgs {
+  queue_name: Text,
+  subscriber: Text,
+  query: TAttemptQuery,
+}
+
+impl HQueueAdminServiceListAttemptsArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceListAttemptsArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<TAttemptQuery> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = TAttemptQuery::read_from_in_protocol(i_prot)?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceListAttemptsArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceListAttemptsArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceListAttemptsArgs.query", &f_3)?;
+    let ret = HQueueAdminServiceListAttemptsArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      query: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("listAttempts_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("query", TType::Struct, 3))?;
+    self.query.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceListAttemptsResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceListAttemptsResult {
+  result_value: Option<TAttempts>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceListAttemptsResult {
+  fn ok_or(self) -> thrift::Result<TAttempts> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceListAttempts"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceListAttemptsResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TAttempts> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TAttempts::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceListAttemptsResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceListAttemptsResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceResendMessageArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceResendMessageArgs {
+  queue_name: Text,
+  subscriber: Text,
+  partition_i_d: i16,
+  id: TMessageID,
+}
+
+impl HQueueAdminServiceResendMessageArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceResendMessageArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<i16> = None;
+    let mut f_4: Option<TMessageID> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_i16()?;
+          f_3 = Some(val);
+        },
+        4 => {
+          let val = TMessageID::read_from_in_protocol(i_prot)?;
+          f_4 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceResendMessageArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceResendMessageArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueAdminServiceResendMessageArgs.partition_i_d", &f_3)?;
+    verify_required_field_exists("HQueueAdminServiceResendMessageArgs.id", &f_4)?;
+    let ret = HQueueAdminServiceResendMessageArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      partition_i_d: f_3.expect("auto-generated code should have checked for presence of required fields"),
+      id: f_4.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("resendMessage_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("partitionID", TType::I16, 3))?;
+    o_prot.write_i16(self.partition_i_d)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("id", TType::Struct, 4))?;
+    self.id.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceResendMessageResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceResendMessageResult {
+  result_value: Option<TResent>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceResendMessageResult {
+  fn ok_or(self) -> thrift::Result<TResent> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceResendMessage"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceResendMessageResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TResent> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TResent::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceResendMessageResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceResendMessageResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
 // HQueueAdminServiceContinueRedriveArgs
 //
 
@@ -21281,8 +22352,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_95 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_95);
+            let list_elem_98 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_98);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -21616,8 +22687,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_96 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_96);
+            let list_elem_99 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_99);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -21702,8 +22773,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_97 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_97);
+            let list_elem_100 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_100);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -22370,8 +23441,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_98 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_98);
+            let list_elem_101 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_101);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -22608,8 +23679,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_99 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_99);
+            let list_elem_102 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_102);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -22695,8 +23766,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_100 = i_prot.read_i16()?;
-            val.push(list_elem_100);
+            let list_elem_103 = i_prot.read_i16()?;
+            val.push(list_elem_103);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -22786,8 +23857,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_101 = i_prot.read_i16()?;
-            val.push(list_elem_101);
+            let list_elem_104 = i_prot.read_i16()?;
+            val.push(list_elem_104);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);

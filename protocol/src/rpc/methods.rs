@@ -136,6 +136,9 @@ methods! {
         UpdateSubscriberArgs(1: queue_name: Text, 2: subscriber: Text, 3: changes: TSubscriberChanges) -> ();
     PreviewSeek = "previewSeek"
         PreviewSeekArgs(1: queue_name: Text, 2: subscriber: Text, 3: position: String, 4: partitions: Vec<i16>) -> TSeekPreview;
+    ListAttempts = "listAttempts" ListAttemptsArgs(1: queue_name: Text, 2: subscriber: Text, 3: query: TAttemptQuery) -> TAttempts;
+    ResendMessage = "resendMessage"
+        ResendMessageArgs(1: queue_name: Text, 2: subscriber: Text, 3: partition: i16, 4: id: TMessageID) -> TResent;
     ContinueRedrive = "continueRedrive" ContinueRedriveArgs(
         1: queue_name: Text, 2: subscriber: Text, 3: ids: Vec<TDeadLetterID>, 4: resume_id: TMessageID
     ) -> TRedriven;

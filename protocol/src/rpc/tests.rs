@@ -47,6 +47,9 @@ samples! {
     TSubscriberChanges = TSubscriberChanges { topics: Some(texts()), ..Default::default() };
     TBackup = TBackup::new(7, 3, 1 << 40);
     Vec<TBackupPart> = vec![TBackupPart::new("a/b".to_owned(), 9, 7, vec![0, 255])];
+    TAttemptQuery = TAttemptQuery::new(vec!["failed".to_owned()], 3, None, 10);
+    TAttempts = TAttempts::new(Vec::new(), true, vec!["down".to_owned()]);
+    TResent = TResent::new(true, false, None);
     TSeekPreview = TSeekPreview::new(3, 4, true);
     TRegistered = TRegistered::new(9, 10_000, "id".to_owned(), Vec::sample());
     TRegistration = TRegistration { start_position: Some("latest".to_owned()), partitions: Some(vec![1, 2]), ..Default::default() };
@@ -225,6 +228,10 @@ same_bytes! {
         UpdateSubscriberArgs(queue_name: Text, subscriber: Text, changes: TSubscriberChanges) -> ();
     PreviewSeek preview_seek handle_preview_seek
         PreviewSeekArgs(queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> TSeekPreview;
+    ListAttempts list_attempts handle_list_attempts
+        ListAttemptsArgs(queue_name: Text, subscriber: Text, query: TAttemptQuery) -> TAttempts;
+    ResendMessage resend_message handle_resend_message
+        ResendMessageArgs(queue_name: Text, subscriber: Text, partition: i16, id: TMessageID) -> TResent;
     ContinueRedrive continue_redrive handle_continue_redrive
         ContinueRedriveArgs(queue_name: Text, subscriber: Text, ids: Vec<TDeadLetterID>, resume_id: TMessageID) -> TRedriven;
     SkipMessage skip_message handle_skip_message

@@ -1,6 +1,6 @@
 //! Removes from a result the queues, message keys and webhook responses that its caller may not see.
 
-use hqueue_protocol::generated::{TClusterStatus, TExplanation, TQueueDescription, TQueueStatus, TSubscriptionStatus};
+use hqueue_protocol::generated::{TAttempts, TClusterStatus, TExplanation, TQueueDescription, TQueueStatus, TSubscriptionStatus};
 use hqueue_protocol::rpc;
 use hqueue_security::{Action, Principal};
 
@@ -45,6 +45,14 @@ impl Filter<TQueueStatus> for rpc::QueueStatusArgs {
 impl Filter<Vec<TSubscriptionStatus>> for rpc::ListSubscribersArgs {
     fn filter(&self, principal: &Principal, subscriptions: &mut Vec<TSubscriptionStatus>) {
         hide_content(principal, &self.queue_name, subscriptions);
+    }
+}
+
+impl Filter<TAttempts> for rpc::ListAttemptsArgs {
+    fn filter(&self, principal: &Principal, found: &mut TAttempts) {
+        if !principal.may(Action::Consume, &self.queue_name, None) {
+            found.attempts.iter_mut().flatten().filter_map(|attempt| attempt.error.as_mut()).for_each(hide_excerpt);
+        }
     }
 }
 

@@ -124,6 +124,7 @@ rules! {
     QueueStatus(a: QueueStatusArgs) filtered => Queue(Monitor, &a.queue_name);
     ListSubscribers(a: ListSubscribersArgs) filtered => Queue(Monitor, &a.queue_name);
     ExplainMessage(a: ExplainMessageArgs) filtered => Queue(Monitor, &a.queue_name);
+    ListAttempts(a: ListAttemptsArgs) filtered => Queue(Monitor, &a.queue_name);
     PreviewSeek(a: PreviewSeekArgs) => Queue(Monitor, &a.queue_name);
     IsBalancerOn(_: IsBalancerOnArgs) => Cluster(Monitor);
 
@@ -165,6 +166,8 @@ rules! {
     ContinueRedrive(a: ContinueRedriveArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber), audit selection(a.ids.len());
     SkipMessage(a: SkipMessageArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber),
         audit format!("partition {}{}", a.partition, dry_run(a.dry_run));
+    ResendMessage(a: ResendMessageArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber),
+        audit format!("partition {} id {}:{}", a.partition, a.id.timestamp.unwrap_or(0), a.id.sequence_i_d.unwrap_or(0));
     LocateDeadLetters(a: LocateDeadLettersArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber);
     DropDeadLetters(a: DropDeadLettersArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber), audit selection(a.ids.len());
 

@@ -1,25 +1,27 @@
-//! Commands about individual messages: `explain`, `skip` and the dead-letter commands.
+//! Commands about individual messages: `explain`, `skip`, `resend` and the dead-letter commands.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_protocol::generated::{TDeadLetterID, TErrorCode, TExplanation, TKeptLetter, TMessageID, TRedriven};
+use hqueue_protocol::generated::{TDeadLetterID, TErrorCode, TExplanation, TKeptLetter, TMessageID, TRedriven, TResent};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc;
+use tokio::time::timeout;
 
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::dead_letters::{self, DeadLetters, Location, Selection};
-use crate::explain::Explainer;
-use crate::memory::Budget;
+use crate::explain::{Explainer, Found, look_up};
+use crate::memory::{Budget, Tenant, cost};
 use crate::peer::Access;
 use crate::refusal::Refusal;
-use crate::subscription::Unskippable;
+use crate::subscription::{Unaccepted, Unskippable};
 use crate::wire::{read_id, wire_id};
 
 /// For a forwarded command that may wait for a call to the subscriber.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(55);
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub struct MessageAdmin {
@@ -86,6 +88,44 @@ impl MessageAdmin {
         self.broker.checkpoints.write_now(&worker).await;
         tracing::info!(queue = %queue.name, subscriber = name, partition, %id, "message skipped by command");
         Ok(wire_id(id))
+    }
+
+    /// Pushes a message that the subscriber has finished once more, as a redrive pushes a dead letter.
+    pub async fn resend(&self, context: RequestContext, args: rpc::ResendMessageArgs) -> Result<TResent, Refusal> {
+        let (queue, partition, id) = (self.broker.registry.find(&args.queue_name).await?, args.partition, read_id(&args.id)?);
+        if let Some(owner) = self.broker.router.owner(context.origin, &queue, partition, Access::Write).await? {
+            let resent = owner.dedicated(FORWARD_TIMEOUT).call_if_supported::<rpc::ResendMessage>(&args).await?;
+            return resent.ok_or_else(|| wrong_state(format!("the owner of partition {partition} cannot resend: upgrade it")));
+        }
+        let name = &*String::from_utf8_lossy(&args.subscriber);
+        if !self.records.require(&queue, name).await?.reads(partition) {
+            return Err(Refusal::invalid(format!("subscriber {name} does not read partition {partition}")));
+        }
+        let Some(worker) = queue.worker(name, partition) else {
+            return Err(Refusal::offline(format!("partition {partition} is not being delivered to {name}: see the status")));
+        };
+        let memory = timeout(MEMORY_TIMEOUT, self.redrives.reserve(Tenant::of(queue.name.as_str()), cost::REDRIVE)).await;
+        let _memory = memory.map_err(|_| Refusal::busy("too many redrives are running: try again"))?;
+        let Found::Stored(slice) = look_up(&*queue.store, partition, id).await? else {
+            return Err(Refusal::not_found(format!("partition {partition} of queue {} has no message {id}", queue.name)));
+        };
+        let not_sent = |why: &str| Err(wrong_state(format!("message {id} was not sent: {why}")));
+        let message = slice.messages().flatten().next();
+        if !message.as_ref().is_some_and(|message| worker.filter().wants(message)) {
+            return not_sent("the subscriber's filter excludes it");
+        } else if !worker.standing(id, message.as_ref()).is_finished {
+            return not_sent("the subscriber has not finished it yet, and explain shows why");
+        }
+        // An offline dead-letter queue is no reason to refuse.
+        let letters = self.dead_letters.find(&queue, partition, id).await.unwrap_or_default();
+        if letters.iter().any(|letter| letter.subscriber.as_ref() == Some(&args.subscriber)) {
+            return not_sent("it is a dead letter, so redrive it");
+        }
+        match worker.redeliver(slice).await {
+            Ok(accepted) => Ok(TResent::new(accepted > 0, accepted == 0, None)),
+            Err(Unaccepted::Failed(error)) => Ok(TResent::new(false, false, error)),
+            Err(Unaccepted::Untried(why)) => Err(wrong_state(format!("message {id} cannot be delivered now: {why}"))),
+        }
     }
 
     pub async fn redrive(&self, context: RequestContext, args: rpc::RedriveDeadLettersArgs) -> Result<TRedriven, Refusal> {

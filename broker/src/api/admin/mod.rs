@@ -2,6 +2,7 @@
 
 pub mod alter;
 pub(super) mod backup;
+pub mod attempts;
 pub mod cluster;
 mod compression;
 pub mod delayed;

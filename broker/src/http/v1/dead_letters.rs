@@ -4,18 +4,19 @@ use axum::Json;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use hqueue_json::{DeadLetter, Redriven};
-use hqueue_protocol::generated::TDeadLetterID;
+use hqueue_protocol::generated::{TDeadLetterID, TRedriven};
+use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc;
 use serde::{Deserialize, Serialize};
 
 use super::extract::{Client, JsonBody, NoQuery, Query, Result, SubscriberPath, call, page_size, parse};
 use super::invalid_body::Example;
-use super::messages::{Order, browse};
-use super::subscribers::details;
+use super::letter_search::DeadLetterFilter;
+use super::messages::Order;
 use crate::api::{BrowseQuery, Browsed};
 use crate::catalog::letter_format;
 use crate::http::problem::Problem;
-use crate::wire::wire_id;
+use crate::wire::{to_i32, wire_id};
 
 routes! {
     "/queues/{queue}/subscribers/{subscriber}/dead-letters" => get(list_dead_letters),
@@ -28,6 +29,14 @@ routes! {
 #[cfg_attr(test, into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 struct PageQuery {
+    /// Dead-lettered at or after this time: milliseconds since 1970, an RFC 3339 time or `-10m`.
+    from: Option<String>,
+    /// Dead-lettered before this time.
+    to: Option<String>,
+    /// The value of the `hq-key` header.
+    key: Option<String>,
+    /// Text in the last error. Letter case matters.
+    error: Option<String>,
     #[serde(default)]
     #[cfg_attr(test, param(inline))]
     order: Order,
@@ -56,24 +65,11 @@ struct DeadLetterPage<'a> {
     responses((status = 200, body = DeadLetterPage))
 ))]
 async fn list_dead_letters(client: Client, Path(path): Path<SubscriberPath>, Query(query): Query<PageQuery>) -> Result<Response> {
-    let is_first_page = query.cursor.is_none();
-    let query = BrowseQuery {
-        queue: letter_format::dead_letter_queue(&path.queue),
-        topics: vec![path.subscriber.clone().into()],
-        newest_first: query.order == Order::Newest,
-        limit: page_size(query.limit)?.into(),
-        cursor: query.cursor,
-        ..BrowseQuery::default()
-    };
-    let Browsed { messages, cursor, more, warnings, .. } = match browse(&client, query).await {
-        // The dead-letter queue is created on first use.
-        Err(refusal) if refusal.is_not_found() => Browsed::default(),
-        page => page?,
-    };
-    if is_first_page && messages.is_empty() && !more {
-        // A deleted subscriber can still have dead letters, so the name is only checked when there are none.
-        details(&client, &path).await?;
-    }
+    let PageQuery { from, to, key, error, order, limit, cursor } = query;
+    let paging =
+        BrowseQuery { newest_first: order == Order::Newest, limit: page_size(limit)?.into(), cursor, ..BrowseQuery::default() };
+    let filter = DeadLetterFilter { from, to, key, error };
+    let Browsed { messages, cursor, more, warnings, .. } = filter.page(&client, &path, paging).await?;
     let letters = messages.into_iter().filter_map(|letter| {
         let (key, since) = (letter_format::key(&letter)?, letter.id.as_ref()?.timestamp?);
         Some((letter_format::attempts_and_error(&letter), since, letter_format::original(letter, &key)))
@@ -84,7 +80,7 @@ async fn list_dead_letters(client: Client, Path(path): Path<SubscriberPath>, Que
     Ok(Json(DeadLetterPage { dead_letters: dead_letters.collect(), cursor, more, warnings }).into_response())
 }
 
-/// Either `ids` or `all`.
+/// Exactly one of `ids`, `all` and `filter`.
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
@@ -93,6 +89,7 @@ struct Selection {
     ids: Vec<DeadLetterId>,
     #[serde(default)]
     all: bool,
+    filter: Option<DeadLetterFilter>,
 }
 
 #[derive(Deserialize)]
@@ -108,13 +105,23 @@ impl Example for Selection {
     const EXAMPLE: &'static str = r#"{"ids": [{"partition": 0, "id": "1700000000000:0"}]}"#;
 }
 
+/// The ids for one command, where an empty list means all, and the id in the dead-letter queue at which a filter continues.
+type Step = (Vec<TDeadLetterID>, Option<MessageId>);
+
 impl Selection {
-    /// The broker reads an empty list as all, which a client must not get by accident.
-    fn into_ids(self) -> Result<Vec<TDeadLetterID>> {
-        if self.all != self.ids.is_empty() {
-            return Err(Problem::invalid(r#"give either a non-empty list of ids or "all": true"#));
+    /// Returns `None` if a filter matches nothing more. A client must never select all by accident.
+    async fn step(&self, client: &Client, path: &SubscriberPath, from: Option<MessageId>) -> Result<Option<Step>> {
+        match (&self.filter, self.all, self.ids.is_empty()) {
+            (Some(filter), false, true) if filter.is_blank() => Err(Problem::invalid("the filter or one of its fields is empty")),
+            (Some(filter), false, true) => {
+                Ok(Some(filter.next_ids(client, path, from).await?).filter(|(ids, _)| !ids.is_empty()))
+            }
+            (None, true, true) | (None, false, false) => {
+                let read = |letter: &DeadLetterId| Ok(TDeadLetterID::new(letter.partition, wire_id(parse("id", &letter.id)?)));
+                Ok(Some((self.ids.iter().map(read).collect::<Result<_>>()?, None)))
+            }
+            _ => Err(Problem::invalid(r#"give either a non-empty list of ids or "all": true, or a filter"#)),
         }
-        self.ids.iter().map(|letter| Ok(TDeadLetterID::new(letter.partition, wire_id(parse("id", &letter.id)?)))).collect()
     }
 }
 
@@ -142,14 +149,25 @@ async fn redrive(
     Query(query): Query<RedriveQuery>,
     JsonBody(body): JsonBody<Selection>,
 ) -> Result<Json<Redriven>> {
-    let (queue_name, subscriber, ids) = (path.queue.into(), path.subscriber.into(), body.into_ids()?);
-    let result = match query.cursor.as_deref().map(|id| parse("cursor", id)).transpose()?.map(wire_id) {
+    let (queue_name, subscriber) = (path.queue.clone().into(), path.subscriber.clone().into());
+    let args = rpc::RedriveDeadLettersArgs { queue_name, subscriber, ids: Vec::new() };
+    client.caller.check(&args)?;
+    let from = query.cursor.as_deref().map(|id| parse("cursor", id)).transpose()?;
+    let Some((ids, next)) = body.step(&client, &path, from).await? else {
+        return Ok(Json(TRedriven::new(0, false, None, 0, None).into()));
+    };
+    let (rpc::RedriveDeadLettersArgs { queue_name, subscriber, .. }, selected) = (args, to_i32(ids.len()));
+    let mut result = match from.map(wire_id) {
         None => call!(client.messages.redrive(rpc::RedriveDeadLettersArgs { queue_name, subscriber, ids })),
         Some(resume_id) => {
             call!(client.messages.continue_redrive(rpc::ContinueRedriveArgs { queue_name, subscriber, ids, resume_id }))
         }
-    };
-    Ok(Json(result?.into()))
+    }?;
+    let has_stopped = result.error.is_some() && result.accepted.unwrap_or(0) + result.failed.unwrap_or(0) < selected;
+    if let Some(next) = next.filter(|_| result.resume_i_d.is_none() && !has_stopped) {
+        (result.resume_i_d, result.more) = (Some(wire_id(next)), Some(result.error.is_none()));
+    }
+    Ok(Json(result.into()))
 }
 
 #[derive(Serialize)]
@@ -173,6 +191,13 @@ async fn drop_dead_letters(
     JsonBody(body): JsonBody<Selection>,
 ) -> Result<Json<Dropped>> {
     let args =
-        rpc::DropDeadLettersArgs { queue_name: path.queue.into(), subscriber: path.subscriber.into(), ids: body.into_ids()? };
-    Ok(Json(Dropped { dropped: call!(client.messages.drop_dead_letters(args))? }))
+        |ids| rpc::DropDeadLettersArgs { queue_name: path.queue.clone().into(), subscriber: path.subscriber.clone().into(), ids };
+    client.caller.check(&args(Vec::new()))?;
+    let (mut dropped, mut from) = (0, None);
+    while let Some((ids, next)) = body.step(&client, &path, from).await? {
+        dropped += call!(client.messages.drop_dead_letters(args(ids)))?;
+        let Some(next) = next else { break };
+        from = Some(next);
+    }
+    Ok(Json(Dropped { dropped }))
 }

@@ -16,6 +16,7 @@ macro_rules! routes {
 }
 
 mod backup;
+mod attempts;
 mod cluster;
 mod dead_letters;
 mod delayed;
@@ -23,6 +24,7 @@ mod erased;
 mod extract;
 mod figures;
 mod invalid_body;
+mod letter_search;
 mod messages;
 #[cfg(test)]
 mod openapi;
@@ -62,6 +64,7 @@ pub(super) fn routes(backend: Backend) -> Router {
         subscribers::routes(),
         pull::routes(),
         dead_letters::routes(),
+        attempts::routes(),
         figures::routes(),
     ];
     let backend = Arc::new(backend);

@@ -8,7 +8,7 @@ use tokio::sync::oneshot;
 
 use crate::subscription::delivery::{CallId, Request, Suspicion};
 use crate::subscription::flow::TransitPermit;
-use crate::subscription::outcome::Redelivered;
+use crate::subscription::outcome::{Exchange, Redelivered};
 use crate::subscription::transport::Bodies;
 
 #[derive(Debug)]
@@ -22,6 +22,7 @@ pub struct Batch {
     pub suspicion: Suspicion,
     /// For a redriven dead letter: where to report the result.
     pub requester: Option<oneshot::Sender<Redelivered>>,
+    pub exchange: Exchange,
     bodies: Option<Arc<Bodies>>,
     ids: Vec<MessageId>,
 }
@@ -34,14 +35,36 @@ impl Batch {
         let first = slices.first().map_or(MessageId::MIN, |slice| slice.first);
         memory.shrink_to(bytes);
         let bodies = Some(Bodies::new(slices, memory));
-        Self { call, messages, bytes, first, attempts, suspicion, requester, bodies, ids: Vec::new() }
+        Self {
+            call,
+            messages,
+            bytes,
+            first,
+            attempts,
+            suspicion,
+            requester,
+            exchange: Exchange::default(),
+            bodies,
+            ids: Vec::new(),
+        }
     }
 
     /// The batch of a job that is already running.
     pub fn adopted(request: &Request, ids: &[MessageId]) -> Self {
         let Request { call, attempts, suspicion, .. } = *request;
         let (messages, first) = (ids.len().try_into().unwrap_or(u32::MAX), ids.first().copied().unwrap_or(MessageId::MIN));
-        Self { call, messages, bytes: 0, first, attempts, suspicion, requester: None, bodies: None, ids: ids.to_vec() }
+        Self {
+            call,
+            messages,
+            bytes: 0,
+            first,
+            attempts,
+            suspicion,
+            requester: None,
+            exchange: Exchange::default(),
+            bodies: None,
+            ids: ids.to_vec(),
+        }
     }
 
     /// Removes all but the first `count` messages, and frees all bodies.

@@ -103,6 +103,7 @@ impl MessageSender<'_> {
             may_continue: &may_continue,
             may_free: false.into(),
             acknowledged: 0.into(),
+            exchange: Default::default(),
         };
         ticket.is_unprobed = self.transport.is_unproven();
         let progress = self.transport.write_progress();
@@ -142,6 +143,7 @@ impl MessageSender<'_> {
             endpoint.scheduler().on_write_stalled();
         }
         turn.set_blocked(abandoned.is_some() || blocked.as_ref().is_some_and(BlockedWrite::is_gradual));
+        batch.exchange = std::mem::take(&mut call.exchange.lock());
         (outcome, call.acknowledged.load(Ordering::Acquire))
     }
 }

@@ -1,46 +1,46 @@
-//! The last calls of a broker, kept in memory for those who ask what became of a message.
+//! A broker's recent calls, for `explain` and `attempts`.
 //!
-//! A ring that all subscriptions share: an entry a call, however many messages it carried, and one for whatever else moves a checkpoint. It
-//! is a help for people: it begins empty with the broker.
+//! There is one entry per call, however many messages it carried, and one for anything else that moves a checkpoint. All subscriptions
+//! share the log fairly, and it is empty after a restart. Calls that did not succeed are also kept in [`Failures`], which is saved.
 
-use std::collections::VecDeque;
-use std::ops::RangeInclusive;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use hqueue_protocol::id::MessageId;
+use parking_lot::Mutex;
 
-use super::standing::InFlightCall;
-use crate::subscription::outcome::Outcome;
+use super::attempt::{Attempt, AttemptFilter, AttemptOutcome};
+use super::call::Call;
+use super::failures::{Failures, SubscriberKey};
+use super::fair_log::FairLog;
 use crate::time::Moment;
 
-/// So many calls are kept, and as many other events at most.
+/// The log keeps this many calls, and at most as many other events.
 const KEPT: usize = 10_000;
 /// Bounds the memory of calls whose messages were not adjacent.
 const KEPT_GAPS: usize = 100_000;
-/// Of the events of one message the last so many are told.
-const TOLD: usize = 100;
-/// Bytes of the longest reason that is kept.
-const MAX_REASON: usize = 300;
+/// The most events that are reported for one message.
+const MAX_REPORTED: usize = 100;
 
-/// What has happened to messages.
 #[derive(Debug, Default)]
 pub struct CallLog {
-    ring: Mutex<Ring>,
+    pub failures: Arc<Failures>,
+    recent: Mutex<Recent>,
     lives: AtomicU64,
 }
 
 #[derive(Debug, Default)]
-struct Ring {
-    events: VecDeque<Entry>,
+struct Recent {
+    /// The key is [`Calls::life`].
+    events: FairLog<u64, Entry>,
     calls: usize,
+    others: usize,
     gaps: usize,
 }
 
 #[derive(Debug)]
 struct Entry {
-    life: u64,
-    /// `None`: all.
+    /// `None` means all.
     partition: Option<i16>,
     event: Event,
 }
@@ -76,79 +76,32 @@ pub enum Mover {
     Hand,
 }
 
-/// A call that has ended.
-#[derive(Clone, Debug)]
-pub struct Call {
-    pub first: MessageId,
-    pub last: MessageId,
-    /// Ids between `first` and `last` that belonged to other calls.
-    pub gaps: Vec<RangeInclusive<MessageId>>,
-    /// Everything that it carried up to there is consumed.
-    pub consumed_to: Option<MessageId>,
-    pub endpoint: Arc<str>,
-    /// Which attempt it was; if it did not count, those before it.
-    pub attempt: u32,
-    pub result: CallResult,
-    /// A dead letter got another chance.
-    pub is_redelivery: bool,
-}
-
-impl Call {
-    /// `ids` lists the call's messages, unless all were consumed.
-    pub fn ended(call: InFlightCall, outcome: &Outcome, is_attempt: bool, ids: &[MessageId]) -> Self {
-        let InFlightCall { first, last, gaps, endpoint, attempts, is_redelivery, .. } = call;
-        let consumed_to = match outcome {
-            Outcome::Consumed(count) => Some(ids.get(*count as usize - 1).copied().unwrap_or(last)),
-            _ => None,
-        };
-        let attempt = attempts.saturating_add(is_attempt.into());
-        Self { first, last, gaps, consumed_to, endpoint, attempt, result: CallResult::of(outcome), is_redelivery }
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum CallResult {
-    Consumed,
-    Busy,
-    Refused,
-    Failed(Box<str>),
-    /// The handler did not reply, though a proxy may have.
-    NoAnswer(Box<str>),
-}
-
-impl CallResult {
-    #[must_use]
-    pub fn of(outcome: &Outcome) -> Self {
-        match outcome {
-            Outcome::Consumed(_) => Self::Consumed,
-            Outcome::Busy { .. } | Outcome::Deferred { .. } | Outcome::Gone(_) | Outcome::GivenBack | Outcome::Moved => {
-                Self::Busy
-            }
-            Outcome::Rejected(_) => Self::Refused,
-            Outcome::Failed(reason) | Outcome::TooLarge(reason) => Self::Failed(short(reason)),
-            Outcome::Doubtful { reason, .. } | Outcome::Overrun(reason) | Outcome::Unsent(reason) => {
-                Self::NoAnswer(short(reason))
-            }
-        }
-    }
-}
-
-fn short(reason: &str) -> Box<str> {
-    let end = (0..=MAX_REASON.min(reason.len())).rev().find(|at| reason.is_char_boundary(*at)).unwrap_or_default();
-    reason.get(..end).unwrap_or_default().into()
-}
-
 impl CallLog {
-    fn push(&self, entry: Entry) {
-        let mut ring = self.ring.lock().unwrap_or_else(PoisonError::into_inner);
-        ring.calls += usize::from(entry.event.what.is_call());
-        ring.gaps += entry.event.what.gaps();
-        ring.events.push_back(entry);
-        while ring.calls > KEPT || ring.events.len() - ring.calls > KEPT || ring.gaps > KEPT_GAPS {
-            let Some(oldest) = ring.events.pop_front() else { break };
-            ring.gaps -= oldest.event.what.gaps();
-            ring.calls -= usize::from(oldest.event.what.is_call());
+    #[must_use]
+    pub fn new(failure_bytes: usize) -> Self {
+        Self { failures: Arc::new(Failures::new(failure_bytes)), ..Self::default() }
+    }
+}
+
+impl Recent {
+    fn push(&mut self, life: u64, entry: Entry) {
+        *self.count_of(&entry) += 1;
+        self.gaps += entry.event.what.gaps();
+        self.events.push(&life, entry);
+        while (self.calls > KEPT || self.others > KEPT || self.gaps > KEPT_GAPS)
+            && let Some(evicted) = self.events.evict()
+        {
+            self.release(&evicted);
         }
+    }
+
+    const fn release(&mut self, entry: &Entry) {
+        *self.count_of(entry) -= 1;
+        self.gaps -= entry.event.what.gaps();
+    }
+
+    const fn count_of(&mut self, entry: &Entry) -> &mut usize {
+        if entry.event.what.is_call() { &mut self.calls } else { &mut self.others }
     }
 }
 
@@ -173,42 +126,73 @@ impl What {
     }
 }
 
-/// What one subscription notes, from when it was added until it is deleted: a later one of its name has nothing to do with it.
-#[derive(Clone, Debug)]
+/// One subscription's part of the log.
+#[derive(Debug)]
 pub struct Calls {
     log: Arc<CallLog>,
+    /// Distinguishes this subscription from earlier ones of its name.
     life: u64,
+    subscriber: SubscriberKey,
 }
 
 impl Calls {
-    /// Those of a subscription that begins.
     #[must_use]
-    pub fn new(log: &Arc<CallLog>) -> Self {
-        Self { log: Arc::clone(log), life: log.lives.fetch_add(1, Ordering::Relaxed) }
+    pub fn new(log: &Arc<CallLog>, subscriber: SubscriberKey) -> Self {
+        Self { log: Arc::clone(log), life: log.lives.fetch_add(1, Ordering::Relaxed), subscriber }
     }
 
-    /// Notes what happens now. `partition`: `None` for all.
-    pub fn note(&self, partition: Option<i16>, what: What) {
-        let event = Event { at: Moment::now(), what };
-        self.log.push(Entry { life: self.life, partition, event });
+    /// Records an event in one partition, or with `None` in all.
+    pub fn note(&self, partition: Option<i16>, mut what: What) {
+        let at = Moment::now();
+        if let (What::Call(call), Some(partition)) = (&mut what, partition)
+            && let Some(details) = call.details.take_if(|details| details.outcome != AttemptOutcome::Delivered)
+        {
+            self.log.failures.add(&self.subscriber, call.to_attempt(&details, partition, at));
+        }
+        self.log.recent.lock().push(self.life, Entry { partition, event: Event { at, what } });
     }
 
-    /// What has happened to a message, oldest first, as far as it is known still.
+    /// The known events of a message, oldest first.
     #[must_use]
     pub fn of(&self, partition: i16, id: MessageId) -> Vec<Event> {
-        let ring = self.log.ring.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_its = |entry: &&Entry| {
-            entry.life == self.life && entry.partition.is_none_or(|p| p == partition) && entry.event.what.touches(id)
-        };
-        let mut events: Vec<Event> = ring.events.iter().rev().filter(is_its).take(TOLD).map(|e| e.event.clone()).collect();
-        drop(ring);
+        let recent = self.log.recent.lock();
+        let is_its = |entry: &&Entry| entry.partition.is_none_or(|p| p == partition) && entry.event.what.touches(id);
+        let entries = recent.events.newest_first(&self.life).filter(is_its).take(MAX_REPORTED);
+        let mut events: Vec<Event> = entries.map(|entry| entry.event.clone()).collect();
+        drop(recent);
         events.reverse();
         events
+    }
+
+    /// The newest `limit` matching failures, followed by as many successes.
+    #[must_use]
+    pub fn attempts(&self, filter: &AttemptFilter, limit: usize) -> Vec<Attempt> {
+        let mut attempts = self.log.failures.find(&self.subscriber, filter, limit);
+        let recent = self.log.recent.lock();
+        let delivered = recent.events.newest_first(&self.life).filter_map(|entry| {
+            let What::Call(call) = &entry.event.what else { return None };
+            Some(call.to_attempt(call.details.as_ref()?, entry.partition?, entry.event.at))
+        });
+        attempts.extend(delivered.filter(|attempt| filter.matches(attempt)).take(limit));
+        attempts
+    }
+
+    /// Discards the failures of a deleted subscriber, whose name may be reused.
+    pub fn forget(&self) {
+        self.log.failures.forget(&self.subscriber);
+    }
+}
+
+impl Drop for Calls {
+    fn drop(&mut self) {
+        let mut recent = self.log.recent.lock();
+        recent.events.remove(&self.life).iter().for_each(|entry| recent.release(entry));
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::call::CallResult;
     use super::*;
 
     fn id(ms: i64) -> MessageId {
@@ -225,48 +209,41 @@ mod tests {
             attempt: 1,
             result: CallResult::Consumed,
             is_redelivery: false,
+            details: None,
         })
     }
 
     #[test]
     fn the_last_calls_are_kept_and_no_more() {
         let log = Arc::new(CallLog::default());
-        let calls = Calls::new(&log);
+        let calls = Calls::new(&log, SubscriberKey::default());
         let kept = i64::try_from(KEPT).unwrap();
         for ms in 0..kept + 5 {
             calls.note(Some(0), call(ms, ms));
             // Others do not push calls out.
             calls.note(Some(0), What::Buried { id: id(ms) });
         }
-        let ring = log.ring.lock().unwrap();
-        assert_eq!((ring.calls, ring.events.len()), (KEPT, 2 * KEPT));
+        let ring = log.recent.lock();
+        assert_eq!((ring.calls, ring.events.since(0).count()), (KEPT, 2 * KEPT));
         drop(ring);
         assert!(calls.of(0, id(4)).is_empty());
         assert_eq!(calls.of(0, id(5)).len(), 2);
         for _ in 0..3 * KEPT {
             calls.note(Some(0), What::Buried { id: id(1) });
         }
-        let ring = log.ring.lock().unwrap();
-        assert!(ring.events.len() - ring.calls <= KEPT, "nor do events without calls pile up");
+        let ring = log.recent.lock();
+        assert!(ring.others <= KEPT, "nor do events without calls pile up");
     }
 
     #[test]
     fn everybody_sees_what_is_theirs() {
         let log = Arc::new(CallLog::default());
-        let (one, other) = (Calls::new(&log), Calls::new(&log));
+        let (one, other) = (Calls::new(&log, SubscriberKey::default()), Calls::new(&log, SubscriberKey::default()));
         one.note(Some(3), call(10, 20));
         one.note(Some(3), What::Moved { by: Mover::Seek, from: id(20), to: id(12) });
         one.note(None, What::Topics { before: Arc::from([]) });
         let kinds = |calls: &Calls, partition, ms| calls.of(partition, id(ms)).len();
         assert_eq!((kinds(&one, 3, 9), kinds(&one, 3, 10), kinds(&one, 3, 12), kinds(&one, 3, 13)), (1, 2, 2, 3));
         assert_eq!((kinds(&one, 3, 20), kinds(&one, 3, 21), kinds(&one, 2, 15), kinds(&other, 3, 15)), (3, 1, 1, 0));
-    }
-
-    #[test]
-    fn long_reasons_are_cut_between_characters() {
-        let reason = "é".repeat(MAX_REASON);
-        let CallResult::Failed(kept) = CallResult::of(&Outcome::Failed(reason)) else { panic!("it failed") };
-        assert_eq!(kept.len(), MAX_REASON);
-        assert_eq!(CallResult::of(&Outcome::Consumed(3)), CallResult::Consumed);
     }
 }

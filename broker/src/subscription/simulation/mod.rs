@@ -136,6 +136,7 @@ impl Simulation {
         };
         let queue = QueueParts {
             name: QUEUE.to_owned(),
+            uid: uuid::Uuid::nil(),
             store: Arc::clone(&store),
             retention: Arc::new(incarnation.clone()),
             waiters: Arc::clone(&waiters),

@@ -8,13 +8,14 @@ use std::time::Duration;
 use hqueue_coordination::BoxFuture;
 use hqueue_metadata::SubscriptionConfig;
 use hqueue_protocol::tls::WriteProgress;
+use parking_lot::Mutex;
 
 use super::bodies::Bodies;
 use super::job::Job;
 use super::link::Link;
 use super::spec::EndpointSpec;
 use crate::subscription::flow::Multiplexing;
-use crate::subscription::outcome::Outcome;
+use crate::subscription::outcome::{Exchange, Outcome};
 
 /// How long an empty call may take when detecting the dialect or testing an extra connection.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -38,6 +39,7 @@ pub struct Call<'a> {
     pub may_free: AtomicBool,
     /// Set by a sequential transport or a stream: how many messages are consumed so far. It holds even if the call fails or is cancelled.
     pub acknowledged: AtomicU32,
+    pub exchange: Mutex<Exchange>,
 }
 
 #[derive(Debug)]

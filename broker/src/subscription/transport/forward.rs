@@ -16,7 +16,7 @@ use super::bodies::Bodies;
 use super::contract::{Call, Connector, Transport};
 use super::webhook::Webhook;
 use crate::subscription::flow::DeliveryBudget;
-use crate::subscription::outcome::Outcome;
+use crate::subscription::outcome::{Exchange, Outcome};
 use crate::webhook::{FixedHeaders, WebhookTarget};
 
 /// Posts messages to a webhook exactly as a broker does.
@@ -55,10 +55,40 @@ impl WebhookForwarder {
         queue_created_ms: i64,
         subscriber: &str,
     ) -> Self {
-        let dialer = Dialer::new(url.dial_address(), DialOptions::default());
         let queue_uid = Uuid::from_u128(queue_created_ms.unsigned_abs().into());
         let target = WebhookTarget { url, secrets, headers: FixedHeaders::default(), queue_uid };
-        let webhook = Arc::new(Webhook::new(&target, dialer, options, queue, subscriber));
+        Self::with_target(&target, DialOptions::default(), options, queue, subscriber)
+    }
+
+    /// A forwarder for the test messages of `hqueue check`. `headers` has one `Name: value` per line.
+    #[doc(hidden)]
+    pub fn for_check(
+        url: WebhookUrl,
+        secrets: Vec<SigningSecret>,
+        headers: &str,
+        dial: DialOptions,
+        options: &SubscriptionConfig,
+    ) -> Result<Self, String> {
+        let target = WebhookTarget { url, secrets, headers: FixedHeaders::parse(headers)?, queue_uid: Uuid::new_v4() };
+        Ok(Self::with_target(&target, dial, options, "hq-check", "hq-check"))
+    }
+
+    /// Posts test messages, and returns the last HTTP status and the error.
+    #[doc(hidden)]
+    pub async fn check(&self, messages: StoredSlice) -> (Option<u16>, Option<String>) {
+        let (outcome, _, exchange) = self.send(messages, 1).await;
+        outcome.error().map_or((exchange.success_status, None), |error| (exchange.error_status, Some(error.to_owned())))
+    }
+
+    fn with_target(
+        target: &WebhookTarget,
+        dial: DialOptions,
+        options: &SubscriptionConfig,
+        queue: &str,
+        subscriber: &str,
+    ) -> Self {
+        let dialer = Dialer::new(target.url.dial_address(), dial);
+        let webhook = Arc::new(Webhook::new(target, dialer, options, queue, subscriber));
         Self { webhook, budget: DeliveryBudget::new(1 << 40), idle: Mutex::default(), deferred: Mutex::default() }
     }
 
@@ -69,10 +99,10 @@ impl WebhookForwarder {
         messages
             .iter()
             .for_each(|message| drop(message.write_to_out_protocol(&mut TBinaryOutputProtocol::new(&mut bytes, true))));
-        let (outcome, acknowledged) = match StoredSlice::from_stored(bytes.into()) {
+        let (outcome, acknowledged, _) = match StoredSlice::from_stored(bytes.into()) {
             Ok(Some(slice)) => self.send(slice, attempt).await,
             Ok(None) => return Ok(()),
-            Err(error) => (Outcome::Failed(error.to_string()), 0),
+            Err(error) => (Outcome::Failed(error.to_string()), 0, Exchange::default()),
         };
         let Some(reason) = outcome.error() else { return Ok(()) };
         Err(NotForwarded {
@@ -87,22 +117,30 @@ impl WebhookForwarder {
         })
     }
 
-    fn send(&self, slice: StoredSlice, attempt: u32) -> BoxFuture<'_, (Outcome, u32)> {
+    fn send(&self, slice: StoredSlice, attempt: u32) -> BoxFuture<'_, (Outcome, u32, Exchange)> {
         Box::pin(async move {
             if let Some((_, outcome)) = self.deferred.lock().as_ref().filter(|(until, _)| *until > Instant::now()) {
-                return (outcome.clone(), 0);
+                return (outcome.clone(), 0, Exchange::default());
             }
             let (messages, bodies) = (slice.count, Bodies::new(vec![slice], self.budget.reserve(0).await));
             let (bodies_ref, may_free, acknowledged) = (Arc::downgrade(&bodies), false.into(), 0.into());
-            let call =
-                Call { bodies: bodies_ref, partition: 0, messages, attempt, may_continue: &|| true, may_free, acknowledged };
+            let call = Call {
+                bodies: bodies_ref,
+                partition: 0,
+                messages,
+                attempt,
+                may_continue: &|| true,
+                may_free,
+                acknowledged,
+                exchange: Mutex::default(),
+            };
             let mut transport = self.idle.lock().pop().unwrap_or_else(|| Arc::clone(&self.webhook).transport());
             let outcome = transport.send(&call).await;
             self.idle.lock().push(transport);
             if let Outcome::Busy { wait: Some(wait), .. } = outcome {
                 *self.deferred.lock() = Some((Instant::now() + wait, outcome.clone()));
             }
-            (outcome, call.acknowledged.into_inner())
+            (outcome, call.acknowledged.into_inner(), call.exchange.into_inner())
         })
     }
 }

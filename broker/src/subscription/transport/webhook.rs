@@ -14,6 +14,7 @@ use http::StatusCode;
 use super::contract::{CONNECTION_BYTES, Call, Connector, PingError, TLS_BYTES, Transport};
 use crate::subscription::flow::Multiplexing;
 use crate::subscription::outcome::{Doubt, Outcome};
+use crate::time::Moment;
 use crate::webhook::{Encoder, HttpClient, Post, PostError, Response, WebhookTarget, excerpt};
 
 const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
@@ -146,7 +147,17 @@ impl Transport for WebhookConnection {
                     None => break,
                 };
                 call.may_free.store(true, Ordering::Release);
+                if webhook.is_raw {
+                    call.exchange.lock().single_began = Some(Moment::now());
+                } else {
+                    call.exchange.lock().batch_id =
+                        post.headers().get("webhook-id").and_then(|id| id.to_str().ok()).map(Box::from);
+                }
                 let result = client.post(post, || Some(webhook.request(call, at)?.ok()?.0)).await;
+                match result.as_ref().ok().map(|response| response.status) {
+                    Some(status) if status.is_success() => call.exchange.lock().success_status = Some(status.as_u16()),
+                    status => call.exchange.lock().error_status = status.map(u16::from),
+                }
                 if let Some(outcome) = webhook.failure(result, messages) {
                     return outcome;
                 }

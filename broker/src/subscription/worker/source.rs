@@ -51,11 +51,11 @@ impl Source for SubscriptionWorker {
     }
 
     fn acknowledge(self: Arc<Self>, batch: &mut Batch, count: u32) {
-        let (call, ids) = (batch.call, batch.free_bodies());
+        let (call, exchange, ids) = (batch.call, batch.exchange.clone(), batch.free_bodies());
         let Some(&[last, next]) = ids.get((count as usize).saturating_sub(1)..=count as usize) else { return };
         self.update(|state| {
             if let Some((_, rest)) = state.calls.iter_mut().find(|(id, _)| *id == call) {
-                let ended = Call::ended(InFlightCall { last, ..rest.clone() }, &Outcome::Consumed(count), true, ids);
+                let ended = Call::ended(InFlightCall { last, ..rest.clone() }, &Outcome::Consumed(count), true, ids, exchange);
                 self.context.note(self.partition(), What::Call(ended));
                 (rest.first, rest.attempts, rest.messages) = (next, 0, rest.messages - count);
             }
@@ -88,6 +88,7 @@ impl Source for SubscriptionWorker {
     fn complete(self: Arc<Self>, mut batch: Batch, outcome: &Outcome, reply: Reply) {
         let (first, call, requester) = (batch.first, batch.call, batch.requester.take());
         let (reporter, partition) = (&self.context.reporter, self.partition());
+        let exchange = std::mem::take(&mut batch.exchange);
         let ids = if reply == Reply::All && requester.is_none() { &[] } else { batch.free_bodies() };
         if let Some(error) = outcome.error().filter(|_| requester.is_none()) {
             reporter.note_error(error);
@@ -104,7 +105,7 @@ impl Source for SubscriptionWorker {
             }
             if let Some(ended) = state.end_call(call) {
                 let listed = if reply == Reply::All { &[] } else { ids };
-                self.context.note(partition, What::Call(Call::ended(ended, outcome, is_attempt, listed)));
+                self.context.note(partition, What::Call(Call::ended(ended, outcome, is_attempt, listed, exchange)));
             }
             state.lookahead.on_call(if let Outcome::Consumed(count) = outcome { *count } else { 0 });
             let effect = state.handle(Event::Completed { call, reply, ids, error });

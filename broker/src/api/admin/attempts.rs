@@ -1,0 +1,162 @@
+//! Lists a subscriber's recent attempts. Each broker knows the calls that it has made, so all of them are asked.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use hqueue_metadata::is_webhook;
+use hqueue_protocol::generated::{TAttempt, TAttemptQuery, TAttempts};
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::rpc;
+use hqueue_protocol::text::{keyword, trim};
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+use super::messages::MessageAdmin;
+use crate::api::RequestContext;
+use crate::api::context::Context;
+use crate::api::subscribers::subscriber_records::SubscriberRecords;
+use crate::catalog::Queue;
+use crate::peer::{Access, Question, Route, ask_all};
+use crate::refusal::Refusal;
+use crate::subscription::{Attempt, AttemptFilter, AttemptOutcome};
+use crate::webhook::WebhookId;
+use crate::wire::{to_i32, wire_id};
+
+const DEFAULT_LIMIT: i32 = 100;
+const MAX_LIMIT: usize = 1000;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReadAttempts {
+    queue: String,
+    subscriber: String,
+    filter: AttemptFilter,
+    limit: usize,
+}
+
+impl Question for ReadAttempts {
+    const NAME: &'static str = "readAttempts";
+    const AT_OWNER: &'static str = "owner:readAttempts";
+    type Answer = Vec<Attempt>;
+}
+
+#[derive(Debug)]
+pub struct Attempts {
+    broker: Arc<Context>,
+    records: Arc<SubscriberRecords>,
+    messages: Arc<MessageAdmin>,
+}
+
+impl Attempts {
+    pub const fn new(broker: Arc<Context>, records: Arc<SubscriberRecords>, messages: Arc<MessageAdmin>) -> Self {
+        Self { broker, records, messages }
+    }
+
+    pub async fn list(&self, context: RequestContext, args: rpc::ListAttemptsArgs) -> Result<TAttempts, Refusal> {
+        let queue = self.broker.registry.find(&args.queue_name).await?;
+        let subscriber = String::from_utf8_lossy(&args.subscriber).into_owned();
+        self.records.require(&queue, &subscriber).await?;
+        let limit = usize::try_from(args.query.limit.unwrap_or(DEFAULT_LIMIT)).ok().filter(|n| (1..=MAX_LIMIT).contains(n));
+        let limit = limit.ok_or_else(|| Refusal::invalid(format!("the limit must be 1 to {MAX_LIMIT}")))?;
+        let filter = filter(&queue, &args.query)?;
+        let id = filter.id.map(MessageId::from);
+        // One more tells whether the list is complete. Some matches of an id may be discarded below.
+        let wanted = 1 + if id.is_some() { MAX_LIMIT } else { limit };
+        let question = ReadAttempts { queue: queue.name.to_string(), subscriber, filter, limit: wanted };
+        let mut attempts = self.list_local(context, question.clone()).await?;
+        let (remote, mut warnings) = ask_all(&self.broker.router, question).await;
+        attempts.extend(remote.into_iter().flatten());
+        warnings.extend((0..queue.partitions()).find_map(|partition| {
+            match self.broker.router.route(&queue, partition, Access::Read) {
+                Route::Offline(reason) => Some(format!("attempts may be missing: {reason}")),
+                _ => None,
+            }
+        }));
+        if let Some(id) = id {
+            self.retain_carriers(context, &args, id, &mut attempts).await;
+        }
+        attempts.sort_by_key(|attempt| Reverse((attempt.ended_ms, attempt.first, attempt.number, attempt.partition)));
+        let more = attempts.len() > limit;
+        let attempts: Vec<_> = attempts.into_iter().take(limit).map(|attempt| to_wire(queue.uid, attempt)).collect();
+        Ok(TAttempts::new(attempts, more, warnings))
+    }
+
+    pub async fn list_local(&self, _: RequestContext, question: ReadAttempts) -> Result<Vec<Attempt>, Refusal> {
+        let queue = self.broker.registry.find(question.queue.as_bytes()).await?;
+        let Ok(subscription) = queue.subscription(&question.subscriber) else { return Ok(Vec::new()) };
+        Ok(subscription.reporter().calls.attempts(&question.filter, question.limit))
+    }
+
+    /// A batch is recorded as a range of ids. This discards the batches whose partition had no such message for the subscriber.
+    async fn retain_carriers(
+        &self,
+        context: RequestContext,
+        args: &rpc::ListAttemptsArgs,
+        id: MessageId,
+        found: &mut Vec<Attempt>,
+    ) {
+        let is_certain = |attempt: &Attempt| [attempt.first, attempt.last].contains(&id.into());
+        let doubtful: BTreeSet<i16> =
+            found.iter().filter(|attempt| !is_certain(attempt)).map(|attempt| attempt.partition).collect();
+        for partition in doubtful {
+            let (queue_name, subscriber) = (args.queue_name.clone(), args.subscriber.clone());
+            let args = rpc::ExplainMessageArgs { queue_name, partition, id: wire_id(id), subscriber };
+            if let Ok(explained) = self.messages.explain(context, args).await
+                && explained.subscriptions.iter().flatten().all(|standing| standing.state.as_deref() == Some("filtered"))
+            {
+                found.retain(|attempt| attempt.partition != partition || is_certain(attempt));
+            }
+        }
+    }
+}
+
+fn filter(queue: &Queue, query: &TAttemptQuery) -> Result<AttemptFilter, Refusal> {
+    let outcome = |name: &String| {
+        keyword(name, &AttemptOutcome::ALL.map(|outcome| (outcome.name(), outcome)))
+            .ok_or_else(|| Refusal::invalid("invalid outcome: expected delivered, failed, rejected or busy"))
+    };
+    let outcomes = query.outcomes.iter().flatten().map(outcome).collect::<Result<_, _>>()?;
+    let mut filter = AttemptFilter { outcomes, partition: query.partition, ..AttemptFilter::default() };
+    if let Some(text) = query.id.as_deref().map(trim) {
+        match (text.parse::<MessageId>(), WebhookId::parse(text)) {
+            (Ok(id), _) => filter.id = Some(id.into()),
+            (_, Some(WebhookId::Batch(_))) => filter.batch_id = Some(text.to_owned()),
+            (_, Some(WebhookId::Message { queue: uid, partition, id })) => {
+                // `subscribe --forward-to` does not know the uid, and uses the creation time, which is far smaller.
+                if uid != queue.uid && uid.as_u64_pair().0 != 0 {
+                    return Err(Refusal::invalid(format!("this webhook-id belongs to another queue than {}", queue.name)));
+                } else if filter.partition.is_some_and(|given| given != partition) {
+                    return Err(Refusal::invalid(format!("this webhook-id belongs to partition {partition}")));
+                }
+                (filter.partition, filter.id) = (Some(partition), Some(id.into()));
+            }
+            (Err(_), None) => {
+                return Err(Refusal::invalid(
+                    "invalid id: expected a message id such as 1700000000000:12, or a whole webhook-id",
+                ));
+            }
+        }
+    }
+    filter.partition.map(|partition| queue.check_partition(partition)).transpose()?;
+    Ok(filter)
+}
+
+fn to_wire(queue: Uuid, attempt: Attempt) -> TAttempt {
+    let (partition, id) = (attempt.partition, attempt.first.into());
+    let of_first = is_webhook(&attempt.endpoint).then(|| WebhookId::Message { queue, partition, id }.to_string());
+    TAttempt {
+        time_ms: Some(attempt.ended_ms),
+        partition: Some(partition),
+        first: Some(wire_id(id)),
+        last: Some(wire_id(attempt.last.into())),
+        messages: Some(to_i32(attempt.messages)),
+        attempt: Some(to_i32(attempt.number)),
+        endpoint: Some(attempt.endpoint),
+        outcome: Some(attempt.outcome.name().to_owned()),
+        status: attempt.status.map(i32::from),
+        duration_ms: Some(attempt.duration_ms.into()),
+        error: attempt.error,
+        webhook_i_d: attempt.batch_id.or(of_first),
+        redelivery: Some(attempt.is_redelivery),
+    }
+}

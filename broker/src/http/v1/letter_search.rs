@@ -1,0 +1,88 @@
+//! Finds a subscriber's dead letters by time, key and error, with the search that browses any queue.
+
+use hqueue_protocol::generated::TDeadLetterID;
+use hqueue_protocol::id::MessageId;
+use hqueue_protocol::position::Position;
+use serde::Deserialize;
+
+use super::extract::{Client, Result, SubscriberPath, parse, restore_offset};
+use super::messages::browse;
+use super::subscribers::details;
+use crate::api::{BrowseQuery, Browsed};
+use crate::catalog::letter_format;
+use crate::wire::{read_id, wire_id};
+
+const PAGE_LETTERS: usize = 1000;
+
+/// A dead letter has to match every field that is given.
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub(super) struct DeadLetterFilter {
+    /// Dead-lettered at or after this time: milliseconds since 1970, an RFC 3339 time or `-10m`.
+    pub from: Option<String>,
+    /// Dead-lettered before this time.
+    pub to: Option<String>,
+    /// The value of the `hq-key` header.
+    pub key: Option<String>,
+    /// Text in the last error. Letter case matters.
+    pub error: Option<String>,
+}
+
+impl DeadLetterFilter {
+    /// Whether it has no field or an empty one, as after a script has expanded a variable that is not set.
+    pub(super) fn is_blank(&self) -> bool {
+        let mut given = [&self.from, &self.to, &self.key, &self.error].into_iter().flatten().peekable();
+        given.peek().is_none() || given.any(|text| text.trim().is_empty())
+    }
+
+    /// Reads one page. `paging` has its order, size and start.
+    pub(super) async fn page(&self, client: &Client, path: &SubscriberPath, paging: BrowseQuery) -> Result<Browsed> {
+        let is_first_page = paging.cursor.is_none() && paging.from.is_none();
+        let position = |field, text: &Option<String>| text.clone().map(|text| parse(field, &restore_offset(text))).transpose();
+        let query = BrowseQuery {
+            queue: letter_format::dead_letter_queue(&path.queue),
+            topics: vec![path.subscriber.clone().into()],
+            from: paging.from.or(position("from", &self.from)?),
+            to: position("to", &self.to)?,
+            key: self.key.clone().map(String::into_bytes),
+            contains: self.error.clone(),
+            ..paging
+        };
+        let mut page = match browse(client, query).await {
+            // The dead-letter queue is created on first use.
+            Err(refusal) if refusal.is_not_found() => Browsed::default(),
+            page => page?,
+        };
+        if is_first_page && page.messages.is_empty() && !page.more {
+            // A deleted subscriber can still have dead letters, so the name is only checked when there are none.
+            details(client, path).await?;
+        }
+        if let Some(text) = &self.error {
+            // The search also finds the text in the value and the other headers.
+            page.messages.retain(|letter| letter_format::attempts_and_error(letter).1.contains(text));
+        }
+        Ok(page)
+    }
+
+    /// Returns the oldest matches from an id in the dead-letter queue on, and where to continue. The list is empty only at the end.
+    pub(super) async fn next_ids(
+        &self,
+        client: &Client,
+        path: &SubscriberPath,
+        from: Option<MessageId>,
+    ) -> Result<(Vec<TDeadLetterID>, Option<MessageId>)> {
+        let mut cursor = None;
+        loop {
+            let paging = BrowseQuery { from: from.map(Position::Id), limit: PAGE_LETTERS, cursor, ..BrowseQuery::default() };
+            let page = self.page(client, path, paging).await?;
+            let keys = page.messages.iter().filter_map(letter_format::key);
+            let ids: Vec<_> = keys.map(|key| TDeadLetterID::new(key.partition, wire_id(key.id))).collect();
+            if !ids.is_empty() || !page.more {
+                let last = page.messages.last().and_then(|letter| letter.id.as_ref()).filter(|_| page.more);
+                return Ok((ids, last.map(read_id).transpose()?.map(MessageId::successor)));
+            }
+            cursor = Some(page.cursor);
+        }
+    }
+}

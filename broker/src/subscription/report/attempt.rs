@@ -1,0 +1,109 @@
+//! A call as `hqueue attempts` lists it. Its JSON is stored in the data directory and sent between brokers.
+
+use hqueue_protocol::id::MessageId;
+use serde::{Deserialize, Serialize};
+
+use crate::subscription::outcome::Outcome;
+
+/// A message id as its timestamp and sequence.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct IdPair(i64, i16);
+
+impl From<MessageId> for IdPair {
+    fn from(id: MessageId) -> Self {
+        Self(id.timestamp, id.sequence)
+    }
+}
+
+impl From<IdPair> for MessageId {
+    fn from(id: IdPair) -> Self {
+        Self::new(id.0, id.1)
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AttemptOutcome {
+    Delivered,
+    #[default]
+    Failed,
+    Rejected,
+    Busy,
+}
+
+impl AttemptOutcome {
+    pub const ALL: [Self; 4] = [Self::Delivered, Self::Failed, Self::Rejected, Self::Busy];
+
+    /// Returns `None` if the handler has not started the messages, or is still running.
+    pub const fn of(outcome: &Outcome) -> Option<Self> {
+        Some(match outcome {
+            Outcome::GivenBack | Outcome::Moved => return None,
+            Outcome::Consumed(_) => Self::Delivered,
+            Outcome::Rejected(_) => Self::Rejected,
+            Outcome::Busy { .. } | Outcome::Deferred { .. } => Self::Busy,
+            Outcome::Failed(_)
+            | Outcome::Overrun(_)
+            | Outcome::Gone(_)
+            | Outcome::TooLarge(_)
+            | Outcome::Doubtful { .. }
+            | Outcome::Unsent(_) => Self::Failed,
+        })
+    }
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Delivered => "delivered",
+            Self::Failed => "failed",
+            Self::Rejected => "rejected",
+            Self::Busy => "busy",
+        }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attempt {
+    pub ended_ms: i64,
+    pub duration_ms: u32,
+    pub partition: i16,
+    pub first: IdPair,
+    pub last: IdPair,
+    /// Inclusive ranges between `first` and `last` that belonged to other calls.
+    pub gaps: Vec<(IdPair, IdPair)>,
+    pub messages: u32,
+    pub number: u32,
+    pub endpoint: String,
+    pub outcome: AttemptOutcome,
+    pub status: Option<u16>,
+    pub error: Option<String>,
+    pub batch_id: Option<String>,
+    pub is_redelivery: bool,
+}
+
+impl Attempt {
+    pub(super) fn heap_bytes(&self) -> usize {
+        let texts = [&self.error, &self.batch_id].into_iter().flatten().chain([&self.endpoint]);
+        texts.map(String::len).sum::<usize>() + size_of_val(&*self.gaps)
+    }
+
+    fn spans(&self, id: IdPair) -> bool {
+        (self.first..=self.last).contains(&id) && !self.gaps.iter().any(|(from, to)| (*from..=*to).contains(&id))
+    }
+}
+
+/// The default matches every attempt.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct AttemptFilter {
+    pub outcomes: Vec<AttemptOutcome>,
+    pub partition: Option<i16>,
+    pub id: Option<IdPair>,
+    pub batch_id: Option<String>,
+}
+
+impl AttemptFilter {
+    pub(super) fn matches(&self, attempt: &Attempt) -> bool {
+        (self.outcomes.is_empty() || self.outcomes.contains(&attempt.outcome))
+            && self.partition.is_none_or(|partition| partition == attempt.partition)
+            && self.id.is_none_or(|id| attempt.spans(id))
+            && (self.batch_id.is_none() || self.batch_id == attempt.batch_id)
+    }
+}

@@ -1,0 +1,133 @@
+//! A call that has ended.
+
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use hqueue_protocol::id::MessageId;
+
+use super::attempt::{Attempt, AttemptOutcome};
+use super::standing::InFlightCall;
+use crate::subscription::outcome::{Exchange, Outcome};
+use crate::time::Moment;
+
+/// Errors are cut to this many bytes.
+const MAX_REASON: usize = 300;
+
+#[derive(Clone, Debug)]
+pub struct Call {
+    pub first: MessageId,
+    pub last: MessageId,
+    /// Ids between `first` and `last` that belonged to other calls.
+    pub gaps: Vec<RangeInclusive<MessageId>>,
+    /// Its messages up to this id were consumed.
+    pub consumed_to: Option<MessageId>,
+    pub endpoint: Arc<str>,
+    /// Which attempt it was. A call that did not count repeats the previous number.
+    pub attempt: u32,
+    pub result: CallResult,
+    /// It carried dead letters, or a message that was sent again.
+    pub is_redelivery: bool,
+    /// Set if the call is listed as an attempt.
+    pub details: Option<Details>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Details {
+    pub(super) outcome: AttemptOutcome,
+    /// How many messages the outcome applies to, counted from the first.
+    messages: u32,
+    /// The attempt number that the endpoint was told.
+    number: u32,
+    began: Moment,
+    status: Option<u16>,
+    batch_id: Option<Box<str>>,
+    error: Option<Box<str>>,
+}
+
+impl Call {
+    /// `ids` lists the call's messages, unless all were consumed.
+    pub fn ended(call: InFlightCall, outcome: &Outcome, is_attempt: bool, ids: &[MessageId], exchange: Exchange) -> Self {
+        let InFlightCall { first, last, gaps, endpoint, attempts, is_redelivery, messages, began } = call;
+        let consumed_to = match outcome {
+            Outcome::Consumed(count) => Some(ids.get(*count as usize - 1).copied().unwrap_or(last)),
+            _ => None,
+        };
+        let (messages, began, status) = match (outcome, exchange.single_began) {
+            (Outcome::Consumed(count), _) => (*count, began, exchange.success_status),
+            (_, Some(began)) => (1, began, exchange.error_status),
+            (Outcome::Rejected(_) | Outcome::Deferred { .. }, None) => (1, began, exchange.error_status),
+            (_, None) => (messages, began, exchange.error_status),
+        };
+        let (number, batch_id, error) = (attempts.saturating_add(1), exchange.batch_id, outcome.error().map(short));
+        let details =
+            AttemptOutcome::of(outcome).map(|outcome| Details { outcome, messages, number, began, status, batch_id, error });
+        let attempt = attempts.saturating_add(is_attempt.into());
+        Self { first, last, gaps, consumed_to, endpoint, attempt, result: CallResult::of(outcome), is_redelivery, details }
+    }
+
+    pub(super) fn to_attempt(&self, details: &Details, partition: i16, ended: Moment) -> Attempt {
+        let last = self.consumed_to.unwrap_or(if details.messages == 1 { self.first } else { self.last });
+        let gaps = self.gaps.iter().filter(|gap| *gap.start() < last);
+        Attempt {
+            ended_ms: ended.0,
+            duration_ms: ended.0.saturating_sub(details.began.0).max(0).try_into().unwrap_or(u32::MAX),
+            partition,
+            first: self.first.into(),
+            last: last.into(),
+            gaps: gaps.map(|gap| ((*gap.start()).into(), (*gap.end()).into())).collect(),
+            messages: details.messages,
+            number: details.number,
+            endpoint: self.endpoint.to_string(),
+            outcome: details.outcome,
+            status: details.status,
+            error: details.error.as_deref().map(str::to_owned),
+            batch_id: details.batch_id.as_deref().map(str::to_owned),
+            is_redelivery: self.is_redelivery,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CallResult {
+    Consumed,
+    Busy,
+    Refused,
+    Failed(Box<str>),
+    /// The handler did not reply, though a proxy may have.
+    NoAnswer(Box<str>),
+}
+
+impl CallResult {
+    #[must_use]
+    pub fn of(outcome: &Outcome) -> Self {
+        match outcome {
+            Outcome::Consumed(_) => Self::Consumed,
+            Outcome::Busy { .. } | Outcome::Deferred { .. } | Outcome::Gone(_) | Outcome::GivenBack | Outcome::Moved => {
+                Self::Busy
+            }
+            Outcome::Rejected(_) => Self::Refused,
+            Outcome::Failed(reason) | Outcome::TooLarge(reason) => Self::Failed(short(reason)),
+            Outcome::Doubtful { reason, .. } | Outcome::Overrun(reason) | Outcome::Unsent(reason) => {
+                Self::NoAnswer(short(reason))
+            }
+        }
+    }
+}
+
+fn short(reason: &str) -> Box<str> {
+    let end = (0..=MAX_REASON.min(reason.len())).rev().find(|at| reason.is_char_boundary(*at)).unwrap_or_default();
+    reason.get(..end).unwrap_or_default().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_reasons_are_cut_between_characters() {
+        let reason = "é".repeat(MAX_REASON);
+        let CallResult::Failed(kept) = CallResult::of(&Outcome::Failed(reason)) else { panic!("it failed") };
+        assert_eq!(kept.len(), MAX_REASON);
+        assert_eq!(CallResult::of(&Outcome::Consumed(3)), CallResult::Consumed);
+    }
+}

@@ -1,0 +1,88 @@
+//! A log per key, from which the longest gives up its oldest entry first. A busy subscriber thus cannot erase a quiet one's history.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+#[derive(Debug)]
+pub struct FairLog<K, T> {
+    /// No log is empty. Each entry has a number, which counts the pushes to all logs.
+    logs: BTreeMap<K, VecDeque<(u64, T)>>,
+    /// The last one is evicted from next.
+    ranks: BTreeSet<Rank<K>>,
+    pushed: u64,
+}
+
+/// The length of a log and the number of its oldest entry.
+type Rank<K> = (usize, Reverse<u64>, K);
+
+impl<K, T> Default for FairLog<K, T> {
+    fn default() -> Self {
+        Self { logs: BTreeMap::new(), ranks: BTreeSet::new(), pushed: 0 }
+    }
+}
+
+impl<K: Ord + Clone, T> FairLog<K, T> {
+    pub fn push(&mut self, key: &K, entry: T) {
+        let number = self.pushed;
+        self.pushed += 1;
+        self.change(key, |log| {
+            if log.len() == log.capacity() {
+                log.reserve_exact(1 + log.len() / 4);
+            }
+            log.push_back((number, entry));
+        });
+    }
+
+    pub fn evict(&mut self) -> Option<T> {
+        let key = self.ranks.last()?.2.clone();
+        self.change(&key, VecDeque::pop_front).map(|(_, entry)| entry)
+    }
+
+    pub fn remove(&mut self, key: &K) -> Vec<T> {
+        self.change(key, |log| log.drain(..).map(|(_, entry)| entry).collect())
+    }
+
+    pub fn newest_first(&self, key: &K) -> impl Iterator<Item = &T> {
+        self.logs.get(key).into_iter().flatten().rev().map(|(_, entry)| entry)
+    }
+
+    pub const fn pushed(&self) -> u64 {
+        self.pushed
+    }
+
+    /// The entries that were added since [`pushed`](Self::pushed) returned this number. Those of one key are oldest first.
+    pub fn since(&self, pushed: u64) -> impl Iterator<Item = &T> {
+        let recent = self.logs.values().flat_map(move |log| log.range(log.partition_point(|(number, _)| *number < pushed)..));
+        recent.map(|(_, entry)| entry)
+    }
+
+    fn change<R>(&mut self, key: &K, change: impl FnOnce(&mut VecDeque<(u64, T)>) -> R) -> R {
+        let rank = |log: &VecDeque<(u64, T)>| log.front().map(|(oldest, _)| (log.len(), Reverse(*oldest), key.clone()));
+        let log = self.logs.entry(key.clone()).or_default();
+        if let Some(former) = rank(log) {
+            self.ranks.remove(&former);
+        }
+        let result = change(log);
+        self.ranks.extend(rank(log));
+        if log.is_empty() {
+            self.logs.remove(key);
+        } else if log.capacity() > 2 * log.len() {
+            log.shrink_to_fit();
+        }
+        result
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_longest_log_is_shortened_first_and_then_the_oldest() {
+        let mut log = FairLog::default();
+        "quiet busy busy busy late".split(' ').zip(0..).for_each(|(key, entry)| log.push(&key, entry));
+        assert_eq!(log.since(2).collect::<Vec<_>>(), [&2, &3, &4]);
+        assert_eq!(std::iter::from_fn(|| log.evict()).collect::<Vec<_>>(), [1, 2, 0, 3, 4]);
+        assert!(log.logs.is_empty() && log.ranks.is_empty());
+    }
+}

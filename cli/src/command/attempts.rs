@@ -1,0 +1,84 @@
+//! `hqueue attempts`
+
+use std::io;
+
+use clap::Args;
+use clap::builder::PossibleValuesParser;
+use hqueue_protocol::generated::{TAttempt, TAttemptQuery};
+use hqueue_protocol::rpc::{ListAttempts, ListAttemptsArgs};
+use hqueue_protocol::text::{MAX_ERROR_BYTES, sanitized};
+
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::output::{Table, print_json};
+use crate::stderr::{say, warn};
+use crate::values;
+
+/// List a subscriber's recent attempts, newest first.
+///
+/// Each line is one call, with its first message, outcome, HTTP status, duration, endpoint and error. Brokers keep a limited number of
+/// attempts. Those that did not succeed are kept across restarts.
+#[derive(Args, Debug)]
+pub(crate) struct Attempts {
+    #[arg(value_parser = values::queue)]
+    queue: String,
+    #[arg(value_parser = values::subscriber)]
+    subscriber: String,
+    /// Only attempts with this outcome. Can be repeated or comma-separated.
+    #[arg(long = "outcome", value_name = "OUTCOME", value_delimiter = ',', ignore_case = true)]
+    #[arg(value_parser = PossibleValuesParser::new(["delivered", "failed", "rejected", "busy"]))]
+    outcomes: Vec<String>,
+    /// Only attempts with this message id, or with the webhook-id that a receiver got.
+    #[arg(long, alias = "webhook-id", value_name = "ID")]
+    id: Option<String>,
+    /// Only attempts in this partition.
+    #[arg(long, value_name = "N", value_parser = values::partition)]
+    partition: Option<i16>,
+    /// Maximum number of attempts.
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = values::number::<i32>(1, 1000, ""))]
+    limit: i32,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Attempts {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
+        let query = TAttemptQuery::new(self.outcomes, self.partition, self.id, self.limit);
+        let args = ListAttemptsArgs { queue_name: self.queue.into(), subscriber: self.subscriber.into(), query };
+        let found = self.connection.open().await?.admin().call::<ListAttempts>(&args).await?;
+        found.warnings.into_iter().flatten().for_each(warn);
+        let attempts = found.attempts.unwrap_or_default();
+        if self.connection.is_json() {
+            attempts.into_iter().try_for_each(|attempt| print_json(&hqueue_json::Attempt::from(attempt)))?;
+        } else if attempts.is_empty() {
+            say("no recent attempt was found");
+        } else {
+            let titles =
+                ["TIME", ">PARTITION", "ID", ">MESSAGES", ">ATTEMPT", "OUTCOME", "STATUS", ">DURATION", "ENDPOINT", "ERROR"];
+            let mut table = Table::new(&titles);
+            attempts.into_iter().for_each(|attempt| table.row(row(attempt)));
+            table.write(&mut io::stdout().lock())?;
+        }
+        if found.more == Some(true) {
+            say(format_args!("only the newest {} are shown: use --limit or a filter to see others", self.limit));
+        }
+        Ok(())
+    }
+}
+
+fn row(attempt: TAttempt) -> Vec<String> {
+    let text = |text: Option<String>| sanitized(&text.unwrap_or_default(), MAX_ERROR_BYTES);
+    let id = attempt.first.unwrap_or_default();
+    vec![
+        hqueue_json::rfc3339(attempt.time_ms.unwrap_or_default()),
+        attempt.partition.unwrap_or_default().to_string(),
+        format!("{}:{}", id.timestamp.unwrap_or_default(), id.sequence_i_d.unwrap_or_default()),
+        attempt.messages.unwrap_or_default().to_string(),
+        if attempt.redelivery == Some(true) { "manual".to_owned() } else { attempt.attempt.unwrap_or_default().to_string() },
+        text(attempt.outcome),
+        attempt.status.map_or_else(|| "-".to_owned(), |status| status.to_string()),
+        format!("{}ms", attempt.duration_ms.unwrap_or_default()),
+        text(attempt.endpoint),
+        text(attempt.error),
+    ]
+}

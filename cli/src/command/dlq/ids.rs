@@ -1,0 +1,109 @@
+//! The ids of dead letters, from the command line and from standard input.
+
+use std::collections::BTreeSet;
+use std::str::FromStr;
+
+use hqueue::MessageId;
+use hqueue_protocol::id::BadMessageId;
+use hqueue_protocol::limits::MAX_REQUEST_BYTES;
+use hqueue_protocol::text::trim;
+use serde::Deserialize;
+
+use crate::failure::Failure;
+use crate::input::{Mode, read_lines};
+use crate::session::Session;
+
+/// A listed dead letter includes its value, in which a control character takes six bytes.
+const MAX_LINE_BYTES: usize = 6 * MAX_REQUEST_BYTES;
+
+/// An id, and its partition if that was given.
+pub(super) type Named = (MessageId, Option<i16>);
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum IdArgument {
+    Id(MessageId),
+    StandardInput,
+}
+
+impl FromStr for IdArgument {
+    type Err = BadMessageId;
+
+    fn from_str(text: &str) -> Result<Self, BadMessageId> {
+        if text == "-" { Ok(Self::StandardInput) } else { text.parse().map(Self::Id) }
+    }
+}
+
+/// `partition` applies to every id that has none.
+pub(super) async fn collect(arguments: &[IdArgument], partition: Option<i16>) -> Result<BTreeSet<Named>, Failure> {
+    let mut named = Vec::new();
+    for argument in arguments {
+        match argument {
+            IdArgument::Id(id) => named.push((*id, None)),
+            IdArgument::StandardInput => named.extend(read_standard_input().await?),
+        }
+    }
+    let place = |(id, own): Named| match own.zip(partition) {
+        Some((own, given)) if own != given => {
+            Err(Failure::failed(format!("{id} is listed in partition {own}, but --partition is {given}: nothing was done")))
+        }
+        _ => Ok((id, own.or(partition))),
+    };
+    named.into_iter().map(place).collect()
+}
+
+async fn read_standard_input() -> Result<Vec<Named>, Failure> {
+    if Session::current().is_some_and(|session| session.reads_commands()) {
+        return Err(Failure::usage("standard input holds the shell's commands; give the ids as arguments"));
+    }
+    let (mut batches, _reader) = read_lines(std::io::stdin(), Mode::Text, MAX_LINE_BYTES);
+    let (mut named, mut numbers) = (Vec::new(), 1_u64..);
+    while let Some(lines) = batches.recv().await {
+        for (line, number) in lines.map_err(Failure::failed)?.iter().zip(&mut numbers) {
+            let expected = "expected ids such as 1700000000000:12, or a line that dlq list printed";
+            let invalid = || Failure::failed(format!("line {number}: {expected}: nothing was done"));
+            named.extend(parse_line(trim(&String::from_utf8_lossy(line))).ok_or_else(invalid)?);
+        }
+    }
+    Ok(named)
+}
+
+fn parse_line(line: &str) -> Option<Vec<Named>> {
+    #[derive(Deserialize)]
+    struct Listed {
+        partition: Option<i16>,
+        id: String,
+    }
+    if line.starts_with('{') {
+        let listed: Listed = serde_json::from_str(line).ok()?;
+        return Some(vec![(listed.id.parse().ok()?, listed.partition)]);
+    }
+    // In the text form of the list, only the first two columns identify the dead letter.
+    let is_listed = line.split('\t').nth(2).is_some_and(|attempts| attempts.parse::<u32>().is_ok());
+    let words = line.split([' ', '\t', ',']).filter(|word| !word.is_empty()).take(if is_listed { 2 } else { usize::MAX });
+    let (mut words, mut named) = (words.map(|word| word.trim_matches('"')), Vec::new());
+    while let Some(word) = words.next() {
+        named.push(match word.parse() {
+            Ok(partition) => (words.next()?.parse().ok()?, Some(partition)),
+            Err(_) => (word.parse().ok()?, None),
+        });
+    }
+    Some(named)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_are_ids_or_listed_dead_letters() {
+        let (a, b) = (MessageId::new(17, 0), MessageId::new(18, 1));
+        assert_eq!(parse_line(""), Some(vec![]));
+        assert_eq!(parse_line("\"17:0\", 18:1"), Some(vec![(a, None), (b, None)]));
+        for line in ["3 17:0", "3\t17:0\t2\terror 18:1\ttopic\t18:1", r#"{"partition":3,"id":"17:0","value":"18:1"}"#] {
+            assert_eq!(parse_line(line), Some(vec![(a, Some(3))]), "{line}");
+        }
+        for line in ["3", "null", "17:0 and", "{", "{}", "1700000000000"] {
+            assert_eq!(parse_line(line), None, "{line}");
+        }
+    }
+}

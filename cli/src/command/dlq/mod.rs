@@ -1,0 +1,239 @@
+//! `hqueue dlq`
+
+mod filter;
+mod ids;
+
+use std::collections::BTreeSet;
+use std::io::{self, BufWriter, Write};
+
+use clap::{Args, ValueEnum};
+use hqueue::{DeadLetter, HQueue, MessageId, RedriveReport};
+use hqueue_protocol::generated::{TDeadLetterID, TMessageID};
+use hqueue_protocol::rpc::{LocateDeadLetters, LocateDeadLettersArgs};
+use serde_json::json;
+
+use self::filter::LetterFilter;
+use self::ids::{IdArgument, Named};
+use crate::confirm::Confirm;
+use crate::connection::Connection;
+use crate::failure::Failure;
+use crate::output::{damage, partitions, print_json, write_dead_letter};
+use crate::progress;
+use crate::stderr::{say, warn};
+use crate::values;
+
+/// Dead letters per read.
+const BATCH: usize = 500;
+/// Keeps a request under the broker's size limit for commands.
+const IDS_PER_CALL: usize = 20_000;
+
+/// The original partition and id of a dead letter.
+type Origin = (i16, MessageId);
+
+/// List, redrive or delete a subscriber's dead letters.
+///
+/// `list` prints PARTITION, ID, ATTEMPTS, LAST ERROR, TOPIC and VALUE, oldest first. `redrive` delivers each dead letter to its
+/// subscriber once more and removes those that it accepts. `drop` deletes them permanently. Without ids or a filter,
+/// both act on all.
+#[derive(Args, Debug)]
+pub(crate) struct Dlq {
+    #[arg(value_enum)]
+    action: Action,
+    #[arg(value_parser = values::queue)]
+    queue: String,
+    #[arg(value_parser = values::subscriber)]
+    subscriber: String,
+    /// For redrive and drop: the ids to act on, as shown by list. "-" reads ids or lines of list from standard input, where
+    /// none means none.
+    ids: Vec<IdArgument>,
+    /// The partition of the ids. Required if dead letters of several partitions have the same id.
+    #[arg(long, value_name = "N", requires = "ids", value_parser = values::partition)]
+    partition: Option<i16>,
+    #[command(flatten)]
+    filter: LetterFilter,
+    #[command(flatten)]
+    confirm: Confirm,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Action {
+    /// Print them, oldest first.
+    List,
+    /// Deliver them again, and remove those that the subscriber accepts.
+    Redrive,
+    /// Delete them permanently.
+    Drop,
+}
+
+impl Dlq {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
+        match self.action {
+            Action::List if !self.ids.is_empty() => {
+                Err(Failure::Usage("list shows all dead letters and takes no ids".to_owned()))
+            }
+            Action::List => self.list().await,
+            Action::Redrive => self.redrive().await,
+            Action::Drop => self.drop().await,
+        }
+    }
+
+    async fn list(self) -> Result<(), Failure> {
+        let mut out = BufWriter::new(io::stdout());
+        self.read(&self.connection.open().await?, |letter| write_dead_letter(&mut out, self.connection.format, letter)).await?;
+        Ok(out.flush()?)
+    }
+
+    /// Visits the dead letters that match the filter, oldest first.
+    async fn read(&self, hqueue: &HQueue, mut visit: impl FnMut(&DeadLetter) -> io::Result<()>) -> Result<(), Failure> {
+        let matches = self.filter.matcher()?;
+        let (mut letters, mut has_any) = (hqueue.queue(&self.queue)?.dead_letters(&self.subscriber).await?, false);
+        loop {
+            let batch = letters.next_batch(BATCH).await?;
+            if batch.is_empty() {
+                break;
+            }
+            batch.iter().filter(|letter| matches(letter)).try_for_each(&mut visit)?;
+            has_any = true;
+        }
+        damage(letters.damaged()).into_iter().for_each(warn);
+        // A deleted subscriber can still have dead letters, so the name is only checked when there are none.
+        if has_any { Ok(()) } else { self.check_subscriber(hqueue).await }
+    }
+
+    async fn check_subscriber(&self, hqueue: &HQueue) -> Result<(), Failure> {
+        let Self { queue, subscriber, .. } = self;
+        let there = hqueue.admin().list_subscribers(queue).await?;
+        if there.iter().any(|known| known.name == *subscriber) {
+            return Ok(());
+        }
+        let names: Vec<&str> = there.iter().map(|known| known.name.as_str()).collect();
+        let known = if names.is_empty() { "it has none".to_owned() } else { format!("it has {}", names.join(", ")) };
+        Err(Failure::failed(format!("queue {queue} has no subscriber {subscriber:?}, and no dead letters of one: {known}")))
+    }
+
+    async fn redrive(self) -> Result<(), Failure> {
+        let (hqueue, selected) = self.select("redelivers").await?;
+        let bar = progress::messages(selected.as_ref().map(|ids| ids.len() as u64), "tried");
+        let (mut accepted, mut failed, mut error) = (0, 0, None);
+        for ids in calls(selected.as_deref()) {
+            let before = (accepted, failed);
+            let progress = |report: &RedriveReport| {
+                (accepted, failed) = (before.0 + report.accepted, before.1 + report.failed);
+                bar.set_position(accepted + failed);
+            };
+            let (tried, cause) = match hqueue.admin().redrive(&self.queue, &self.subscriber, ids, progress).await {
+                Ok(report) => (report.accepted + report.failed, report.error),
+                Err(cause) if accepted > 0 => (0, Some(cause.to_string())),
+                Err(cause) => return Err(cause.into()),
+            };
+            let has_stopped = cause.is_some() && tried < ids.len() as u64;
+            error = cause.or(error);
+            if has_stopped {
+                break;
+            }
+        }
+        bar.finish_and_clear();
+        if self.connection.is_json() {
+            print_json(&json!({"accepted": accepted, "failed": failed, "error": error}))?;
+        }
+        match error {
+            Some(error) if failed == 0 => Err(Failure::failed(format!("{accepted} accepted, then: {error}"))),
+            Some(error) => Err(Failure::failed(format!("{accepted} accepted, {failed} failed and kept: {error}"))),
+            None => {
+                say(format_args!("{accepted} accepted"));
+                Ok(())
+            }
+        }
+    }
+
+    async fn drop(self) -> Result<(), Failure> {
+        let (hqueue, selected) = self.select("removes").await?;
+        let mut dropped = 0;
+        for ids in calls(selected.as_deref()) {
+            match hqueue.admin().drop_dead_letters(&self.queue, &self.subscriber, ids).await {
+                Ok(count) => dropped += count,
+                Err(error) if dropped > 0 => return Err(Failure::failed(format!("{dropped} removed, then: {error}"))),
+                Err(error) => return Err(error.into()),
+            }
+        }
+        say(format_args!("{dropped} removed"));
+        if self.connection.is_json() { print_json(&json!({"dropped": dropped})) } else { Ok(()) }
+    }
+
+    /// Connects, and has the user confirm the dead letters to act on. `None` means all.
+    async fn select(&self, verb: &str) -> Result<(HQueue, Option<Vec<Origin>>), Failure> {
+        let Self { queue, subscriber, .. } = self;
+        let ask =
+            |count: &str| self.confirm.ask(&format!("{verb} {count} dead letters of subscriber {subscriber} of queue {queue}"));
+        if self.filter.is_given() {
+            let (hqueue, mut found) = (self.connection.open().await?, Vec::new());
+            self.read(&hqueue, |letter| {
+                found.push(letter.into());
+                Ok(())
+            })
+            .await?;
+            ask(&found.len().to_string())?;
+            return Ok((hqueue, Some(found)));
+        }
+        if self.ids.is_empty() {
+            ask("all")?;
+            return Ok((self.connection.open().await?, None));
+        }
+        let named = ids::collect(&self.ids, self.partition).await?;
+        ask(&named.len().to_string())?;
+        let hqueue = self.connection.open().await?;
+        if named.is_empty() && hqueue.queue(queue)?.dead_letters(subscriber).await?.next_batch(1).await?.is_empty() {
+            self.check_subscriber(&hqueue).await?;
+        }
+        let resolved = self.resolve(&hqueue, &named).await?;
+        Ok((hqueue, Some(resolved)))
+    }
+
+    /// Finds the partition of each id. Fails unless every id names exactly one dead letter.
+    async fn resolve(&self, hqueue: &HQueue, named: &BTreeSet<Named>) -> Result<Vec<Origin>, Failure> {
+        let Self { queue, subscriber, .. } = self;
+        let found = self.locate(hqueue, &named.iter().map(|(id, _)| *id).collect::<Vec<_>>()).await?;
+        let resolve = |&(id, partition): &Named| {
+            let candidates = found.range((id, partition.unwrap_or(i16::MIN))..=(id, partition.unwrap_or(i16::MAX)));
+            let numbers: Vec<i16> = candidates.map(|(_, number)| *number).collect();
+            let problem = match numbers[..] {
+                [only] => return Ok((only, id)),
+                [] => format!("no dead letter {id}{}", partition.map(|p| format!(" in partition {p}")).unwrap_or_default()),
+                _ => format!("a dead letter {id} in {}; choose one with --partition", partitions(&numbers)),
+            };
+            Err(Failure::failed(format!("subscriber {subscriber} of queue {queue} has {problem}: nothing was done")))
+        };
+        named.iter().map(resolve).collect()
+    }
+
+    /// The id and partition of each dead letter that has one of these sorted ids.
+    async fn locate(&self, hqueue: &HQueue, wanted: &[MessageId]) -> Result<BTreeSet<(MessageId, i16)>, Failure> {
+        let mut found = BTreeSet::new();
+        for ids in wanted.chunks(IDS_PER_CALL) {
+            let ids = ids.iter().map(|id| TMessageID::new(id.timestamp, id.sequence)).collect();
+            let args =
+                LocateDeadLettersArgs { queue_name: self.queue.clone().into(), subscriber: self.subscriber.clone().into(), ids };
+            let Ok(located) = hqueue.admin().call::<LocateDeadLetters>(&args).await else {
+                // Older brokers lack that method. Any other error recurs here.
+                self.read(hqueue, |DeadLetter { message, .. }| {
+                    found.extend(wanted.binary_search(&message.id).map(|_| (message.id, message.partition)));
+                    Ok(())
+                })
+                .await?;
+                break;
+            };
+            let read = |TDeadLetterID { partition, id }| {
+                id.and_then(|id| Some((MessageId::new(id.timestamp?, id.sequence_i_d?), partition?)))
+            };
+            found.extend(located.into_iter().filter_map(read));
+        }
+        Ok(found)
+    }
+}
+
+/// The ids of each call. The broker reads an empty list as all, so an empty selection makes no call.
+fn calls(selected: Option<&[Origin]>) -> Vec<&[Origin]> {
+    selected.map_or_else(|| vec![&[][..]], |ids| ids.chunks(IDS_PER_CALL).collect())
+}
