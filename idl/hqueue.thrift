@@ -48,6 +48,18 @@ struct TMessage {
   5: optional map<string, binary> headers
 }
 
+/**
+ * Conditions that go with a list of topics. A message must have one of the topics or prefixes, if any are given, and meet every other
+ * condition. A request that has a filter is sent through HQueueFilterService.
+ */
+struct TFilter {
+  1: optional list<binary> topicPrefixes,
+  /** Headers that must have exactly these values. */
+  2: optional map<string, binary> headers,
+  /** Text in the value, or in the name or value of a header. A subscriber cannot have this condition. */
+  3: optional string contains
+}
+
 /** Which messages a scanner returns. */
 struct TMessageScan {
   /** The start of the range (inclusive); absent: from the oldest message. */
@@ -55,7 +67,9 @@ struct TMessageScan {
   /** The end of the range (exclusive); absent: up to the newest message. */
   2: optional TMessageID stopID,
   /** Only messages of these topics; absent or empty: all. */
-  3: optional list<binary> topics
+  3: optional list<binary> topics,
+  /** Requires messageScannerOpenFiltered. */
+  4: optional TFilter filter
 }
 
 /** Values of HQueueError.code. New codes may be added: treat an unknown one as FAILED. */
@@ -238,7 +252,9 @@ struct TRegistration {
    */
   14: optional string workerID,
   /** The jobs that the worker still holds. A broker ignores those of other brokers' partitions, and cancels those that it has given up. */
-  15: optional list<TRunningJob> running
+  15: optional list<TRunningJob> running,
+  /** The filter of a new subscriber. An existing one must have the same topics and filter. Requires a method of HQueueFilterService. */
+  16: optional TFilter filter
 }
 
 struct TRegistered {
@@ -388,6 +404,8 @@ struct TFetch {
    * position is ignored and this fetch starts at the checkpoint.
    */
   6: optional TMessageID committedID,
+  /** With a subscriber, the topics and the filter must be the subscriber's. Requires fetchFiltered. */
+  7: optional TFilter filter,
   /**
    * For a consumer that stores its own position: asks whether messages were removed before it read them. Pass the mark of the reply whose
    * nextID is the position. Without such a reply, pass 2 if the position is the id of a message, 3 to expect every message that the
@@ -565,7 +583,9 @@ struct TSubscriberSpec {
   /** Signing secrets for webhook addresses (whsec_...). Never returned by any method. */
   7: optional list<string> secrets,
   /** A consumer is creating its own subscriber, so a later registration that names no topics or partitions gets all of them. */
-  8: optional bool fromConsumer
+  8: optional bool fromConsumer,
+  /** Requires addSubscriberFiltered. */
+  9: optional TFilter filter
 }
 
 /** Identifies a dead letter by its original partition and id. */
@@ -774,7 +794,10 @@ struct TSubscriptionStatus {
   22: optional list<string> addresses,
   /** With ordering by key: up to 20 keys that are held back and up to 10 others, the largest backlog first. */
   23: optional list<TKeyStatus> keys,
-  24: optional list<TBlockedPartition> blockedPartitions
+  24: optional list<TBlockedPartition> blockedPartitions,
+  30: optional TFilter filter,
+  /** Takes the place of `topics` if the filter has prefixes. `topics` is then empty, so older clients do not take it for the whole list. */
+  31: optional list<binary> exactTopics
 }
 
 struct TPartitionStatus {
@@ -910,7 +933,9 @@ struct TSubscriberChanges {
   1: optional list<string> addresses,
   2: optional list<binary> topics,
   3: optional map<string, string> options,
-  4: optional list<string> secrets
+  4: optional list<string> secrets,
+  /** Absent fields keep their values, except that new `topics` also replace the prefixes. Requires updateSubscriberFiltered. */
+  5: optional TFilter filter
 }
 
 /** The effect that a seek would have. */
@@ -966,6 +991,8 @@ service HQueueAdminService {
   TExplanation explainMessage(1: Text queueName, 2: i16 partitionID, 3: TMessageID id, 4: Text subscriber) throws (1: HQueueError error),
   list<TSubscriptionStatus> listSubscribers(1: Text queueName) throws (1: HQueueError error),
   TQueueStatus queueStatus(1: Text queueName) throws (1: HQueueError error),
+  /** Like queueStatus, but `subscriptions` has only this subscriber, if it exists. The others are not computed. */
+  TQueueStatus subscriberStatus(1: Text queueName, 2: Text subscriber) throws (1: HQueueError error),
   TClusterStatus clusterStatus() throws (1: HQueueError error),
   /** Moves a partition to a broker (a name or host:port) and returns once that broker owns it. Requires PostgreSQL or HBase. */
   void movePartition(1: Text queueName, 2: i16 partitionID, 3: string broker) throws (1: HQueueError error),
@@ -1007,6 +1034,20 @@ service HQueueAdminService {
       throws (1: HQueueError error),
   /** Finds the subscriber's dead letters that had one of these ids in any partition, without reading them. */
   list<TDeadLetterID> locateDeadLetters(1: Text queueName, 2: Text subscriber, 3: list<TMessageID> ids) throws (1: HQueueError error)
+}
+
+/**
+ * The methods that accept a TFilter, on the same port. Each works like the method without the suffix. A broker before 0.1.2 would ignore the
+ * unknown field, but it rejects these names.
+ */
+service HQueueFilterService {
+  ScannerID messageScannerOpenFiltered(1: Text queueName, 2: i16 partitionID, 3: TMessageScan messageScan) throws (1: HQueueError error),
+  TFetched fetchFiltered(1: Text queueName, 2: i16 partitionID, 3: TFetch what) throws (1: HQueueError error),
+  TRegistered subscribeFiltered(1: Text queueName, 2: TRegistration registration) throws (1: HQueueError error),
+  TAttached attachFiltered(1: Text queueName, 2: TRegistration registration, 3: string consumerID) throws (1: HQueueError error),
+  TPrepared prepareSubscriberFiltered(1: Text queueName, 2: TRegistration registration) throws (1: HQueueError error),
+  void addSubscriberFiltered(1: Text queueName, 2: TSubscriberSpec spec) throws (1: HQueueError error),
+  void updateSubscriberFiltered(1: Text queueName, 2: Text subscriber, 3: TSubscriberChanges changes) throws (1: HQueueError error)
 }
 
 /** A stored dead letter. */

@@ -117,7 +117,7 @@ pub(crate) fn topic() -> impl TypedValueParser<Value = OsString> {
 /// Converts the topics of a filter, warning about any that look like a list or a pattern.
 pub(crate) fn topic_filter(topics: &[OsString]) -> Vec<Bytes> {
     let convert = |topic: &OsString| {
-        check_literal(topic, "repeat --topic to select several topics, or omit it to select all");
+        check_literal(topic, "repeat --topic to select several topics, use --topic-prefix, or omit it to select all");
         topic.clone().into_vec().into()
     };
     topics.iter().map(convert).collect()

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::{
-    TCheckpoint, TRedriven, TSeekPreview, TSubscriberChanges, TSubscriberSpec, TSubscriptionStatus,
+    TCheckpoint, TFilter, TRedriven, TSeekPreview, TSubscriberChanges, TSubscriberSpec, TSubscriptionStatus,
 };
 use serde::{Deserialize, Serialize};
 
@@ -32,8 +33,13 @@ pub struct Subscription {
     /// `active`, `waiting`, `retrying`, `failing`, `blocked`, `paused`, `held` or `broken`
     state: String,
     endpoints: Vec<String>,
-    /// Empty means all. Backslashes and unprintable bytes are escaped.
+    /// Empty means all, unless there are `topic_prefixes`. Backslashes and unprintable bytes are escaped.
     topics: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    topic_prefixes: Vec<String>,
+    /// Headers that a message must have, escaped like the topics.
+    #[serde(rename = "match", skip_serializing_if = "BTreeMap::is_empty")]
+    matches: BTreeMap<String, String>,
     lag_messages: i64,
     /// Present, as `false`, only if `lag_messages` is an estimate.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -64,11 +70,14 @@ pub struct Subscription {
 
 impl From<TSubscriptionStatus> for Subscription {
     fn from(status: TSubscriptionStatus) -> Self {
+        let (filter, text) = (Filter::from_wire(status.filter), |bytes: &[u8]| escaped(bytes).into_owned());
         Self {
             name: name(status.name),
             state: status.state.unwrap_or_default(),
             endpoints: status.endpoints.unwrap_or_default(),
-            topics: escape_all(status.topics),
+            topics: escape_all(status.exact_topics.or(status.topics)),
+            topic_prefixes: filter.topic_prefixes.iter().map(|prefix| text(prefix)).collect(),
+            matches: filter.headers.iter().map(|(name, value)| (text(name.as_bytes()), text(value))).collect(),
             lag_messages: status.lag_messages.unwrap_or_default(),
             lag_exact: status.lag_exact.filter(|exact| !exact),
             lag_seconds: status.lag_seconds.map_or(0.0, f64::from),
@@ -188,6 +197,11 @@ pub struct NewSubscriber {
     /// `host:port`, `tls://host:port` or webhook URLs. None for a pull consumer, or one that registers.
     addresses: Option<Vec<String>>,
     topics: Option<Vec<String>>,
+    /// A message must have one of the topics or prefixes, if any are given.
+    topic_prefixes: Option<Vec<String>>,
+    /// Headers that a message must have, with exactly these values.
+    #[serde(rename = "match")]
+    matches: Option<BTreeMap<String, String>>,
     partitions: Option<Vec<i16>>,
     /// The start position. The default is `latest`.
     from: Option<String>,
@@ -202,7 +216,8 @@ pub struct NewSubscriber {
 }
 
 impl From<NewSubscriber> for TSubscriberSpec {
-    fn from(NewSubscriber { name, addresses, topics, partitions, from, options, secrets, headers }: NewSubscriber) -> Self {
+    fn from(new: NewSubscriber) -> Self {
+        let NewSubscriber { name, addresses, topics, topic_prefixes, matches, partitions, from, options, secrets, headers } = new;
         Self {
             name: Some(name.into()),
             addresses,
@@ -212,6 +227,7 @@ impl From<NewSubscriber> for TSubscriberSpec {
             options: Some(options::to_wire(options, headers)),
             secrets,
             from_consumer: None,
+            filter: to_filter(topic_prefixes, matches),
         }
     }
 }
@@ -228,6 +244,14 @@ pub struct SubscriberChanges {
     #[serde(default, deserialize_with = "not_null")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
     topics: Option<Vec<String>>,
+    /// If `topics` is given without this field, the prefixes are removed.
+    #[serde(default, deserialize_with = "not_null")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    topic_prefixes: Option<Vec<String>>,
+    /// Replaces all conditions on headers. `{}` removes them.
+    #[serde(rename = "match", default, deserialize_with = "not_null")]
+    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    matches: Option<BTreeMap<String, String>>,
     options: Option<BTreeMap<String, OptionValue>>,
     #[serde(default, deserialize_with = "not_null")]
     #[cfg_attr(feature = "openapi", schema(nullable = false))]
@@ -239,9 +263,22 @@ pub struct SubscriberChanges {
 }
 
 impl From<SubscriberChanges> for TSubscriberChanges {
-    fn from(SubscriberChanges { addresses, topics, options, secrets, headers }: SubscriberChanges) -> Self {
-        Self { addresses, topics: topics.map(to_bytes), options: Some(options::to_wire(options, headers)), secrets }
+    fn from(
+        SubscriberChanges { addresses, topics, topic_prefixes, matches, options, secrets, headers }: SubscriberChanges,
+    ) -> Self {
+        Self {
+            addresses,
+            topics: topics.map(to_bytes),
+            options: Some(options::to_wire(options, headers)),
+            secrets,
+            filter: to_filter(topic_prefixes, matches),
+        }
     }
+}
+
+fn to_filter(prefixes: Option<Vec<String>>, matches: Option<BTreeMap<String, String>>) -> Option<TFilter> {
+    let headers = matches.map(|all| all.into_iter().map(|(name, value)| (name, value.into_bytes())).collect());
+    (prefixes.is_some() || headers.is_some()).then(|| TFilter { topic_prefixes: prefixes.map(to_bytes), headers, contains: None })
 }
 
 fn to_bytes(texts: Vec<String>) -> Vec<Vec<u8>> {

@@ -5,6 +5,7 @@
 use std::ops::{Deref, DerefMut, Not};
 use std::time::Duration;
 
+use hqueue_protocol::filter::Filter;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -18,6 +19,9 @@ const DEFAULT_MAX_RUN_TIME: Duration = Duration::from_secs(3600);
 pub struct SubscriptionConfig {
     #[serde(flatten)]
     pub base: SubscriptionOptions,
+    /// The conditions that go with the subscription's topics. The record stores them beside the options.
+    #[serde(skip)]
+    pub filter: Filter,
     /// Connections per endpoint. A record without it gets one connection, or `calls` for unordered delivery, or `auto` for key ordering.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connections: Option<Connections>,

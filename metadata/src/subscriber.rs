@@ -53,7 +53,11 @@ impl SubscriberRecord {
     }
 
     /// Makes `topics` what a process receives that has named these. If it has named none, it gets the operator's.
+    /// The topics of a subscriber that has a filter do not change.
     pub fn set_consumer_topics(&mut self, named: &[Vec<u8>]) {
+        if !self.options.filter.is_empty() {
+            return;
+        }
         let current = std::mem::take(&mut self.topics);
         let is_sealed = self.operator_topics.is_some() && self.operator_topics == seal(&current);
         let of_operator = is_sealed.then(|| self.overridden_topics.take().map_or(current, |topics| topics.0));

@@ -1,34 +1,33 @@
 //! The persistent configuration of a subscription.
 
+use hqueue_protocol::filter::Filter;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
 
 use crate::record::{Record, from_json};
+use crate::topics::JsonBytes;
 use crate::{OptionError, SubscriptionConfig, TopicsRecord, WebhookUrl, is_webhook};
 
+/// What an older release finds in place of the addresses of a subscription that has a filter.
+const FENCE: &str = "its filter requires HQueue 0.1.2 or later";
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(try_from = "Stored", into = "Stored")]
 pub struct SubscriptionRecord {
     /// Fixed endpoints: `[tls://]host:port`, or a webhook's redacted URL.
     pub addresses: Vec<String>,
     /// Names the [`SecretsRecord`](crate::SecretsRecord) of its webhooks.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub secrets: Option<uuid::Uuid>,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,
     /// Set if a broker paused it.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub pause_reason: Option<String>,
     /// Empty means all. For a subscriber that registers, these are the last known topics.
-    #[serde(with = "crate::topics")]
     pub topics: Vec<Vec<u8>>,
     /// Topics that keep being delivered while the members that asked for them are down.
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub retained_topics: Option<TopicsRecord>,
     /// Sorted. Empty means all.
     pub partitions: Vec<i16>,
-    #[serde(deserialize_with = "options")]
     pub options: SubscriptionConfig,
 }
 
@@ -70,6 +69,79 @@ impl Record for SubscriptionRecord {
     }
 }
 
+/// The JSON form of a record.
+///
+/// Older releases ignore `filter`, so a record that has one keeps its addresses and topics in there, and has [`FENCE`] in `addresses`.
+/// For a subscriber with fixed endpoints that is a bare string, with which they can neither use nor change the record. They do serve pulls
+/// despite an unreadable record, so other subscribers get a list: with such a fixed endpoint, they reject pulls and registrations.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Stored {
+    addresses: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    secrets: Option<uuid::Uuid>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    paused: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pause_reason: Option<String>,
+    topics: TopicsRecord,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retained_topics: Option<TopicsRecord>,
+    partitions: Vec<i16>,
+    #[serde(deserialize_with = "options")]
+    options: SubscriptionConfig,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    filter: Option<StoredFilter>,
+}
+
+/// An unknown field may be a condition of a later release, which must not be ignored.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct StoredFilter {
+    addresses: Vec<String>,
+    topics: TopicsRecord,
+    topic_prefixes: TopicsRecord,
+    headers: Vec<(String, JsonBytes)>,
+}
+
+impl From<SubscriptionRecord> for Stored {
+    fn from(record: SubscriptionRecord) -> Self {
+        let SubscriptionRecord { addresses, secrets, paused, pause_reason, topics, retained_topics, partitions, options } =
+            record;
+        let (filter, topics) = (options.filter.clone(), TopicsRecord(topics));
+        let common = Self { secrets, paused, pause_reason, partitions, options, ..Self::default() };
+        if filter.is_empty() {
+            return Self { addresses: Some(addresses.into()), topics, retained_topics, ..common };
+        }
+        let fence = if addresses.is_empty() { vec![FENCE].into() } else { FENCE.into() };
+        let topic_prefixes = TopicsRecord(Vec::from_iter(filter.topic_prefixes));
+        let headers = filter.headers.into_iter().map(|(name, value)| (name, value.into())).collect();
+        Self { addresses: Some(fence), filter: Some(StoredFilter { addresses, topics, topic_prefixes, headers }), ..common }
+    }
+}
+
+impl TryFrom<Stored> for SubscriptionRecord {
+    type Error = String;
+
+    fn try_from(stored: Stored) -> Result<Self, String> {
+        let Stored { addresses, secrets, paused, pause_reason, topics, retained_topics, partitions, options, filter } = stored;
+        let mut record = Self { secrets, paused, pause_reason, retained_topics, partitions, options, ..Self::default() };
+        let listed = addresses.filter(|addresses| *addresses != FENCE).map(Vec::<String>::deserialize).transpose();
+        record.addresses = listed.map_err(|error| format!("addresses: {error}"))?.unwrap_or_default();
+        record.addresses.retain(|address| address != FENCE);
+        record.topics = topics.0;
+        if let Some(filter) = filter {
+            record.addresses = filter.addresses;
+            record.topics = filter.topics.0;
+            record.options.filter = filter.topic_prefixes.0.into_iter().fold(Filter::default(), Filter::topic_prefix);
+            for (name, value) in filter.headers {
+                record.options.filter.require_header(&name, &value.into_bytes())?;
+            }
+        }
+        Ok(record)
+    }
+}
+
 /// String values go through the parsers of the command line, so a hand-written node can say `"30s"` or `"1 MiB"`.
 fn options<'de, D: Deserializer<'de>>(from: D) -> Result<SubscriptionConfig, D::Error> {
     let entries = Map::deserialize(from)?.into_iter().map(|(name, value)| (name.to_ascii_lowercase().replace('_', "-"), value));
@@ -83,4 +155,27 @@ fn options<'de, D: Deserializer<'de>>(from: D) -> Result<SubscriptionConfig, D::
         }
     }
     Ok(options)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_filter_hides_the_addresses_and_topics_from_older_releases() {
+        for (addresses, fence) in [(vec![], json!([FENCE])), (vec!["host:1".to_owned()], json!(FENCE))] {
+            let mut record = SubscriptionRecord { addresses, topics: vec![b"refund".to_vec()], ..Default::default() };
+            record.options.filter = Filter::default().topic_prefix("order.").header("region", *b"\xff");
+            let stored: Value = from_json(&record.to_payload()).unwrap();
+            assert_eq!((&stored["addresses"], &stored["topics"]), (&fence, &json!([])));
+            assert_eq!(SubscriptionRecord::from_payload(&record.to_payload()), Ok(record));
+        }
+    }
+
+    #[test]
+    fn an_unknown_condition_is_not_ignored() {
+        SubscriptionRecord::from_payload(br#"{"filter": {"topic_suffixes": ["a"]}}"#).unwrap_err();
+    }
 }

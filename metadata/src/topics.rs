@@ -29,19 +29,30 @@ pub fn check_topics(topics: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>, String> {
 
 #[derive(Serialize, Deserialize)]
 #[serde(untagged)]
-enum Topic {
+pub(crate) enum JsonBytes {
     Text(String),
     Bytes(Vec<u8>),
 }
 
+impl From<Vec<u8>> for JsonBytes {
+    fn from(bytes: Vec<u8>) -> Self {
+        String::from_utf8(bytes).map_or_else(|error| Self::Bytes(error.into_bytes()), Self::Text)
+    }
+}
+
+impl JsonBytes {
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
+        match self {
+            Self::Text(text) => text.into_bytes(),
+            Self::Bytes(bytes) => bytes,
+        }
+    }
+}
+
 pub(crate) fn serialize<S: Serializer>(topics: &[Vec<u8>], to: S) -> Result<S::Ok, S::Error> {
-    to.collect_seq(topics.iter().map(|t| String::from_utf8(t.clone()).map_or_else(|_| Topic::Bytes(t.clone()), Topic::Text)))
+    to.collect_seq(topics.iter().cloned().map(JsonBytes::from))
 }
 
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Vec<u8>>, D::Error> {
-    let bytes = |topic| match topic {
-        Topic::Text(text) => text.into_bytes(),
-        Topic::Bytes(bytes) => bytes,
-    };
-    Ok(Vec::<Topic>::deserialize(from)?.into_iter().map(bytes).collect())
+    Ok(Vec::<JsonBytes>::deserialize(from)?.into_iter().map(JsonBytes::into_bytes).collect())
 }

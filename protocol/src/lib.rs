@@ -7,6 +7,7 @@ pub mod client;
 pub mod dial;
 pub mod duration;
 pub mod endpoint;
+pub mod filter;
 pub mod generated;
 pub mod id;
 pub mod key;

@@ -32,7 +32,7 @@ fn corpus(protocol: Protocol) -> Vec<Vec<u8>> {
         TMessage::new(TMessageID::new(1_700_000_000_000, 12), 3, b"topic".to_vec(), vec![0xab; value], headers.clone())
     };
     let plain = TMessage::new(None, None, b"t".to_vec(), b"v".to_vec(), None);
-    let scan = TMessageScan::new(TMessageID::new(1, 2), None, vec![b"a".to_vec()]);
+    let scan = TMessageScan::new(TMessageID::new(1, 2), None, vec![b"a".to_vec()], None);
     vec![
         gateway_call(protocol, |client| client.put_message(b"q".to_vec(), plain.clone()).is_err()),
         gateway_call(protocol, |client| client.put_messages(b"q".to_vec(), vec![plain.clone(); 20]).is_err()),

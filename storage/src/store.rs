@@ -292,6 +292,11 @@ impl Backlog {
 /// Notified when a partition's committed position advances.
 pub trait CommitListener: Debug + Send + Sync + 'static {
     fn committed(&self, partition: i16);
+
+    /// Called instead of [`committed`](Self::committed) by a store that has the new blocks at hand. They are already readable.
+    fn published(&self, partition: i16, _blocks: &[Arc<Block>]) {
+        self.committed(partition);
+    }
 }
 
 /// What a store has done since it was opened.

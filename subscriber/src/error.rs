@@ -130,6 +130,10 @@ impl From<ClientError> for Error {
     fn from(error: ClientError) -> Self {
         let text = error.to_string();
         match error {
+            _ if error.lacks_filters() => Self::Refused {
+                code: ErrorCode::WrongState,
+                message: format!("this filter requires a broker of version 0.1.2 or later: {text}"),
+            },
             ClientError::Refused { code, message } => Self::Refused { code: code.into(), message },
             ClientError::Connect { .. } => Self::Unreachable(text),
             ClientError::Lost { sent: false, .. } => Self::NotSent(text),

@@ -181,6 +181,7 @@ mod url;
 
 pub use hqueue_metadata::Compression;
 pub use hqueue_protocol::client::Credentials;
+pub use hqueue_protocol::filter::Filter;
 pub use hqueue_protocol::id::{BadMessageId, MessageId};
 pub use hqueue_protocol::key::{KEY_HEADER, key_hash, partition_of_key};
 pub use hqueue_protocol::position::{BadPosition, Position};

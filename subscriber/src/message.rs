@@ -1,6 +1,7 @@
 //! Messages as a program gets them.
 
 use bytes::Bytes;
+use hqueue_protocol::filter::Filterable;
 use hqueue_protocol::generated::TMessage;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::key::KEY_HEADER;
@@ -23,6 +24,24 @@ pub struct Message {
 
 /// The containers in which a field of a message stands: arguments or result, list, message.
 const FIELD_DEPTH: usize = 3;
+
+impl Filterable for Message {
+    fn topic(&self) -> &[u8] {
+        &self.topic
+    }
+
+    fn value(&self) -> &[u8] {
+        &self.value
+    }
+
+    fn header(&self, name: &str) -> Option<&[u8]> {
+        self.headers.iter().rfind(|(other, _)| other == name).map(|(_, value)| &**value)
+    }
+
+    fn headers(&self) -> Vec<(&str, &[u8])> {
+        self.headers.iter().map(|(name, value)| (name.as_str(), &**value)).collect()
+    }
+}
 
 impl Message {
     /// The message's key, from the header [`KEY_HEADER`].

@@ -213,11 +213,7 @@ impl Queue {
     /// The number of messages that a subscriber has yet to consume. [`Admin::list_subscribers`](crate::Admin::list_subscribers) has
     /// the details, including whether the number is exact.
     pub async fn lag(&self, subscriber: &str) -> Result<u64, Error> {
-        let all = self.hqueue.admin().list_subscribers(self.name()).await?;
-        let status = all.iter().find(|status| status.name == subscriber).ok_or_else(|| Error::Refused {
-            code: ErrorCode::NotFound,
-            message: format!("queue {} has no subscriber {subscriber:?}", self.name()),
-        })?;
+        let status = self.hqueue.admin().subscription_report(self.name(), subscriber).await?.status;
         Ok(u64::try_from(status.lag_messages).unwrap_or_default())
     }
 }

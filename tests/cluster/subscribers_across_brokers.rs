@@ -165,6 +165,7 @@ fn a_part_that_comes_late_is_not_carried_out() {
         options: Some(std::collections::BTreeMap::new()),
         secrets: None,
         from_consumer: None,
+        filter: None,
     };
     let args = AddSubscriberArgs { queue_name: b"q".to_vec(), spec: wanted };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

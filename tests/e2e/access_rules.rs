@@ -33,6 +33,13 @@ const RULES: &[(&str, &str)] = &[
         "monitor operator consumer mailer billing owner root",
         "queueStatus listSubscribers explainMessage previewSeek listAttempts",
     ),
+    ("monitor operator consumer mailer billing owner root", "subscriberStatus"),
+    ("consumer mailer billing owner root", "messageScannerOpenFiltered"),
+    (
+        "consumer mailer owner root",
+        "fetchFiltered subscribeFiltered prepareSubscriberFiltered attachFiltered addSubscriberFiltered",
+    ),
+    ("owner root", "updateSubscriberFiltered"),
     ("operator root", "isBalancerOn"),
     (
         "producer owner root",

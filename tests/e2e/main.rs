@@ -33,6 +33,7 @@ mod failing;
 mod fair;
 mod fair_keys;
 mod fd_limit;
+mod filters;
 mod footprint;
 mod graceful_stop;
 mod groups;

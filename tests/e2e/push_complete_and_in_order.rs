@@ -129,8 +129,17 @@ fn a_backlog_on_the_disk_arrives_whole_over_one_connection_and_over_two() {
     let (alone, pair) = (Consumer::start(), [Consumer::start(), Consumer::start()]);
     let options = Some([("batch-bytes".to_owned(), "300000".to_owned())].into());
     let addresses: Vec<_> = pair.iter().map(Consumer::address).collect();
-    let spec =
-        TSubscriberSpec::new(b"pair".to_vec(), addresses, Vec::new(), Vec::new(), "earliest".to_owned(), options, None, None);
+    let spec = TSubscriberSpec::new(
+        b"pair".to_vec(),
+        addresses,
+        Vec::new(),
+        Vec::new(),
+        "earliest".to_owned(),
+        options,
+        None,
+        None,
+        None,
+    );
     broker.admin().add_subscriber("q".into(), spec).unwrap();
     broker.subscribe("q", "alone", &alone.address(), &[("batch-bytes", "300000")]);
     for subscription in ["alone", "pair"] {

@@ -28,6 +28,7 @@ pub(crate) fn registration(name: &str, address: &str) -> TRegistration {
         options: None,
         worker_i_d: None,
         running: None,
+        filter: None,
     }
 }
 

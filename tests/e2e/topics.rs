@@ -34,7 +34,7 @@ fn only_what_is_wanted_comes() {
     broker.wait_for_no_lag("q", "s");
     let topics: Vec<Vec<u8>> = consumer.accepted().into_iter().map(|m| m.topic).collect();
     assert_eq!(topics, [b"a".to_vec(), odd.to_vec(), b"a".to_vec(), long.to_vec()]);
-    let wanted = TMessageScan::new(None, None, vec![b"b".to_vec(), b"ab".to_vec()]);
+    let wanted = TMessageScan::new(None, None, vec![b"b".to_vec(), b"ab".to_vec()], None);
     let found = scan(&mut broker.gateway(), "q", 0, wanted).unwrap();
     let topics: Vec<&[u8]> = found.iter().map(|m| m.topic.as_slice()).collect();
     assert_eq!(topics, [b"b".as_slice(), b"ab"]);

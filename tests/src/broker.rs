@@ -404,6 +404,7 @@ impl Broker {
             Some(options),
             None,
             None,
+            None,
         );
         self.admin().add_subscriber(queue.into(), spec).expect("the subscriber is added");
     }

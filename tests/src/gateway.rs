@@ -143,7 +143,7 @@ pub fn scan(gateway: &mut Gateway, queue: &str, partition: i16, scan: TMessageSc
 /// All messages: from the oldest to the newest, of every topic.
 #[must_use]
 pub fn everything() -> TMessageScan {
-    TMessageScan::new(None, None, None)
+    TMessageScan::new(None, None, None, None)
 }
 
 /// What a subscriber says of itself that wants everything from the oldest message on.
@@ -165,6 +165,7 @@ pub fn registration(name: &str, address: &str) -> TRegistration {
         options: None,
         worker_i_d: None,
         running: None,
+        filter: None,
     }
 }
 

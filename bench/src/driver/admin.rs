@@ -73,6 +73,7 @@ impl Admin {
             options: Some(options.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect()),
             secrets: None,
             from_consumer: None,
+            filter: None,
         };
         self.call::<AddSubscriber>(&AddSubscriberArgs { queue_name: queue.as_bytes().to_vec(), spec }).await
     }

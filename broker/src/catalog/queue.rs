@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI16, AtomicU64, Ordering};
 
 use hqueue_metadata::{Assignment, Checkpoint, FullPolicy, QueueRecord, QueueState};
+use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::names::QueueName;
@@ -137,9 +138,9 @@ impl Queue {
         self.ownership.held(partition).is_some()
     }
 
-    /// The filter for a reader of `topics` (empty: all). It also hides removed dead letters.
-    pub fn filter(&self, topics: Vec<Vec<u8>>) -> TopicFilter {
-        TopicFilter::new(topics).among_letters(self.letters.clone())
+    /// The filter for a reader of these topics and conditions. It also hides removed dead letters.
+    pub fn filter(&self, topics: Vec<Vec<u8>>, conditions: Filter) -> TopicFilter {
+        TopicFilter::new(topics, conditions).among_letters(self.letters.clone())
     }
 
     /// `None` on a standalone broker, and until the balancer has assigned the queue.
@@ -274,17 +275,21 @@ impl Queue {
         Ok(None)
     }
 
-    /// The messages that a worker has not finished. Only a store without the metadata for this reads messages: the oldest one, and up
-    /// to `max_inspected` for the count.
+    /// The messages that a worker has not finished. Up to `max_inspected` of them are read if the filter has prefixes or headers, or if
+    /// the store has no metadata on topics.
     pub async fn backlog(&self, worker: &SubscriptionWorker, max_inspected: u64) -> Result<Backlog, StoreError> {
         let (partition, from, filter) = (worker.partition(), worker.checkpoint().id.successor(), worker.filter());
         if self.store.committed(partition)?.last < Some(from) {
             return Ok(Backlog::new(Count { messages: 0, exact: true }, None));
         }
-        if let Some(backlog) = self.store.backlog(partition, from, Arc::clone(filter.topics())).await? {
+        if !filter.conditions().is_empty() {
+            let first_number = self.number_after(partition, from.predecessor()).await.ok().flatten();
+            return worker.tally_backlog(first_number, max_inspected).await;
+        }
+        if let Some(backlog) = self.store.backlog(partition, from, filter.store_topics()).await? {
             return Ok(backlog);
         }
-        let count = self.store.count_from(partition, from, Arc::clone(filter.topics()), max_inspected).await?;
+        let count = self.store.count_from(partition, from, filter.store_topics(), max_inspected).await?;
         let mut scanner = MessageScanner::new(Arc::clone(&self.store), partition, filter, from, MessageId::MAX);
         if count.messages > 0 {
             scanner.fill_cold(1, 1).await?;

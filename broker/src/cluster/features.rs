@@ -74,6 +74,8 @@ impl Feature {
     pub const COMPRESSION: Self = Self::new("compression", Release::V0_1_2);
     pub const RATE_PER_KEY: Self = Self::new("the rate-per-key option", Release::V0_1_2);
     pub const SLOW_RATES: Self = Self::new("rates per minute or hour", Release::V0_1_2);
+    pub const FILTERS: Self = Self::new("prefix, header and text filters", Release::V0_1_2);
+    pub const SUBSCRIBER_STATUS: Self = Self::new("the status of one subscriber", Release::V0_1_2);
     pub const MAX_RUN_TIME: Self = Self::new("the max-run-time option", Release::V0_1_2);
     pub const UNLIMITED_CALLS: Self = Self::new("unlimited calls", Release::V0_1_2);
 
@@ -87,6 +89,7 @@ impl Feature {
         let uses = [
             (Self::RATE_PER_KEY, new.key_interval().is_some() && old.key_interval().is_none()),
             (Self::SLOW_RATES, !is_per_second && new.message_interval() != old.message_interval()),
+            (Self::FILTERS, new.filter != old.filter && !new.filter.is_empty()),
             (Self::KEY_ORDERING, new.ordering == Ordering::Key && old.ordering != Ordering::Key),
             (Self::CONNECTIONS, new.connections != old.connections),
             (Self::WEBHOOKS, new.webhook_format != old.webhook_format),

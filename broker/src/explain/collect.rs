@@ -14,7 +14,7 @@ use super::verdict::{Verdict, explanation};
 use super::words;
 use crate::catalog::Queue;
 use crate::dead_letters::DeadLetters;
-use crate::partition::MessageScanner;
+use crate::partition::{MessageScanner, TopicFilter, count_between};
 use crate::refusal::Refusal;
 use crate::subscription::{Event, Subscription, SubscriptionState, SubscriptionWorker, What};
 
@@ -135,8 +135,8 @@ fn now(subscription: &Subscription, partition: i16, id: MessageId, message: Opti
     // Where it is comes before what was noted: a call is noted before it shows in the checkpoint.
     let standing = worker.as_ref().map(|worker| worker.standing(id, message));
     let filter = subscription.filter();
-    let topics = Arc::clone(filter.topics());
-    let (past, was_unwanted) = carried(reporter.calls.of(partition, id), topics, message.map(|message| message.topic));
+    let is_selected = |filter: &TopicFilter| message.is_none_or(|message| filter.selects(message));
+    let (past, was_unwanted) = carried(reporter.calls.of(partition, id), &filter, is_selected);
     let (endpoint, endpoint_is_away) =
         subscription.route(partition).map(|endpoint| (Arc::clone(&endpoint.address), endpoint.is_unreachable())).unzip();
     Facts {
@@ -183,11 +183,9 @@ fn held(subscription: &Subscription, partition: i16, is_served: bool) -> Option<
     }
 }
 
-/// Which calls carried a message of this topic (`None`: not known, they all may have), given the topics that are wanted now; and whether there
-/// was a time when it was not wanted.
-fn carried(events: Vec<Event>, now: Arc<[Vec<u8>]>, topic: Option<&[u8]>) -> (Vec<Past>, bool) {
-    let is_in = |wanted: &[Vec<u8>]| topic.is_none_or(|topic| wanted.is_empty() || wanted.iter().any(|w| w.as_slice() == topic));
-    let (mut carried, mut was_unwanted) = (is_in(&now), false);
+/// Marks the calls that were made while the filter selected the message. Also returns whether an earlier filter excluded it.
+fn carried(events: Vec<Event>, now: &TopicFilter, is_in: impl Fn(&TopicFilter) -> bool) -> (Vec<Past>, bool) {
+    let (mut carried, mut was_unwanted) = (is_in(now), false);
     let mut past = Vec::with_capacity(events.len());
     for event in events.into_iter().rev() {
         if let What::Topics { before } = event.what {
@@ -209,9 +207,7 @@ async fn before(queue: &Queue, worker: &SubscriptionWorker, id: MessageId) -> Re
     let mut scanner = MessageScanner::new(store, worker.partition(), filter.clone(), from, id.successor());
     scanner.fill_cold(1, 1).await?;
     let first = scanner.take(1, usize::MAX)?.first().map(|slice| slice.first);
-    let count = |from| queue.store.count_from(worker.partition(), from, Arc::clone(filter.topics()), LOOK_AT_MOST);
-    let (all, behind) = (count(from).await?, count(id).await?);
-    Ok((first, all.messages.saturating_sub(behind.messages)))
+    Ok((first, count_between(&*queue.store, worker.partition(), &filter, from..id, LOOK_AT_MOST).await?.messages))
 }
 
 #[cfg(test)]
@@ -233,18 +229,22 @@ mod tests {
             is_redelivery: false,
             details: None,
         });
-        let topics = |names: &[&str]| names.iter().map(|name| name.as_bytes().to_vec()).collect::<Arc<[_]>>();
+        let topics =
+            |names: &[&str]| TopicFilter::new(names.iter().map(|name| name.as_bytes().to_vec()).collect(), Default::default());
         let changed = |before: &[&str]| What::Topics { before: topics(before) };
         let events = [call.clone(), changed(&[]), call.clone(), changed(&["a", "b"]), call];
         let events: Vec<Event> = events.into_iter().map(|what| Event { at: Moment(0), what }).collect();
-        let of = |topic: Option<&[u8]>| -> Vec<bool> {
-            carried(events.clone(), topics(&["a"]), topic).0.iter().map(|past| past.carried).collect()
+        let history = |topic: Option<&[u8]>| {
+            let is_in =
+                |filter: &TopicFilter| topic.is_none_or(|topic| filter.conditions().matches_topic(filter.exact_topics(), topic));
+            carried(events.clone(), &topics(&["a"]), is_in)
         };
+        let of = |topic: Option<&[u8]>| -> Vec<bool> { history(topic).0.iter().map(|past| past.carried).collect() };
         assert_eq!(of(Some(b"a")), [true, true, true]);
         assert_eq!(of(Some(b"b")), [true, true, false]);
         assert_eq!(of(Some(b"c")), [true, false, false]);
         assert_eq!(of(None), [true, true, true]);
-        let was_unwanted = |topic: &[u8]| carried(events.clone(), topics(&["a"]), Some(topic)).1;
+        let was_unwanted = |topic: &[u8]| history(Some(topic)).1;
         assert_eq!((was_unwanted(b"b"), was_unwanted(b"c")), (false, true));
     }
 }

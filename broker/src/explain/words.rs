@@ -210,7 +210,7 @@ fn text(facts: &Facts, verdict: &Verdict) -> String {
             format!("in a call to {} since {}, attempt {}", call.endpoint, call.began, call.attempts.saturating_add(1))
         }
         Verdict::Waiting(wait) => waiting(facts, wait),
-        Verdict::Filtered { then: false } => "excluded by the topic filter".to_owned(),
+        Verdict::Filtered { then: false } => "excluded by the topic filter or a condition on headers".to_owned(),
         Verdict::Filtered { then: true } => "excluded by the topic filter that applied at the time".to_owned(),
         Verdict::Gone(why) => format!("removed before delivery: {}", why_gone(*why)),
         Verdict::DeadLettered(letter) => {

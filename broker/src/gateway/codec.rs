@@ -25,8 +25,18 @@ pub(super) fn handle<M: Method<Success: 'static>, F>(call: &Call, handler: impl 
 where
     F: Future<Output = Result<M::Success, Refusal>> + Send + 'static,
 {
-    let started = M::decode_args(call.protocol, &call.args).map(|args| handler(args).boxed());
+    let started = arguments::<M>(call).map(|args| handler(args).boxed());
     reply(call.protocol, started, success::<M> as fn(_, _) -> _)
+}
+
+/// Rejects a filter under the plain name of a method, because an older broker would answer the same call and ignore the filter.
+fn arguments<M: Method>(call: &Call) -> Result<M::Args, RpcError> {
+    let args = M::decode_args(call.protocol, &call.args)?;
+    let name = M::name_for(&args);
+    if name != M::NAME && !call.method.ends_with(name.as_bytes()) {
+        return Err(RpcError::Malformed { method: M::NAME, reason: format!("a filter requires the method {name}") });
+    }
+    Ok(args)
 }
 
 /// Takes a boxed future, so that methods with the same result share its code.
@@ -53,7 +63,7 @@ pub(super) fn messages<M: Method, T: 'static, F>(
 where
     F: Future<Output = Result<Messages<T>, Refusal>> + Send + 'static,
 {
-    let started = M::decode_args(call.protocol, &call.args).map(|args| handler(args).boxed());
+    let started = arguments::<M>(call).map(|args| handler(args).boxed());
     reply(call.protocol, started, move |protocol, messages| match messages {
         Messages::Local(found) => encode(protocol, found)
             .map_or_else(|error| Reply::Failed(format!("stored messages cannot be read: {error}")), Reply::Result),

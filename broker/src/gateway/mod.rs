@@ -162,6 +162,7 @@ fn client_call(api: Arc<Api>, caller: Caller, method: &[u8], call: &Call) -> Rep
         ListAttempts => attempts.list,
         ListSubscribers => status.subscribers,
         QueueStatus => status.queue,
+        SubscriberStatus => status.subscriber,
         ClusterStatus => status.cluster,
         Identify => greeter.identify,
         Ping => status.ping,
@@ -232,6 +233,7 @@ fn owner_call(api: Arc<Api>, context: RequestContext, method: &[u8], call: &Call
         ResumeSubscriber => subscriptions.resume_local,
         UpdateSubscriber => subscriptions.update_local,
         QueueStatus => status.queue_local,
+        SubscriberStatus => status.subscriber_local,
         ClusterStatus => status.cluster_local,
         AddDeadLetter => messages.add_dead_letter,
         FindDeadLetters => messages.find_dead_letters,
@@ -246,4 +248,5 @@ fn split_origin(method: &[u8]) -> (Origin, &[u8]) {
 
 fn is<M: Method>(method: &[u8]) -> bool {
     method == M::NAME.as_bytes()
+        || (M::ACCEPTS_FILTER && method.strip_suffix(rpc::FILTERED.as_bytes()) == Some(M::NAME.as_bytes()))
 }

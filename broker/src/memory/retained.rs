@@ -39,8 +39,9 @@ impl Retained {
         Self { scanners: ledger.budget(Use::Scanners), consumers: ledger.budget(Use::Consumers), members }
     }
 
-    pub fn scanner(&self, tenant: Tenant, topics: &[Vec<u8>]) -> Result<Reservation, Refusal> {
-        let filter: usize = topics.iter().map(|topic| topic.len() + TOPIC_OVERHEAD).sum();
+    /// Admits a scanner whose filter has these topics and other parts.
+    pub fn scanner<'a>(&self, tenant: Tenant, parts: impl Iterator<Item = &'a [u8]>) -> Result<Reservation, Refusal> {
+        let filter: usize = parts.map(|part| part.len() + TOPIC_OVERHEAD).sum();
         self.scanners.try_fit(tenant, (filter + 1).next_multiple_of(cost::SCANNER)).map_err(|shortage| {
             let [share, all] = [self.scanners.share(), self.scanners.capacity()].map(|bytes| bytes / cost::SCANNER);
             let limits = format!("{share} per client and {all} per broker, or fewer with long filters");

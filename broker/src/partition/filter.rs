@@ -1,7 +1,8 @@
-//! Which topics a reader wants.
+//! Which messages a reader wants.
 
 use std::sync::Arc;
 
+use hqueue_protocol::filter::Filter;
 use hqueue_protocol::key::key_hash;
 use hqueue_protocol::stored::{StoredMessage, TopicTable};
 
@@ -10,17 +11,18 @@ pub trait HiddenMessages: std::fmt::Debug + Send + Sync {
     fn hides(&self, message: &StoredMessage<'_>) -> bool;
 }
 
-/// The topics that a reader wants; none named means all.
+/// A reader's topics and further conditions. The default wants every message.
 #[derive(Clone, Debug, Default)]
 pub struct TopicFilter {
     topics: Arc<[Vec<u8>]>,
-    /// Of a dead-letter queue: what is removed is not seen.
+    conditions: Arc<Filter>,
+    /// The removed messages of a dead-letter queue.
     letters: Option<Arc<dyn HiddenMessages>>,
 }
 
 impl PartialEq for TopicFilter {
     fn eq(&self, other: &Self) -> bool {
-        self.topics == other.topics
+        self.topics == other.topics && self.conditions == other.conditions
     }
 }
 
@@ -37,19 +39,13 @@ pub enum Wanted {
 
 impl TopicFilter {
     #[must_use]
-    pub fn new(mut topics: Vec<Vec<u8>>) -> Self {
+    pub fn new(mut topics: Vec<Vec<u8>>, conditions: Filter) -> Self {
         topics.sort_unstable();
         topics.dedup();
-        Self { topics: topics.into(), letters: None }
+        Self { topics: topics.into(), conditions: Arc::new(conditions), letters: None }
     }
 
-    /// The same for other topics.
-    #[must_use]
-    pub fn with_topics(&self, topics: Vec<Vec<u8>>) -> Self {
-        Self { letters: self.letters.clone(), ..Self::new(topics) }
-    }
-
-    /// The same in a dead-letter queue.
+    /// Also hides the removed messages of a dead-letter queue.
     #[must_use]
     pub fn among_letters(self, letters: Option<Arc<impl HiddenMessages + 'static>>) -> Self {
         Self { letters: letters.map(|letters| letters as _), ..self }
@@ -57,7 +53,13 @@ impl TopicFilter {
 
     #[must_use]
     pub fn is_all(&self) -> bool {
-        self.topics.is_empty() && self.letters.is_none()
+        !self.is_selective() && self.letters.is_none()
+    }
+
+    /// Whether it has topics or conditions.
+    #[must_use]
+    pub fn is_selective(&self) -> bool {
+        !self.topics.is_empty() || !self.conditions.is_empty()
     }
 
     #[must_use]
@@ -65,27 +67,49 @@ impl TopicFilter {
         self.letters.is_some()
     }
 
+    /// The topics to which a store may restrict a read. Stores know nothing of prefixes, so with any, this is empty and means all.
     #[must_use]
-    pub fn topics(&self) -> &Arc<[Vec<u8>]> {
+    pub fn store_topics(&self) -> Arc<[Vec<u8>]> {
+        if self.conditions.topic_prefixes.is_empty() { Arc::clone(&self.topics) } else { Arc::default() }
+    }
+
+    /// The topics that were named in full, sorted.
+    #[must_use]
+    pub fn exact_topics(&self) -> &[Vec<u8>] {
         &self.topics
     }
 
-    /// A hash of the topics that is the same in every release.
+    #[must_use]
+    pub fn conditions(&self) -> &Filter {
+        &self.conditions
+    }
+
+    /// A hash of a subscriber's topics and conditions that is the same in every release.
     #[must_use]
     pub fn fingerprint(&self) -> u64 {
-        self.topics.iter().fold(0, |hash, topic| hash.rotate_left(7) ^ key_hash(topic))
+        let Filter { topic_prefixes, headers, .. } = &*self.conditions;
+        let topics = self.topics.iter().map(|topic| key_hash(topic));
+        let prefixes = topic_prefixes.iter().map(|prefix| key_hash(prefix).swap_bytes());
+        let headers = headers.iter().map(|(name, value)| key_hash(name.as_bytes()).rotate_left(1) ^ key_hash(value));
+        topics.chain(prefixes).chain(headers).fold(0, |hash, part| hash.rotate_left(7) ^ part)
     }
 
     #[must_use]
     pub fn wants(&self, message: &StoredMessage<'_>) -> bool {
-        self.wants_topic(message.topic) && self.letters.as_ref().is_none_or(|letters| !letters.hides(message))
+        self.selects(message) && self.letters.as_ref().is_none_or(|letters| !letters.hides(message))
     }
 
-    fn wants_topic(&self, topic: &[u8]) -> bool {
-        self.topics.is_empty() || self.topics.binary_search_by(|t| t.as_slice().cmp(topic)).is_ok()
+    /// Like [`wants`](Self::wants), but includes hidden messages, and so takes no lock.
+    #[must_use]
+    pub fn selects(&self, message: &StoredMessage<'_>) -> bool {
+        self.conditions.matches(&self.topics, message)
     }
 
-    /// Looks at the topics noted of a block.
+    pub(super) fn wants_topic(&self, topic: &[u8]) -> bool {
+        self.conditions.matches_topic(&self.topics, topic)
+    }
+
+    /// Judges a block by its table of topics.
     #[must_use]
     pub fn of_table(&self, table: &TopicTable) -> Wanted {
         if self.is_all() {
@@ -94,7 +118,7 @@ impl TopicFilter {
         let TopicTable::Few(noted) = table else { return Wanted::Some };
         match noted.iter().filter(|(topic, _)| self.wants_topic(topic)).count() {
             0 => Wanted::None,
-            n if n == noted.len() && self.letters.is_none() => Wanted::All,
+            n if n == noted.len() && self.letters.is_none() && !self.conditions.examines_content() => Wanted::All,
             _ => Wanted::Some,
         }
     }
@@ -109,11 +133,15 @@ mod tests {
         let mut table = TopicTable::default();
         table.add(b"a", 2);
         table.add(b"b", 1);
-        let filter = |topics: &[&str]| TopicFilter::new(topics.iter().map(|t| t.as_bytes().to_vec()).collect());
+        let filter =
+            |topics: &[&str]| TopicFilter::new(topics.iter().map(|t| t.as_bytes().to_vec()).collect(), Filter::default());
         assert_eq!(filter(&[]).of_table(&table), Wanted::All);
         assert_eq!(filter(&["b", "a", "c"]).of_table(&table), Wanted::All);
         assert_eq!(filter(&["c"]).of_table(&table), Wanted::None);
         assert_eq!(filter(&["a"]).of_table(&table), Wanted::Some);
         assert_eq!(filter(&["a"]).of_table(&TopicTable::Many), Wanted::Some);
+        let with = |conditions| TopicFilter::new(vec![b"a".to_vec()], conditions).of_table(&table);
+        assert_eq!(with(Filter::default().topic_prefix("b")), Wanted::All);
+        assert_eq!(with(Filter::default().topic_prefix("b").header("h", "v")), Wanted::Some);
     }
 }

@@ -200,7 +200,7 @@ impl MessageScanner {
             if self.fill(messages, bytes)? != Fill::Cold {
                 break;
             }
-            let read = self.store.read_topics(self.partition, self.cursor, bytes, Arc::clone(self.filter.topics())).await?;
+            let read = self.store.read_topics(self.partition, self.cursor, bytes, self.filter.store_topics()).await?;
             if self.accept(read)? {
                 return Ok(Fill::End);
             }

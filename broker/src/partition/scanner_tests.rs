@@ -9,11 +9,12 @@ use hqueue_storage::memory::MemoryStore;
 use hqueue_storage::store::{Block, Cursor, MessageStore, Missing, MissingReason, QueueSpec, QueueStore, ReadBatch};
 
 use super::{CommitWaiters, Fill, MessageScanner, TopicFilter};
+use crate::tasks::TaskScope;
 
-async fn queue(tail_bytes: usize) -> Arc<dyn QueueStore> {
+pub(super) async fn queue(tail_bytes: usize) -> Arc<dyn QueueStore> {
     let store = MemoryStore::with_tail(Arc::new(SystemClock::default()), tail_bytes);
     let spec = QueueSpec { name: "q".into(), uid: uuid::Uuid::new_v4(), partitions: 1, ttl_ms: 60_000, limit: None };
-    store.open_queue(spec, Arc::new(CommitWaiters::new(1))).await.unwrap()
+    store.open_queue(spec, CommitWaiters::new(1, TaskScope::current())).await.unwrap()
 }
 
 async fn put(queue: &Arc<dyn QueueStore>, messages: &[(&str, &str)]) {
@@ -23,7 +24,7 @@ async fn put(queue: &Arc<dyn QueueStore>, messages: &[(&str, &str)]) {
 }
 
 fn scanner(queue: &Arc<dyn QueueStore>, topics: &[&str]) -> MessageScanner {
-    let filter = TopicFilter::new(topics.iter().map(|t| t.as_bytes().to_vec()).collect());
+    let filter = TopicFilter::new(topics.iter().map(|t| t.as_bytes().to_vec()).collect(), Default::default());
     MessageScanner::new(Arc::clone(queue), 0, filter, MessageId::MIN, MessageId::MAX)
 }
 

@@ -38,7 +38,7 @@ impl Peer {
     }
 
     async fn call_owner<M: Method>(&self, args: &M::Args) -> Result<M::Success, ClientError> {
-        decode::<M>(&self.address, &self.send(M::AT_OWNER, M::encode_args(Protocol::Binary, args).into()).await?)
+        decode::<M>(&self.address, &self.send(M::owner_name_for(args), M::encode_args(Protocol::Binary, args).into()).await?)
     }
 
     async fn send(&self, method: &'static str, args: Bytes) -> Result<Bytes, ClientError> {
@@ -64,7 +64,7 @@ impl Peer {
 
     /// Returns the binary-encoded result without decoding it.
     pub async fn relay<M: Method>(&self, args: &M::Args) -> Result<Bytes, PeerError> {
-        self.call_encoded(M::AT_OWNER, M::encode_args(Protocol::Binary, args).into()).await
+        self.call_encoded(M::owner_name_for(args), M::encode_args(Protocol::Binary, args).into()).await
     }
 
     pub async fn call_encoded(&self, method: &'static str, args: Bytes) -> Result<Bytes, PeerError> {

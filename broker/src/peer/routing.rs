@@ -197,7 +197,9 @@ impl Router {
     /// Calls every other live broker and returns each one's name and result.
     pub async fn broadcast<M: Method>(&self, args: &M::Args, timeout: Duration) -> Vec<(String, Result<M::Success, Refusal>)> {
         let mut results = Vec::new();
-        for (name, reply) in self.send_to_all(M::AT_OWNER, M::encode_args(Protocol::Binary, args).into(), timeout).await {
+        for (name, reply) in
+            self.send_to_all(M::owner_name_for(args), M::encode_args(Protocol::Binary, args).into(), timeout).await
+        {
             let result = reply.and_then(|body| decode::<M>(&name, &body)).map_err(|error| PeerError::new(&name, error).refusal);
             results.push((name, result));
         }

@@ -191,7 +191,7 @@ impl<'a> QueueReconciler<'a> {
         if self.was_stored_here(&record).await? {
             store.expect_queue(&self.name, record.uid).await?;
         }
-        let waiters = Arc::new(CommitWaiters::new(record.partitions));
+        let waiters = CommitWaiters::new(record.partitions, scope.clone());
         let log =
             store.open_configured(store_spec(&self.name, &record), &record.configuration, Arc::clone(&waiters) as _).await?;
         if record.former_ttl.is_some() || record.compression() != Compression::None {

@@ -173,13 +173,19 @@ impl<'a> Subscriber<'a> {
         members: &Members,
         retained: Option<TopicsRecord>,
     ) -> (Option<TopicsRecord>, Option<String>) {
+        let SubscriptionRecord { topics: stored, options, .. } = subscription.record();
+        // Members do not choose the topics of a subscriber that has a filter.
+        if !options.filter.is_empty() {
+            (self.topics, self.had_topics) = (TopicSelector::default(), true);
+            subscription.set_filter(self.queue.filter(stored, options.filter));
+            return (None, None);
+        }
         let retained = retained.map(|topics| topics.0.into_iter().collect());
         let selection = self.topics.select(members.requests(), retained, Instant::now());
-        let stored = subscription.record().topics;
         let had_topics = std::mem::replace(&mut self.had_topics, !stored.is_empty());
         let last_known = || Some(stored).filter(|topics| had_topics || !topics.is_empty());
         if let Some(topics) = selection.topics.map(Vec::from_iter).or_else(last_known) {
-            subscription.set_topics(&topics);
+            subscription.set_filter(self.queue.filter(topics, options.filter));
         }
         if let Some(deadline) = selection.recheck_at {
             let waker = self.queue.inbox.waker(Change::Subscriber(Arc::clone(&self.name)));
@@ -267,8 +273,8 @@ impl<'a> Subscriber<'a> {
     /// Creates the subscription, or applies the record to the running one.
     fn subscription_for(&self, record: &SubscriptionRecord) -> Arc<Subscription> {
         let (queue, name, broker) = (&self.queue, &*self.name, &self.parent.subscriptions);
-        let create =
-            |_| Arc::new(Subscription::new(broker, parts_of(queue), name, record.clone(), queue.filter(record.topics.clone())));
+        let filter = || queue.filter(record.topics.clone(), record.options.filter.clone());
+        let create = |_| Arc::new(Subscription::new(broker, parts_of(queue), name, record.clone(), filter()));
         let subscription = queue.subscription(name).unwrap_or_else(create);
         if subscription.set_record(record.clone()) && self.is_configured {
             tracing::info!(queue = %queue.name, subscriber = name, "subscription reconfigured");

@@ -34,6 +34,7 @@ async fn check(queue: &Queue, subscription: &Subscription) {
         worker.drop_expired().await;
         let partition = worker.partition();
         let last = queue.store.committed(partition).ok().and_then(|committed| committed.last);
+        queue.waiters.catch_up(partition, &worker);
         let is_stalled = SubscriptionWorker::rests_on_work(&worker, last);
         // Store errors are reported by the next read.
         let Some(oldest) = queue.backlog(&worker, 0).await.ok().and_then(|backlog| backlog.oldest) else { continue };

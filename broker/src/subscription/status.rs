@@ -97,7 +97,7 @@ impl Status<'_> {
         let stored = self.conditions.warnings.lock().clone().into_iter().chain(notices);
         let endpoints = self.group().endpoints();
         let unserved = if endpoints.is_empty() { None } else { warnings::of_unserved(self.unserved(&partitions)) };
-        let filter = warnings::of_topics(self.context.filter().topics(), &self.context.reporter);
+        let filter = warnings::of_topics(self.context.filter().exact_topics(), &self.context.reporter);
         stored.chain(warnings::of_endpoints(&endpoints)).chain(unserved).chain(filter).chain(of_partitions).collect()
     }
 

@@ -128,7 +128,7 @@ impl Subscription {
     fn add_worker(&self, worker: &Arc<SubscriptionWorker>) {
         worker.set_has_workers(self.has_workers());
         self.workers.write().insert(worker.partition(), Arc::clone(worker));
-        self.queue.waiters.add(worker.partition(), Arc::clone(worker));
+        self.queue.waiters.add(worker.partition(), worker, &self.filter());
         worker.wake();
     }
 
@@ -150,6 +150,7 @@ impl Subscription {
     }
 
     pub fn set_paused(&self, paused: bool) {
+        self.catch_up();
         if self.gate().set_paused(paused) && !paused {
             self.wake_all();
         }
@@ -167,13 +168,21 @@ impl Subscription {
         self.workers().iter().for_each(|worker| worker.handle(Event::Resume));
     }
 
-    pub fn set_topics(&self, topics: &[Vec<u8>]) {
-        let next = self.filter().with_topics(topics.to_vec());
-        let before = std::mem::replace(&mut *self.context.filter.lock(), next.clone());
+    pub fn set_filter(&self, next: TopicFilter) {
+        let before = self.filter();
         if before != next {
+            self.workers().iter().for_each(|worker| self.queue.waiters.add(worker.partition(), worker, &next));
+            *self.context.filter.lock() = next;
             self.reporter().pull_notice.set(None);
-            self.reporter().calls.note(None, What::Topics { before: Arc::clone(before.topics()) });
+            self.reporter().calls.note(None, What::Topics { before });
             self.workers().iter().for_each(SubscriptionWorker::rescan);
+        }
+    }
+
+    /// Moves the checkpoints past recent commits that did not wake the workers.
+    pub fn catch_up(&self) {
+        if self.filter().is_selective() {
+            self.workers().iter().for_each(|worker| self.queue.waiters.catch_up(worker.partition(), worker));
         }
     }
 

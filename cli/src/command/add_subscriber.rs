@@ -1,13 +1,13 @@
 //! `hqueue add_subscriber`
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 
 use clap::Args;
 use hqueue::{Position, SubscriberSpec};
 use hqueue_broker::SubscriptionConfig;
 
 use super::endpoints::Endpoints;
+use super::filter::FilterFlags;
 use super::subscription_options::Options;
 use crate::confirm::done;
 use crate::connection::Connection;
@@ -26,9 +26,8 @@ pub(crate) struct AddSubscriber {
     subscriber: String,
     #[command(flatten)]
     endpoints: Endpoints,
-    /// Only messages with exactly this topic. Can be repeated.
-    #[arg(long = "topic", value_name = "T", value_parser = values::topic())]
-    topics: Vec<OsString>,
+    #[command(flatten)]
+    filter: FilterFlags,
     /// Only these partitions. Can be repeated or comma-separated.
     #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = values::partition)]
     partitions: Vec<i16>,
@@ -49,19 +48,20 @@ fn check(given: &BTreeMap<String, String>) -> Result<(), Failure> {
 
 impl AddSubscriber {
     pub(crate) async fn run(self) -> Result<(), Failure> {
+        let (topics, filter) = self.filter.read()?;
         let mut options = self.options.0;
         check(&options)?;
         options.extend(self.endpoints.headers().await?);
         let spec = SubscriberSpec {
             name: self.subscriber,
             addresses: self.endpoints.addresses()?,
-            topics: values::topic_filter(&self.topics),
+            topics,
             partitions: self.partitions,
             start: Some(self.from),
             options,
         };
         let secrets = self.endpoints.secrets().await?;
-        self.connection.open().await?.admin().add_subscriber_with_secrets(&self.queue, &spec, &secrets).await?;
+        self.connection.open().await?.admin().add_filtered_subscriber(&self.queue, &spec, &filter, &secrets).await?;
         done(format_args!("added subscriber {} to queue {}", spec.name, self.queue));
         Ok(())
     }

@@ -43,7 +43,7 @@ impl DeleteSubscriber {
 
 /// Some pages of the original have the words the other way round.
 async fn has(admin: &Admin, queue: &str, subscriber: &str) -> bool {
-    admin.list_subscribers(queue).await.is_ok_and(|there| there.iter().any(|s| s.name == subscriber))
+    admin.subscription_report(queue, subscriber).await.is_ok()
 }
 
 /// The line that was meant, as it is written where we are.

@@ -10,7 +10,6 @@ use hqueue_broker::{SubscriptionConfig, WebhookForwarder};
 use hqueue_metadata::{SigningSecret, WebhookUrl};
 use hqueue_protocol::generated::{TMessage, TMessageID};
 use hqueue_protocol::log_gate::LogGate;
-use hqueue_protocol::rpc::{ListSubscribers, ListSubscribersArgs};
 
 use super::endpoints::secrets_in;
 use crate::failure::Failure;
@@ -53,8 +52,7 @@ impl Forward {
         let secrets = secrets.into_iter().map(SigningSecret::try_from).collect::<Result<_, _>>().map_err(Failure::failed)?;
         let mut options = SubscriptionConfig::default();
         self.webhook_format.iter().try_for_each(|format| options.set("webhook-format", format)).map_err(Failure::usage)?;
-        let subscribers = hqueue.admin().call::<ListSubscribers>(&ListSubscribersArgs { queue_name: queue.into() }).await?;
-        let existing = subscribers.into_iter().find(|status| status.name.as_deref() == Some(name.as_bytes()));
+        let existing = hqueue.admin().subscriber_status(queue, name).await?;
         if let Some(timeout) = existing.and_then(|status| status.options?.remove("call-timeout")) {
             options.set("call-timeout", &timeout).map_err(Failure::failed)?;
         }

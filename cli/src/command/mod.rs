@@ -21,6 +21,7 @@ mod drop;
 mod enable;
 mod endpoints;
 mod explain;
+mod filter;
 mod forward;
 mod import;
 mod list;

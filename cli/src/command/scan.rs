@@ -5,10 +5,13 @@ use std::ffi::OsString;
 use std::io::{self, BufWriter, IsTerminal, Write};
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use bytes::Bytes;
 use clap::Args;
-use hqueue::{HQueue, MessageId, Position};
+use clap::builder::NonEmptyStringValueParser;
+use hqueue::{HQueue, KEY_HEADER, MessageId, Position};
 use indicatif::ProgressBar;
 
+use super::filter::FilterFlags;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{damage, write_message};
@@ -28,9 +31,14 @@ pub(crate) struct Scan {
     /// Only these partitions. Can be repeated or comma-separated.
     #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = values::partition)]
     partitions: Vec<i16>,
-    /// Only messages with exactly this topic. Can be repeated.
-    #[arg(long = "topic", value_name = "T", value_parser = values::topic())]
-    topics: Vec<OsString>,
+    #[command(flatten)]
+    filter: FilterFlags,
+    /// Only messages with this key.
+    #[arg(long, value_name = "K")]
+    key: Option<OsString>,
+    /// Only messages with this text in the value, or in the name or value of a header. Letter case matters.
+    #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    contains: Option<String>,
     /// Start position, inclusive. --from means the same.
     #[arg(long, alias = "from", value_name = "POSITION", default_value = "earliest", allow_hyphen_values = true)]
     start: Position,
@@ -46,10 +54,13 @@ pub(crate) struct Scan {
 
 impl Scan {
     pub(crate) async fn run(self) -> Result<(), Failure> {
+        let (topics, mut filter) = self.filter.read()?;
+        self.key.iter().try_for_each(|key| filter.require_header(KEY_HEADER, key.as_encoded_bytes())).map_err(Failure::usage)?;
+        filter.contains.clone_from(&self.contains);
         let hqueue = self.connection.open().await?;
         let queue = hqueue.queue(&self.queue)?;
-        let scans = self.scans(&hqueue).await?;
-        let mut scanner = queue.combined_partition_scanner(scans);
+        let scans = self.scans(&hqueue, &topics).await?;
+        let mut scanner = queue.combined_partition_scanner(scans).filter(filter);
         let mut out = BufWriter::with_capacity(64 * 1024, io::stdout().lock());
         let bar = if io::stdout().is_terminal() {
             // What is printed shows that it goes on.
@@ -77,8 +88,7 @@ impl Scan {
     }
 
     /// What to read of each partition.
-    async fn scans(&self, hqueue: &HQueue) -> Result<BTreeMap<i16, hqueue::Scan>, Failure> {
-        let topics: Vec<_> = values::topic_filter(&self.topics);
+    async fn scans(&self, hqueue: &HQueue, topics: &[Bytes]) -> Result<BTreeMap<i16, hqueue::Scan>, Failure> {
         // `latest` is where each partition ends at this moment.
         let last = if self.start == Position::Latest || self.stop == Some(Position::Latest) {
             let status = hqueue.admin().queue_status(&self.queue).await?;
@@ -96,7 +106,7 @@ impl Scan {
         let scan = |partition: i16| {
             let id = |position: Position| position.resolve(now, last.get(&partition).copied());
             let start = (self.start != Position::Earliest).then(|| id(self.start));
-            hqueue::Scan { start, stop: self.stop.map(id), topics: topics.clone() }
+            hqueue::Scan { start, stop: self.stop.map(id), topics: topics.to_vec() }
         };
         Ok(partitions.into_iter().map(|partition| (partition, scan(partition))).collect())
     }

@@ -1,11 +1,10 @@
 //! `hqueue set_subscriber`
 
-use std::ffi::OsString;
-
 use clap::Args;
 use hqueue::SubscriberChanges;
 
 use super::endpoints::{Endpoints, HEADERS_OPTION};
+use super::filter::FilterFlags;
 use super::subscription_options::Options;
 use crate::confirm::done;
 use crate::connection::Connection;
@@ -16,7 +15,8 @@ use crate::values;
 ///
 /// Options that are not given keep their values, and all are validated before anything changes. Calls in flight finish with the
 /// old options. Checkpoints and attempt counts are kept. The defaults shown below are those of add_subscriber.
-/// --address, --topic, --secret-file and --header-file each replace the whole list.
+/// --address, --match, --secret-file and --header-file each replace the whole list. --topic and --topic-prefix together replace all
+/// topics and prefixes. A new filter applies from the checkpoint on.
 #[derive(Args, Debug)]
 pub(crate) struct SetSubscriber {
     #[arg(value_parser = values::queue)]
@@ -34,12 +34,14 @@ pub(crate) struct SetSubscriber {
     /// Stop sending the headers of --header-file.
     #[arg(long, conflicts_with = "header_file")]
     no_header: bool,
-    /// From the checkpoint on, only messages with exactly this topic. Can be repeated.
-    #[arg(long = "topic", value_name = "T", value_parser = values::topic())]
-    topics: Vec<OsString>,
-    /// Remove the topic filter.
-    #[arg(long, conflicts_with = "topics")]
+    #[command(flatten)]
+    filter: FilterFlags,
+    /// Remove the topics and topic prefixes.
+    #[arg(long, conflicts_with_all = ["topics", "topic_prefixes"])]
     all_topics: bool,
+    /// Remove the conditions of --match.
+    #[arg(long, conflicts_with = "matches")]
+    no_match: bool,
     #[command(flatten)]
     options: Options,
     #[command(flatten)]
@@ -48,10 +50,13 @@ pub(crate) struct SetSubscriber {
 
 impl SetSubscriber {
     pub(crate) async fn run(self) -> Result<(), Failure> {
+        let (topics, filter) = self.filter.read()?;
         let mut changes = SubscriberChanges::default();
         changes.addresses = replacement(self.endpoints.addresses()?, self.no_address);
         changes.secrets = replacement(self.endpoints.secrets().await?, self.no_secret);
-        changes.topics = replacement(values::topic_filter(&self.topics), self.all_topics);
+        changes.topic_prefixes = replacement(filter.topic_prefixes.into_iter().map(Into::into).collect(), false);
+        changes.topics = replacement(topics, self.all_topics || changes.topic_prefixes.is_some());
+        changes.match_headers = (self.no_match || !filter.headers.is_empty()).then_some(filter.headers);
         changes.options = self.options.0;
         changes.options.extend(self.endpoints.headers().await?);
         changes.options.extend(self.no_header.then(|| (HEADERS_OPTION.to_owned(), String::new())));

@@ -1,6 +1,5 @@
 //! `hqueue subscribe`
 
-use std::ffi::OsString;
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -12,6 +11,7 @@ use hqueue_protocol::log_gate::LogGate;
 use tokio::sync::mpsc;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::filter::FilterFlags;
 use super::forward::{Forward, Forwarding, WARNING_INTERVAL};
 use crate::connection::{Connection, Format};
 use crate::failure::Failure;
@@ -32,9 +32,8 @@ pub(crate) struct Subscribe {
     /// The subscriber's name. Processes with the same name share the messages.
     #[arg(long, value_name = "S", value_parser = values::subscriber)]
     name: String,
-    /// Only messages with exactly this topic. Can be repeated.
-    #[arg(long = "topic", value_name = "T", value_parser = values::topic())]
-    topics: Vec<OsString>,
+    #[command(flatten)]
+    filter: FilterFlags,
     /// Only these partitions. Can be repeated or comma-separated.
     #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = values::partition)]
     partitions: Vec<i16>,
@@ -67,13 +66,14 @@ pub(crate) struct Subscribe {
 
 impl Subscribe {
     pub(crate) async fn run(self) -> Result<(), Failure> {
+        let (topics, filter) = self.filter.read()?;
         let mut signals = Signals::new()?;
         let (acceptor, _reloads) = self.acceptor()?.unzip();
         let url = self.forward.url()?;
         let (is_attached, hqueue) = (self.attach || url.is_some(), self.connection.open().await?);
         let queue = hqueue.queue(&self.queue)?;
         let mut wanted = Subscription::new(&self.name).from(self.from);
-        wanted.topics = values::topic_filter(&self.topics);
+        wanted.topics = topics;
         wanted.partitions = self.partitions.into_iter().map(|partition| (partition, None)).collect();
         let (sender, mut failed) = mpsc::channel(1);
         let printer = printer(self.connection.format, sender);
@@ -85,7 +85,7 @@ impl Subscribe {
             }
             None => Listeners::one(printer),
         };
-        let mut subscriber = queue.create_subscriber(wanted, listeners);
+        let mut subscriber = queue.create_subscriber(wanted, listeners).filter(filter);
         if let Some(listen) = self.listen {
             subscriber = subscriber.listen(listen);
         }

@@ -159,15 +159,16 @@ fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionReport
         ">DEAD-LETTERED",
         ">CONNECTIONS",
     ]);
-    for SubscriptionReport { status: s, connections, .. } in subscriptions {
+    for SubscriptionReport { status: s, connections, filter, .. } in subscriptions {
         let topics: Vec<_> = s.topics.iter().map(|topic| escaped(topic)).collect();
+        let topics = if topics.is_empty() && filter.topic_prefixes.is_empty() { "all".to_owned() } else { topics.join(",") };
         // A filter can make an inexact lag too high, and an offline partition too low.
         let bound = if s.lag_exact { "" } else { "~" };
         table.row(vec![
             s.name.clone(),
             s.state.clone(),
             or_dash(&s.endpoints.join(",")),
-            if topics.is_empty() { "all".to_owned() } else { topics.join(",") },
+            if topics.is_empty() || filter.is_empty() { format!("{topics}{filter}") } else { format!("{topics} {filter}") },
             format!("{bound}{}", s.lag_messages),
             format!("{:.1} s", s.lag_seconds),
             s.attempts.to_string(),

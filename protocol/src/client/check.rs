@@ -37,7 +37,7 @@ impl Handshake<'_> {
 
     /// Makes a call on this connection. The timeout for connecting applies to the whole check.
     pub async fn call<M: Method>(&mut self, args: &M::Args) -> Result<M::Success, ClientError> {
-        let body = self.connection.exchange(M::NAME, M::encode_args(Protocol::Binary, args).into()).await?;
+        let body = self.connection.exchange(M::name_for(args), M::encode_args(Protocol::Binary, args).into()).await?;
         let result = M::decode_result(Protocol::Binary, &body)
             .map_err(|error| ClientError::BadReply { address: self.address.to_owned(), reason: error.to_string() })?;
         Ok(result?)

@@ -180,7 +180,10 @@ impl Connection {
 
     /// Queues a call behind those that were started before. Calls leave in the order in which this returned.
     pub(super) async fn start(&self, method: &'static str, args: Bytes) -> Result<ReplyReceiver, ClientError> {
-        if method.contains("Scanner") || method.ends_with(Subscribe::NAME) || method.ends_with(Renew::NAME) {
+        if method.contains("Scanner")
+            || method.trim_end_matches(crate::rpc::FILTERED).ends_with(Subscribe::NAME)
+            || method.ends_with(Renew::NAME)
+        {
             self.is_pinned.store(true, Ordering::Relaxed);
         }
         let permit = Arc::clone(&self.permits).acquire_owned().await.map_err(|_| self.unsent())?;

@@ -27,6 +27,13 @@ impl ClientError {
     pub fn is_unknown_method(&self) -> bool {
         matches!(self, Self::Exception { reason, .. } if reason.contains("there is no method "))
     }
+
+    /// Whether the request had a filter, and the broker is too old for filters.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lacks_filters(&self) -> bool {
+        self.is_unknown_method() && matches!(self, Self::Exception { reason, .. } if reason.contains(crate::rpc::FILTERED))
+    }
 }
 
 #[cfg(test)]

@@ -460,6 +460,125 @@ impl Default for TMessage {
 }
 
 //
+// TFilter
+//
+
+/// Conditions that go with a list of topics. A message must have one of the topics or prefixes, if any are given, and meet every other
+/// condition. A request that has a filter is sent through HQueueFilterService.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TFilter {
+  pub topic_prefixes: Option<Vec<Vec<u8>>>,
+  /// Headers that must have exactly these values.
+  pub headers: Option<BTreeMap<String, Vec<u8>>>,
+  /// Text in the value, or in the name or value of a header. A subscriber cannot have this condition.
+  pub contains: Option<String>,
+}
+
+impl TFilter {
+  pub fn new<F1, F2, F3>(topic_prefixes: F1, headers: F2, contains: F3) -> TFilter where F1: Into<Option<Vec<Vec<u8>>>>, F2: Into<Option<BTreeMap<String, Vec<u8>>>>, F3: Into<Option<String>> {
+    TFilter {
+      topic_prefixes: topic_prefixes.into(),
+      headers: headers.into(),
+      contains: contains.into(),
+    }
+  }
+}
+
+impl TSerializable for TFilter {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TFilter> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Vec<Vec<u8>>> = None;
+    let mut f_2: Option<BTreeMap<String, Vec<u8>>> = None;
+    let mut f_3: Option<String> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_2 = i_prot.read_bytes()?;
+            val.push(list_elem_2);
+          }
+          i_prot.read_list_end()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let map_ident = i_prot.read_map_begin()?;
+          let mut val: BTreeMap<String, Vec<u8>> = BTreeMap::new();
+          for _ in 0..map_ident.size {
+            let map_key_3 = i_prot.read_string()?;
+            let map_val_4 = i_prot.read_bytes()?;
+            val.insert(map_key_3, map_val_4);
+          }
+          i_prot.read_map_end()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_string()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TFilter {
+      topic_prefixes: f_1,
+      headers: f_2,
+      contains: f_3,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TFilter");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.topic_prefixes {
+      o_prot.write_field_begin(&TFieldIdentifier::new("topicPrefixes", TType::List, 1))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_bytes(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.headers {
+      o_prot.write_field_begin(&TFieldIdentifier::new("headers", TType::Map, 2))?;
+      o_prot.write_map_begin(&TMapIdentifier::new(TType::String, TType::String, fld_var.len() as i32))?;
+      for (k, v) in fld_var {
+        o_prot.write_string(k)?;
+        o_prot.write_bytes(v)?;
+      }
+      o_prot.write_map_end()?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.contains {
+      o_prot.write_field_begin(&TFieldIdentifier::new("contains", TType::String, 3))?;
+      o_prot.write_string(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TFilter {
+  fn default() -> Self {
+    TFilter{
+      topic_prefixes: Some(Vec::new()),
+      headers: Some(BTreeMap::new()),
+      contains: Some("".to_owned()),
+    }
+  }
+}
+
+//
 // TMessageScan
 //
 
@@ -472,14 +591,17 @@ pub struct TMessageScan {
   pub stop_i_d: Option<TMessageID>,
   /// Only messages of these topics; absent or empty: all.
   pub topics: Option<Vec<Vec<u8>>>,
+  /// Requires messageScannerOpenFiltered.
+  pub filter: Option<TFilter>,
 }
 
 impl TMessageScan {
-  pub fn new<F1, F2, F3>(start_i_d: F1, stop_i_d: F2, topics: F3) -> TMessageScan where F1: Into<Option<TMessageID>>, F2: Into<Option<TMessageID>>, F3: Into<Option<Vec<Vec<u8>>>> {
+  pub fn new<F1, F2, F3, F4>(start_i_d: F1, stop_i_d: F2, topics: F3, filter: F4) -> TMessageScan where F1: Into<Option<TMessageID>>, F2: Into<Option<TMessageID>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<TFilter>> {
     TMessageScan {
       start_i_d: start_i_d.into(),
       stop_i_d: stop_i_d.into(),
       topics: topics.into(),
+      filter: filter.into(),
     }
   }
 }
@@ -490,6 +612,7 @@ impl TSerializable for TMessageScan {
     let mut f_1: Option<TMessageID> = None;
     let mut f_2: Option<TMessageID> = None;
     let mut f_3: Option<Vec<Vec<u8>>> = None;
+    let mut f_4: Option<TFilter> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -509,11 +632,15 @@ impl TSerializable for TMessageScan {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_2 = i_prot.read_bytes()?;
-            val.push(list_elem_2);
+            let list_elem_5 = i_prot.read_bytes()?;
+            val.push(list_elem_5);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
+        },
+        4 => {
+          let val = TFilter::read_from_in_protocol(i_prot)?;
+          f_4 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -526,6 +653,7 @@ impl TSerializable for TMessageScan {
       start_i_d: f_1,
       stop_i_d: f_2,
       topics: f_3,
+      filter: f_4,
     };
     Ok(ret)
   }
@@ -551,6 +679,11 @@ impl TSerializable for TMessageScan {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.filter {
+      o_prot.write_field_begin(&TFieldIdentifier::new("filter", TType::Struct, 4))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -562,6 +695,7 @@ impl Default for TMessageScan {
       start_i_d: None,
       stop_i_d: None,
       topics: Some(Vec::new()),
+      filter: None,
     }
   }
 }
@@ -718,8 +852,8 @@ impl TSerializable for TPutResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_3 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_3);
+            let list_elem_6 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_6);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -837,8 +971,8 @@ impl TSerializable for TPublishRequest {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_4 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_4);
+            let list_elem_7 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_7);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -1039,8 +1173,8 @@ impl TSerializable for TPublishResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_5 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_5);
+            let list_elem_8 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_8);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -1434,8 +1568,8 @@ impl TSerializable for TRunningJob {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_6 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_6);
+            let list_elem_9 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_9);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -1552,10 +1686,12 @@ pub struct TRegistration {
   pub worker_i_d: Option<String>,
   /// The jobs that the worker still holds. A broker ignores those of other brokers' partitions, and cancels those that it has given up.
   pub running: Option<Vec<TRunningJob>>,
+  /// The filter of a new subscriber. An existing one must have the same topics and filter. Requires a method of HQueueFilterService.
+  pub filter: Option<TFilter>,
 }
 
 impl TRegistration {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9, accepts_stream: F10, connections_is_default: F11, queue_i_d: F12, options: F13, worker_i_d: F14, running: F15) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<bool>>, F12: Into<Option<String>>, F13: Into<Option<BTreeMap<String, String>>>, F14: Into<Option<String>>, F15: Into<Option<Vec<TRunningJob>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16>(subscriber: F1, address: F2, topics: F3, partitions: F4, start_position: F5, partition_start_positions: F6, transport: F7, protocol: F8, connections: F9, accepts_stream: F10, connections_is_default: F11, queue_i_d: F12, options: F13, worker_i_d: F14, running: F15, filter: F16) -> TRegistration where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<i16, String>>>, F7: Into<Option<String>>, F8: Into<Option<String>>, F9: Into<Option<String>>, F10: Into<Option<bool>>, F11: Into<Option<bool>>, F12: Into<Option<String>>, F13: Into<Option<BTreeMap<String, String>>>, F14: Into<Option<String>>, F15: Into<Option<Vec<TRunningJob>>>, F16: Into<Option<TFilter>> {
     TRegistration {
       subscriber: subscriber.into(),
       address: address.into(),
@@ -1572,6 +1708,7 @@ impl TRegistration {
       options: options.into(),
       worker_i_d: worker_i_d.into(),
       running: running.into(),
+      filter: filter.into(),
     }
   }
 }
@@ -1594,6 +1731,7 @@ impl TSerializable for TRegistration {
     let mut f_13: Option<BTreeMap<String, String>> = None;
     let mut f_14: Option<String> = None;
     let mut f_15: Option<Vec<TRunningJob>> = None;
+    let mut f_16: Option<TFilter> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -1613,8 +1751,8 @@ impl TSerializable for TRegistration {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_7 = i_prot.read_bytes()?;
-            val.push(list_elem_7);
+            let list_elem_10 = i_prot.read_bytes()?;
+            val.push(list_elem_10);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -1623,8 +1761,8 @@ impl TSerializable for TRegistration {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_8 = i_prot.read_i16()?;
-            val.push(list_elem_8);
+            let list_elem_11 = i_prot.read_i16()?;
+            val.push(list_elem_11);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -1637,9 +1775,9 @@ impl TSerializable for TRegistration {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<i16, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_9 = i_prot.read_i16()?;
-            let map_val_10 = i_prot.read_string()?;
-            val.insert(map_key_9, map_val_10);
+            let map_key_12 = i_prot.read_i16()?;
+            let map_val_13 = i_prot.read_string()?;
+            val.insert(map_key_12, map_val_13);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
@@ -1672,9 +1810,9 @@ impl TSerializable for TRegistration {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_11 = i_prot.read_string()?;
-            let map_val_12 = i_prot.read_string()?;
-            val.insert(map_key_11, map_val_12);
+            let map_key_14 = i_prot.read_string()?;
+            let map_val_15 = i_prot.read_string()?;
+            val.insert(map_key_14, map_val_15);
           }
           i_prot.read_map_end()?;
           f_13 = Some(val);
@@ -1687,11 +1825,15 @@ impl TSerializable for TRegistration {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TRunningJob> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_13 = TRunningJob::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_13);
+            let list_elem_16 = TRunningJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_16);
           }
           i_prot.read_list_end()?;
           f_15 = Some(val);
+        },
+        16 => {
+          let val = TFilter::read_from_in_protocol(i_prot)?;
+          f_16 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -1716,6 +1858,7 @@ impl TSerializable for TRegistration {
       options: f_13,
       worker_i_d: f_14,
       running: f_15,
+      filter: f_16,
     };
     Ok(ret)
   }
@@ -1819,6 +1962,11 @@ impl TSerializable for TRegistration {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.filter {
+      o_prot.write_field_begin(&TFieldIdentifier::new("filter", TType::Struct, 16))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -1842,6 +1990,7 @@ impl Default for TRegistration {
       options: Some(BTreeMap::new()),
       worker_i_d: Some("".to_owned()),
       running: Some(Vec::new()),
+      filter: None,
     }
   }
 }
@@ -1903,8 +2052,8 @@ impl TSerializable for TRegistered {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_14 = i_prot.read_string()?;
-            val.push(list_elem_14);
+            let list_elem_17 = i_prot.read_string()?;
+            val.push(list_elem_17);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -2012,8 +2161,8 @@ impl TSerializable for TPrepared {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_15 = i_prot.read_bytes()?;
-            val.push(list_elem_15);
+            let list_elem_18 = i_prot.read_bytes()?;
+            val.push(list_elem_18);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -2022,8 +2171,8 @@ impl TSerializable for TPrepared {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_16 = i_prot.read_i16()?;
-            val.push(list_elem_16);
+            let list_elem_19 = i_prot.read_i16()?;
+            val.push(list_elem_19);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -2036,8 +2185,8 @@ impl TSerializable for TPrepared {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_17 = i_prot.read_string()?;
-            val.push(list_elem_17);
+            let list_elem_20 = i_prot.read_string()?;
+            val.push(list_elem_20);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -2267,8 +2416,8 @@ impl TSerializable for TAttached {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_18 = i_prot.read_string()?;
-            val.push(list_elem_18);
+            let list_elem_21 = i_prot.read_string()?;
+            val.push(list_elem_21);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -2285,8 +2434,8 @@ impl TSerializable for TAttached {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_19 = i_prot.read_string()?;
-            val.push(list_elem_19);
+            let list_elem_22 = i_prot.read_string()?;
+            val.push(list_elem_22);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -2454,8 +2603,8 @@ impl TSerializable for TPush {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_20 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_20);
+            let list_elem_23 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_23);
           }
           i_prot.read_list_end()?;
           f_6 = Some(val);
@@ -2727,8 +2876,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPush> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_21 = TPush::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_21);
+            let list_elem_24 = TPush::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_24);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -2737,8 +2886,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i64> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_22 = i_prot.read_i64()?;
-            val.push(list_elem_22);
+            let list_elem_25 = i_prot.read_i64()?;
+            val.push(list_elem_25);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -2747,8 +2896,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_23 = i_prot.read_string()?;
-            val.push(list_elem_23);
+            let list_elem_26 = i_prot.read_string()?;
+            val.push(list_elem_26);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -2765,8 +2914,8 @@ impl TSerializable for TBrokerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i64> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_24 = i_prot.read_i64()?;
-            val.push(list_elem_24);
+            let list_elem_27 = i_prot.read_i64()?;
+            val.push(list_elem_27);
           }
           i_prot.read_list_end()?;
           f_6 = Some(val);
@@ -2901,8 +3050,8 @@ impl TSerializable for TConsumerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPushResult> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_25 = TPushResult::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_25);
+            let list_elem_28 = TPushResult::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_28);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -2915,8 +3064,8 @@ impl TSerializable for TConsumerFrame {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TRunningJob> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_26 = TRunningJob::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_26);
+            let list_elem_29 = TRunningJob::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_29);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -3008,6 +3157,8 @@ pub struct TFetch {
   /// Continues an earlier fetch: its committedID, with its nextID as the position. If a seek has moved the subscriber back since, the
   /// position is ignored and this fetch starts at the checkpoint.
   pub committed_i_d: Option<TMessageID>,
+  /// With a subscriber, the topics and the filter must be the subscriber's. Requires fetchFiltered.
+  pub filter: Option<TFilter>,
   /// For a consumer that stores its own position: asks whether messages were removed before it read them. Pass the mark of the reply whose
   /// nextID is the position. Without such a reply, pass 2 if the position is the id of a message, 3 to expect every message that the
   /// partition ever had, and otherwise 1.
@@ -3017,7 +3168,7 @@ pub struct TFetch {
 }
 
 impl TFetch {
-  pub fn new<F1, F2, F3, F4, F5, F6, F8, F9>(position: F1, subscriber: F2, max_messages: F3, wait_ms: F4, topics: F5, committed_i_d: F6, mark: F8, max_bytes: F9) -> TFetch where F1: Into<Option<String>>, F2: Into<Option<Text>>, F3: Into<Option<i32>>, F4: Into<Option<i64>>, F5: Into<Option<Vec<Vec<u8>>>>, F6: Into<Option<TMessageID>>, F8: Into<Option<i64>>, F9: Into<Option<i32>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9>(position: F1, subscriber: F2, max_messages: F3, wait_ms: F4, topics: F5, committed_i_d: F6, filter: F7, mark: F8, max_bytes: F9) -> TFetch where F1: Into<Option<String>>, F2: Into<Option<Text>>, F3: Into<Option<i32>>, F4: Into<Option<i64>>, F5: Into<Option<Vec<Vec<u8>>>>, F6: Into<Option<TMessageID>>, F7: Into<Option<TFilter>>, F8: Into<Option<i64>>, F9: Into<Option<i32>> {
     TFetch {
       position: position.into(),
       subscriber: subscriber.into(),
@@ -3025,6 +3176,7 @@ impl TFetch {
       wait_ms: wait_ms.into(),
       topics: topics.into(),
       committed_i_d: committed_i_d.into(),
+      filter: filter.into(),
       mark: mark.into(),
       max_bytes: max_bytes.into(),
     }
@@ -3040,6 +3192,7 @@ impl TSerializable for TFetch {
     let mut f_4: Option<i64> = Some(0);
     let mut f_5: Option<Vec<Vec<u8>>> = None;
     let mut f_6: Option<TMessageID> = None;
+    let mut f_7: Option<TFilter> = None;
     let mut f_8: Option<i64> = None;
     let mut f_9: Option<i32> = None;
     loop {
@@ -3069,8 +3222,8 @@ impl TSerializable for TFetch {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_27 = i_prot.read_bytes()?;
-            val.push(list_elem_27);
+            let list_elem_30 = i_prot.read_bytes()?;
+            val.push(list_elem_30);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -3078,6 +3231,10 @@ impl TSerializable for TFetch {
         6 => {
           let val = TMessageID::read_from_in_protocol(i_prot)?;
           f_6 = Some(val);
+        },
+        7 => {
+          let val = TFilter::read_from_in_protocol(i_prot)?;
+          f_7 = Some(val);
         },
         8 => {
           let val = i_prot.read_i64()?;
@@ -3101,6 +3258,7 @@ impl TSerializable for TFetch {
       wait_ms: f_4,
       topics: f_5,
       committed_i_d: f_6,
+      filter: f_7,
       mark: f_8,
       max_bytes: f_9,
     };
@@ -3143,6 +3301,11 @@ impl TSerializable for TFetch {
       fld_var.write_to_out_protocol(o_prot)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.filter {
+      o_prot.write_field_begin(&TFieldIdentifier::new("filter", TType::Struct, 7))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
     if let Some(fld_var) = self.mark {
       o_prot.write_field_begin(&TFieldIdentifier::new("mark", TType::I64, 8))?;
       o_prot.write_i64(fld_var)?;
@@ -3167,6 +3330,7 @@ impl Default for TFetch {
       wait_ms: Some(0),
       topics: Some(Vec::new()),
       committed_i_d: None,
+      filter: None,
       mark: Some(0),
       max_bytes: Some(0),
     }
@@ -3234,8 +3398,8 @@ impl TSerializable for TFetched {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_28 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_28);
+            let list_elem_31 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_31);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -3517,9 +3681,9 @@ impl TSerializable for TQueueSpec {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_29 = i_prot.read_string()?;
-            let map_val_30 = i_prot.read_string()?;
-            val.insert(map_key_29, map_val_30);
+            let map_key_32 = i_prot.read_string()?;
+            let map_val_33 = i_prot.read_string()?;
+            val.insert(map_key_32, map_val_33);
           }
           i_prot.read_map_end()?;
           f_4 = Some(val);
@@ -3739,9 +3903,9 @@ impl TSerializable for TQueueDescription {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_31 = i_prot.read_string()?;
-            let map_val_32 = i_prot.read_string()?;
-            val.insert(map_key_31, map_val_32);
+            let map_key_34 = i_prot.read_string()?;
+            let map_val_35 = i_prot.read_string()?;
+            val.insert(map_key_34, map_val_35);
           }
           i_prot.read_map_end()?;
           f_5 = Some(val);
@@ -3754,8 +3918,8 @@ impl TSerializable for TQueueDescription {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_33 = i_prot.read_string()?;
-            val.push(list_elem_33);
+            let list_elem_36 = i_prot.read_string()?;
+            val.push(list_elem_36);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -3776,9 +3940,9 @@ impl TSerializable for TQueueDescription {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_34 = i_prot.read_string()?;
-            let map_val_35 = i_prot.read_string()?;
-            val.insert(map_key_34, map_val_35);
+            let map_key_37 = i_prot.read_string()?;
+            let map_val_38 = i_prot.read_string()?;
+            val.insert(map_key_37, map_val_38);
           }
           i_prot.read_map_end()?;
           f_11 = Some(val);
@@ -3942,10 +4106,12 @@ pub struct TSubscriberSpec {
   pub secrets: Option<Vec<String>>,
   /// A consumer is creating its own subscriber, so a later registration that names no topics or partitions gets all of them.
   pub from_consumer: Option<bool>,
+  /// Requires addSubscriberFiltered.
+  pub filter: Option<TFilter>,
 }
 
 impl TSubscriberSpec {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8>(name: F1, addresses: F2, topics: F3, partitions: F4, start_position: F5, options: F6, secrets: F7, from_consumer: F8) -> TSubscriberSpec where F1: Into<Option<Text>>, F2: Into<Option<Vec<String>>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<String, String>>>, F7: Into<Option<Vec<String>>>, F8: Into<Option<bool>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9>(name: F1, addresses: F2, topics: F3, partitions: F4, start_position: F5, options: F6, secrets: F7, from_consumer: F8, filter: F9) -> TSubscriberSpec where F1: Into<Option<Text>>, F2: Into<Option<Vec<String>>>, F3: Into<Option<Vec<Vec<u8>>>>, F4: Into<Option<Vec<i16>>>, F5: Into<Option<String>>, F6: Into<Option<BTreeMap<String, String>>>, F7: Into<Option<Vec<String>>>, F8: Into<Option<bool>>, F9: Into<Option<TFilter>> {
     TSubscriberSpec {
       name: name.into(),
       addresses: addresses.into(),
@@ -3955,6 +4121,7 @@ impl TSubscriberSpec {
       options: options.into(),
       secrets: secrets.into(),
       from_consumer: from_consumer.into(),
+      filter: filter.into(),
     }
   }
 }
@@ -3970,6 +4137,7 @@ impl TSerializable for TSubscriberSpec {
     let mut f_6: Option<BTreeMap<String, String>> = Some(BTreeMap::new());
     let mut f_7: Option<Vec<String>> = None;
     let mut f_8: Option<bool> = None;
+    let mut f_9: Option<TFilter> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -3985,8 +4153,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_36 = i_prot.read_string()?;
-            val.push(list_elem_36);
+            let list_elem_39 = i_prot.read_string()?;
+            val.push(list_elem_39);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -3995,8 +4163,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_37 = i_prot.read_bytes()?;
-            val.push(list_elem_37);
+            let list_elem_40 = i_prot.read_bytes()?;
+            val.push(list_elem_40);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -4005,8 +4173,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_38 = i_prot.read_i16()?;
-            val.push(list_elem_38);
+            let list_elem_41 = i_prot.read_i16()?;
+            val.push(list_elem_41);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -4019,9 +4187,9 @@ impl TSerializable for TSubscriberSpec {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_39 = i_prot.read_string()?;
-            let map_val_40 = i_prot.read_string()?;
-            val.insert(map_key_39, map_val_40);
+            let map_key_42 = i_prot.read_string()?;
+            let map_val_43 = i_prot.read_string()?;
+            val.insert(map_key_42, map_val_43);
           }
           i_prot.read_map_end()?;
           f_6 = Some(val);
@@ -4030,8 +4198,8 @@ impl TSerializable for TSubscriberSpec {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_41 = i_prot.read_string()?;
-            val.push(list_elem_41);
+            let list_elem_44 = i_prot.read_string()?;
+            val.push(list_elem_44);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -4039,6 +4207,10 @@ impl TSerializable for TSubscriberSpec {
         8 => {
           let val = i_prot.read_bool()?;
           f_8 = Some(val);
+        },
+        9 => {
+          let val = TFilter::read_from_in_protocol(i_prot)?;
+          f_9 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -4056,6 +4228,7 @@ impl TSerializable for TSubscriberSpec {
       options: f_6,
       secrets: f_7,
       from_consumer: f_8,
+      filter: f_9,
     };
     Ok(ret)
   }
@@ -4123,6 +4296,11 @@ impl TSerializable for TSubscriberSpec {
       o_prot.write_bool(fld_var)?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.filter {
+      o_prot.write_field_begin(&TFieldIdentifier::new("filter", TType::Struct, 9))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -4139,6 +4317,7 @@ impl Default for TSubscriberSpec {
       options: Some(BTreeMap::new()),
       secrets: Some(Vec::new()),
       from_consumer: Some(false),
+      filter: None,
     }
   }
 }
@@ -4594,8 +4773,8 @@ impl TSerializable for TMessageStanding {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCallDetails> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_42 = TCallDetails::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_42);
+            let list_elem_45 = TCallDetails::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_45);
           }
           i_prot.read_list_end()?;
           f_13 = Some(val);
@@ -4801,8 +4980,8 @@ impl TSerializable for TExplanation {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageStanding> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_43 = TMessageStanding::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_43);
+            let list_elem_46 = TMessageStanding::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_46);
           }
           i_prot.read_list_end()?;
           f_7 = Some(val);
@@ -4930,8 +5109,8 @@ impl TSerializable for TAttemptQuery {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_44 = i_prot.read_string()?;
-            val.push(list_elem_44);
+            let list_elem_47 = i_prot.read_string()?;
+            val.push(list_elem_47);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -5288,8 +5467,8 @@ impl TSerializable for TAttempts {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TAttempt> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_45 = TAttempt::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_45);
+            let list_elem_48 = TAttempt::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_48);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -5302,8 +5481,8 @@ impl TSerializable for TAttempts {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_46 = i_prot.read_string()?;
-            val.push(list_elem_46);
+            let list_elem_49 = i_prot.read_string()?;
+            val.push(list_elem_49);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -5833,10 +6012,13 @@ pub struct TSubscriptionStatus {
   /// With ordering by key: up to 20 keys that are held back and up to 10 others, the largest backlog first.
   pub keys: Option<Vec<TKeyStatus>>,
   pub blocked_partitions: Option<Vec<TBlockedPartition>>,
+  pub filter: Option<TFilter>,
+  /// Takes the place of `topics` if the filter has prefixes. `topics` is then empty, so older clients do not take it for the whole list.
+  pub exact_topics: Option<Vec<Vec<u8>>>,
 }
 
 impl TSubscriptionStatus {
-  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20, F21, F22, F23, F24>(name: F1, state: F2, endpoints: F3, topics: F4, lag_messages: F5, lag_exact: F6, lag_seconds: F7, in_flight: F8, attempts: F9, delivered: F10, failed: F11, expired_messages: F12, dead_lettered: F13, last_error: F14, last_error_time: F15, checkpoints: F16, warnings: F17, blocked_keys: F18, connections: F19, options: F20, call_latency_ms: F21, addresses: F22, keys: F23, blocked_partitions: F24) -> TSubscriptionStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<Vec<Vec<u8>>>>, F5: Into<Option<i64>>, F6: Into<Option<bool>>, F7: Into<Option<OrderedFloat<f64>>>, F8: Into<Option<i64>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<i64>>, F13: Into<Option<i64>>, F14: Into<Option<String>>, F15: Into<Option<String>>, F16: Into<Option<Vec<TCheckpoint>>>, F17: Into<Option<Vec<String>>>, F18: Into<Option<Vec<Vec<u8>>>>, F19: Into<Option<i32>>, F20: Into<Option<BTreeMap<String, String>>>, F21: Into<Option<OrderedFloat<f64>>>, F22: Into<Option<Vec<String>>>, F23: Into<Option<Vec<TKeyStatus>>>, F24: Into<Option<Vec<TBlockedPartition>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F7, F8, F9, F10, F11, F12, F13, F14, F15, F16, F17, F18, F19, F20, F21, F22, F23, F24, F30, F31>(name: F1, state: F2, endpoints: F3, topics: F4, lag_messages: F5, lag_exact: F6, lag_seconds: F7, in_flight: F8, attempts: F9, delivered: F10, failed: F11, expired_messages: F12, dead_lettered: F13, last_error: F14, last_error_time: F15, checkpoints: F16, warnings: F17, blocked_keys: F18, connections: F19, options: F20, call_latency_ms: F21, addresses: F22, keys: F23, blocked_partitions: F24, filter: F30, exact_topics: F31) -> TSubscriptionStatus where F1: Into<Option<Text>>, F2: Into<Option<String>>, F3: Into<Option<Vec<String>>>, F4: Into<Option<Vec<Vec<u8>>>>, F5: Into<Option<i64>>, F6: Into<Option<bool>>, F7: Into<Option<OrderedFloat<f64>>>, F8: Into<Option<i64>>, F9: Into<Option<i32>>, F10: Into<Option<i64>>, F11: Into<Option<i64>>, F12: Into<Option<i64>>, F13: Into<Option<i64>>, F14: Into<Option<String>>, F15: Into<Option<String>>, F16: Into<Option<Vec<TCheckpoint>>>, F17: Into<Option<Vec<String>>>, F18: Into<Option<Vec<Vec<u8>>>>, F19: Into<Option<i32>>, F20: Into<Option<BTreeMap<String, String>>>, F21: Into<Option<OrderedFloat<f64>>>, F22: Into<Option<Vec<String>>>, F23: Into<Option<Vec<TKeyStatus>>>, F24: Into<Option<Vec<TBlockedPartition>>>, F30: Into<Option<TFilter>>, F31: Into<Option<Vec<Vec<u8>>>> {
     TSubscriptionStatus {
       name: name.into(),
       state: state.into(),
@@ -5862,6 +6044,8 @@ impl TSubscriptionStatus {
       addresses: addresses.into(),
       keys: keys.into(),
       blocked_partitions: blocked_partitions.into(),
+      filter: filter.into(),
+      exact_topics: exact_topics.into(),
     }
   }
 }
@@ -5893,6 +6077,8 @@ impl TSerializable for TSubscriptionStatus {
     let mut f_22: Option<Vec<String>> = None;
     let mut f_23: Option<Vec<TKeyStatus>> = None;
     let mut f_24: Option<Vec<TBlockedPartition>> = None;
+    let mut f_30: Option<TFilter> = None;
+    let mut f_31: Option<Vec<Vec<u8>>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -5912,8 +6098,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_47 = i_prot.read_string()?;
-            val.push(list_elem_47);
+            let list_elem_50 = i_prot.read_string()?;
+            val.push(list_elem_50);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -5922,8 +6108,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_48 = i_prot.read_bytes()?;
-            val.push(list_elem_48);
+            let list_elem_51 = i_prot.read_bytes()?;
+            val.push(list_elem_51);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -5976,8 +6162,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TCheckpoint> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_49 = TCheckpoint::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_49);
+            let list_elem_52 = TCheckpoint::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_52);
           }
           i_prot.read_list_end()?;
           f_16 = Some(val);
@@ -5986,8 +6172,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_50 = i_prot.read_string()?;
-            val.push(list_elem_50);
+            let list_elem_53 = i_prot.read_string()?;
+            val.push(list_elem_53);
           }
           i_prot.read_list_end()?;
           f_17 = Some(val);
@@ -5996,8 +6182,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_51 = i_prot.read_bytes()?;
-            val.push(list_elem_51);
+            let list_elem_54 = i_prot.read_bytes()?;
+            val.push(list_elem_54);
           }
           i_prot.read_list_end()?;
           f_18 = Some(val);
@@ -6010,9 +6196,9 @@ impl TSerializable for TSubscriptionStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_52 = i_prot.read_string()?;
-            let map_val_53 = i_prot.read_string()?;
-            val.insert(map_key_52, map_val_53);
+            let map_key_55 = i_prot.read_string()?;
+            let map_val_56 = i_prot.read_string()?;
+            val.insert(map_key_55, map_val_56);
           }
           i_prot.read_map_end()?;
           f_20 = Some(val);
@@ -6025,8 +6211,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_54 = i_prot.read_string()?;
-            val.push(list_elem_54);
+            let list_elem_57 = i_prot.read_string()?;
+            val.push(list_elem_57);
           }
           i_prot.read_list_end()?;
           f_22 = Some(val);
@@ -6035,8 +6221,8 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeyStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_55 = TKeyStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_55);
+            let list_elem_58 = TKeyStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_58);
           }
           i_prot.read_list_end()?;
           f_23 = Some(val);
@@ -6045,11 +6231,25 @@ impl TSerializable for TSubscriptionStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBlockedPartition> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_56 = TBlockedPartition::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_56);
+            let list_elem_59 = TBlockedPartition::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_59);
           }
           i_prot.read_list_end()?;
           f_24 = Some(val);
+        },
+        30 => {
+          let val = TFilter::read_from_in_protocol(i_prot)?;
+          f_30 = Some(val);
+        },
+        31 => {
+          let list_ident = i_prot.read_list_begin()?;
+          let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
+          for _ in 0..list_ident.size {
+            let list_elem_60 = i_prot.read_bytes()?;
+            val.push(list_elem_60);
+          }
+          i_prot.read_list_end()?;
+          f_31 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -6083,6 +6283,8 @@ impl TSerializable for TSubscriptionStatus {
       addresses: f_22,
       keys: f_23,
       blocked_partitions: f_24,
+      filter: f_30,
+      exact_topics: f_31,
     };
     Ok(ret)
   }
@@ -6246,6 +6448,20 @@ impl TSerializable for TSubscriptionStatus {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.filter {
+      o_prot.write_field_begin(&TFieldIdentifier::new("filter", TType::Struct, 30))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.exact_topics {
+      o_prot.write_field_begin(&TFieldIdentifier::new("exactTopics", TType::List, 31))?;
+      o_prot.write_list_begin(&TListIdentifier::new(TType::String, fld_var.len() as i32))?;
+      for e in fld_var {
+        o_prot.write_bytes(e)?;
+      }
+      o_prot.write_list_end()?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -6278,6 +6494,8 @@ impl Default for TSubscriptionStatus {
       addresses: Some(Vec::new()),
       keys: Some(Vec::new()),
       blocked_partitions: Some(Vec::new()),
+      filter: None,
+      exact_topics: Some(Vec::new()),
     }
   }
 }
@@ -6515,8 +6733,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPartitionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_57 = TPartitionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_57);
+            let list_elem_61 = TPartitionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_61);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -6525,8 +6743,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_58 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_58);
+            let list_elem_62 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_62);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -6535,8 +6753,8 @@ impl TSerializable for TQueueStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_59 = i_prot.read_string()?;
-            val.push(list_elem_59);
+            let list_elem_63 = i_prot.read_string()?;
+            val.push(list_elem_63);
           }
           i_prot.read_list_end()?;
           f_5 = Some(val);
@@ -6553,9 +6771,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_60 = i_prot.read_string()?;
-            let map_val_61 = i_prot.read_i64()?;
-            val.insert(map_key_60, map_val_61);
+            let map_key_64 = i_prot.read_string()?;
+            let map_val_65 = i_prot.read_i64()?;
+            val.insert(map_key_64, map_val_65);
           }
           i_prot.read_map_end()?;
           f_8 = Some(val);
@@ -6564,9 +6782,9 @@ impl TSerializable for TQueueStatus {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_62 = i_prot.read_string()?;
-            let map_val_63 = i_prot.read_i64()?;
-            val.insert(map_key_62, map_val_63);
+            let map_key_66 = i_prot.read_string()?;
+            let map_val_67 = i_prot.read_i64()?;
+            val.insert(map_key_66, map_val_67);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -6931,8 +7149,8 @@ impl TSerializable for TQueueSummary {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_64 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_64);
+            let list_elem_68 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_68);
           }
           i_prot.read_list_end()?;
           f_8 = Some(val);
@@ -6941,9 +7159,9 @@ impl TSerializable for TQueueSummary {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, i64> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_65 = i_prot.read_string()?;
-            let map_val_66 = i_prot.read_i64()?;
-            val.insert(map_key_65, map_val_66);
+            let map_key_69 = i_prot.read_string()?;
+            let map_val_70 = i_prot.read_i64()?;
+            val.insert(map_key_69, map_val_70);
           }
           i_prot.read_map_end()?;
           f_9 = Some(val);
@@ -7271,8 +7489,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBrokerStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_67 = TBrokerStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_67);
+            let list_elem_71 = TBrokerStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_71);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -7281,8 +7499,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueSummary> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_68 = TQueueSummary::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_68);
+            let list_elem_72 = TQueueSummary::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_72);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -7295,8 +7513,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_69 = i_prot.read_string()?;
-            val.push(list_elem_69);
+            let list_elem_73 = i_prot.read_string()?;
+            val.push(list_elem_73);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -7305,8 +7523,8 @@ impl TSerializable for TClusterStatus {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TOutboxBacklog> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_70 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_70);
+            let list_elem_74 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_74);
           }
           i_prot.read_list_end()?;
           f_15 = Some(val);
@@ -7632,8 +7850,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_71 = i_prot.read_i16()?;
-            val.push(list_elem_71);
+            let list_elem_75 = i_prot.read_i16()?;
+            val.push(list_elem_75);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -7846,15 +8064,18 @@ pub struct TSubscriberChanges {
   pub topics: Option<Vec<Vec<u8>>>,
   pub options: Option<BTreeMap<String, String>>,
   pub secrets: Option<Vec<String>>,
+  /// Absent fields keep their values, except that new `topics` also replace the prefixes. Requires updateSubscriberFiltered.
+  pub filter: Option<TFilter>,
 }
 
 impl TSubscriberChanges {
-  pub fn new<F1, F2, F3, F4>(addresses: F1, topics: F2, options: F3, secrets: F4) -> TSubscriberChanges where F1: Into<Option<Vec<String>>>, F2: Into<Option<Vec<Vec<u8>>>>, F3: Into<Option<BTreeMap<String, String>>>, F4: Into<Option<Vec<String>>> {
+  pub fn new<F1, F2, F3, F4, F5>(addresses: F1, topics: F2, options: F3, secrets: F4, filter: F5) -> TSubscriberChanges where F1: Into<Option<Vec<String>>>, F2: Into<Option<Vec<Vec<u8>>>>, F3: Into<Option<BTreeMap<String, String>>>, F4: Into<Option<Vec<String>>>, F5: Into<Option<TFilter>> {
     TSubscriberChanges {
       addresses: addresses.into(),
       topics: topics.into(),
       options: options.into(),
       secrets: secrets.into(),
+      filter: filter.into(),
     }
   }
 }
@@ -7866,6 +8087,7 @@ impl TSerializable for TSubscriberChanges {
     let mut f_2: Option<Vec<Vec<u8>>> = None;
     let mut f_3: Option<BTreeMap<String, String>> = None;
     let mut f_4: Option<Vec<String>> = None;
+    let mut f_5: Option<TFilter> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
       if field_ident.field_type == TType::Stop {
@@ -7877,8 +8099,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_72 = i_prot.read_string()?;
-            val.push(list_elem_72);
+            let list_elem_76 = i_prot.read_string()?;
+            val.push(list_elem_76);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -7887,8 +8109,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_73 = i_prot.read_bytes()?;
-            val.push(list_elem_73);
+            let list_elem_77 = i_prot.read_bytes()?;
+            val.push(list_elem_77);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -7897,9 +8119,9 @@ impl TSerializable for TSubscriberChanges {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_74 = i_prot.read_string()?;
-            let map_val_75 = i_prot.read_string()?;
-            val.insert(map_key_74, map_val_75);
+            let map_key_78 = i_prot.read_string()?;
+            let map_val_79 = i_prot.read_string()?;
+            val.insert(map_key_78, map_val_79);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -7908,11 +8130,15 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_76 = i_prot.read_string()?;
-            val.push(list_elem_76);
+            let list_elem_80 = i_prot.read_string()?;
+            val.push(list_elem_80);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
+        },
+        5 => {
+          let val = TFilter::read_from_in_protocol(i_prot)?;
+          f_5 = Some(val);
         },
         _ => {
           i_prot.skip(field_ident.field_type)?;
@@ -7926,6 +8152,7 @@ impl TSerializable for TSubscriberChanges {
       topics: f_2,
       options: f_3,
       secrets: f_4,
+      filter: f_5,
     };
     Ok(ret)
   }
@@ -7969,6 +8196,11 @@ impl TSerializable for TSubscriberChanges {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.filter {
+      o_prot.write_field_begin(&TFieldIdentifier::new("filter", TType::Struct, 5))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
     o_prot.write_field_stop()?;
     o_prot.write_struct_end()
   }
@@ -7981,6 +8213,7 @@ impl Default for TSubscriberChanges {
       topics: Some(Vec::new()),
       options: Some(BTreeMap::new()),
       secrets: Some(Vec::new()),
+      filter: None,
     }
   }
 }
@@ -8376,8 +8609,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_77 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_77);
+            let list_elem_81 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_81);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -11788,8 +12021,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_78 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_78);
+            let list_elem_82 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_82);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -12082,8 +12315,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_79 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_79);
+            let list_elem_83 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_83);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -12339,8 +12572,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_80 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_80);
+            let list_elem_84 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_84);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -12529,8 +12762,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_81 = i_prot.read_bytes()?;
-            val.push(list_elem_81);
+            let list_elem_85 = i_prot.read_bytes()?;
+            val.push(list_elem_85);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -12664,8 +12897,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_82 = i_prot.read_bytes()?;
-            val.push(list_elem_82);
+            let list_elem_86 = i_prot.read_bytes()?;
+            val.push(list_elem_86);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -12745,8 +12978,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_83 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_83);
+            let list_elem_87 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_87);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -14063,8 +14296,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_84 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_84);
+            let list_elem_88 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_88);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -14422,8 +14655,8 @@ impl HQueueServicePublishManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_85 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_85);
+            let list_elem_89 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_89);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -14503,8 +14736,8 @@ impl HQueueServicePublishManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_86 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_86);
+            let list_elem_90 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_90);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -14995,6 +15228,8 @@ pub trait THQueueAdminServiceSyncClient {
   fn explain_message(&mut self, queue_name: Text, partition_i_d: i16, id: TMessageID, subscriber: Text) -> thrift::Result<TExplanation>;
   fn list_subscribers(&mut self, queue_name: Text) -> thrift::Result<Vec<TSubscriptionStatus>>;
   fn queue_status(&mut self, queue_name: Text) -> thrift::Result<TQueueStatus>;
+  /// Like queueStatus, but `subscriptions` has only this subscriber, if it exists. The others are not computed.
+  fn subscriber_status(&mut self, queue_name: Text, subscriber: Text) -> thrift::Result<TQueueStatus>;
   fn cluster_status(&mut self) -> thrift::Result<TClusterStatus>;
   /// Moves a partition to a broker (a name or host:port) and returns once that broker owns it. Requires PostgreSQL or HBase.
   fn move_partition(&mut self, queue_name: Text, partition_i_d: i16, broker: String) -> thrift::Result<()>;
@@ -15540,6 +15775,33 @@ impl <C: TThriftClient + THQueueAdminServiceSyncClientMarker> THQueueAdminServic
       result.ok_or()
     }
   }
+  fn subscriber_status(&mut self, queue_name: Text, subscriber: Text) -> thrift::Result<TQueueStatus> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("subscriberStatus", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceSubscriberStatusArgs { queue_name, subscriber };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("subscriberStatus", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceSubscriberStatusResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
   fn cluster_status(&mut self) -> thrift::Result<TClusterStatus> {
     (
       {
@@ -16013,6 +16275,8 @@ pub trait HQueueAdminServiceSyncHandler {
   fn handle_explain_message(&self, queue_name: Text, partition_i_d: i16, id: TMessageID, subscriber: Text) -> thrift::Result<TExplanation>;
   fn handle_list_subscribers(&self, queue_name: Text) -> thrift::Result<Vec<TSubscriptionStatus>>;
   fn handle_queue_status(&self, queue_name: Text) -> thrift::Result<TQueueStatus>;
+  /// Like queueStatus, but `subscriptions` has only this subscriber, if it exists. The others are not computed.
+  fn handle_subscriber_status(&self, queue_name: Text, subscriber: Text) -> thrift::Result<TQueueStatus>;
   fn handle_cluster_status(&self) -> thrift::Result<TClusterStatus>;
   /// Moves a partition to a broker (a name or host:port) and returns once that broker owns it. Requires PostgreSQL or HBase.
   fn handle_move_partition(&self, queue_name: Text, partition_i_d: i16, broker: String) -> thrift::Result<()>;
@@ -16111,6 +16375,9 @@ impl <H: HQueueAdminServiceSyncHandler> HQueueAdminServiceSyncProcessor<H> {
   }
   fn process_queue_status(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_queue_status(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_subscriber_status(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_subscriber_status(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
   fn process_cluster_status(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_cluster_status(&self.handler, incoming_sequence_number, i_prot, o_prot)
@@ -17245,6 +17512,66 @@ impl THQueueAdminServiceProcessFunctions {
       },
     }
   }
+  pub fn process_subscriber_status<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueAdminServiceSubscriberStatusArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_subscriber_status(args.queue_name, args.subscriber) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("subscriberStatus", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceSubscriberStatusResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceSubscriberStatusResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("subscriberStatus", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("subscriberStatus", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("subscriberStatus", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("subscriberStatus", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
   pub fn process_cluster_status<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let _ = HQueueAdminServiceClusterStatusArgs::read_from_in_protocol(i_prot)?;
     match handler.handle_cluster_status() {
@@ -18265,6 +18592,9 @@ impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncPro
       "queueStatus" => {
         self.process_queue_status(message_ident.sequence_number, i_prot, o_prot)
       },
+      "subscriberStatus" => {
+        self.process_subscriber_status(message_ident.sequence_number, i_prot, o_prot)
+      },
       "clusterStatus" => {
         self.process_cluster_status(message_ident.sequence_number, i_prot, o_prot)
       },
@@ -18418,8 +18748,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_87 = i_prot.read_string()?;
-            val.push(list_elem_87);
+            let list_elem_91 = i_prot.read_string()?;
+            val.push(list_elem_91);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -18541,8 +18871,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_88 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_88);
+            let list_elem_92 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_92);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -19393,9 +19723,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_89 = i_prot.read_string()?;
-            let map_val_90 = i_prot.read_string()?;
-            val.insert(map_key_89, map_val_90);
+            let map_key_93 = i_prot.read_string()?;
+            let map_val_94 = i_prot.read_string()?;
+            val.insert(map_key_93, map_val_94);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -19767,8 +20097,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_91 = i_prot.read_i16()?;
-            val.push(list_elem_91);
+            let list_elem_95 = i_prot.read_i16()?;
+            val.push(list_elem_95);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -19908,8 +20238,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_92 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_92);
+            let list_elem_96 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_96);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -20065,8 +20395,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_93 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_93);
+            let list_elem_97 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_97);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -20434,8 +20764,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_94 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_94);
+            let list_elem_98 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_98);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20588,6 +20918,142 @@ impl HQueueAdminServiceQueueStatusResult {
   }
   fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let struct_ident = TStructIdentifier::new("HQueueAdminServiceQueueStatusResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceSubscriberStatusArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceSubscriberStatusArgs {
+  queue_name: Text,
+  subscriber: Text,
+}
+
+impl HQueueAdminServiceSubscriberStatusArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSubscriberStatusArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueAdminServiceSubscriberStatusArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueAdminServiceSubscriberStatusArgs.subscriber", &f_2)?;
+    let ret = HQueueAdminServiceSubscriberStatusArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("subscriberStatus_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceSubscriberStatusResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceSubscriberStatusResult {
+  result_value: Option<TQueueStatus>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceSubscriberStatusResult {
+  fn ok_or(self) -> thrift::Result<TQueueStatus> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceSubscriberStatus"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceSubscriberStatusResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TQueueStatus> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TQueueStatus::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceSubscriberStatusResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceSubscriberStatusResult");
     o_prot.write_struct_begin(&struct_ident)?;
     if let Some(ref fld_var) = self.result_value {
       o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
@@ -21161,8 +21627,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_95 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_95);
+            let list_elem_99 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_99);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -21409,8 +21875,8 @@ impl HQueueAdminServiceReadBackupResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBackupPart> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_92 = TBackupPart::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_92);
+            let list_elem_100 = TBackupPart::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_100);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -21670,8 +22136,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_96 = i_prot.read_string()?;
-            val.push(list_elem_96);
+            let list_elem_101 = i_prot.read_string()?;
+            val.push(list_elem_101);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -21883,8 +22349,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_97 = i_prot.read_i16()?;
-            val.push(list_elem_97);
+            let list_elem_102 = i_prot.read_i16()?;
+            val.push(list_elem_102);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -22352,8 +22818,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_98 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_98);
+            let list_elem_103 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_103);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -22687,8 +23153,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_99 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_99);
+            let list_elem_104 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_104);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -22773,8 +23239,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_100 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_100);
+            let list_elem_105 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_105);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -22808,6 +23274,1705 @@ impl HQueueAdminServiceLocateDeadLettersResult {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueFilterService service client
+//
+
+/// The methods that accept a TFilter, on the same port. Each works like the method without the suffix. A broker before 0.1.2 would ignore the
+/// unknown field, but it rejects these names.
+pub trait THQueueFilterServiceSyncClient {
+  fn message_scanner_open_filtered(&mut self, queue_name: Text, partition_i_d: i16, message_scan: TMessageScan) -> thrift::Result<ScannerID>;
+  fn fetch_filtered(&mut self, queue_name: Text, partition_i_d: i16, what: TFetch) -> thrift::Result<TFetched>;
+  fn subscribe_filtered(&mut self, queue_name: Text, registration: TRegistration) -> thrift::Result<TRegistered>;
+  fn attach_filtered(&mut self, queue_name: Text, registration: TRegistration, consumer_i_d: String) -> thrift::Result<TAttached>;
+  fn prepare_subscriber_filtered(&mut self, queue_name: Text, registration: TRegistration) -> thrift::Result<TPrepared>;
+  fn add_subscriber_filtered(&mut self, queue_name: Text, spec: TSubscriberSpec) -> thrift::Result<()>;
+  fn update_subscriber_filtered(&mut self, queue_name: Text, subscriber: Text, changes: TSubscriberChanges) -> thrift::Result<()>;
+}
+
+pub trait THQueueFilterServiceSyncClientMarker {}
+
+pub struct HQueueFilterServiceSyncClient<IP, OP> where IP: TInputProtocol, OP: TOutputProtocol {
+  _i_prot: IP,
+  _o_prot: OP,
+  _sequence_number: i32,
+}
+
+impl <IP, OP> HQueueFilterServiceSyncClient<IP, OP> where IP: TInputProtocol, OP: TOutputProtocol {
+  pub fn new(input_protocol: IP, output_protocol: OP) -> HQueueFilterServiceSyncClient<IP, OP> {
+    HQueueFilterServiceSyncClient { _i_prot: input_protocol, _o_prot: output_protocol, _sequence_number: 0 }
+  }
+}
+
+impl <IP, OP> TThriftClient for HQueueFilterServiceSyncClient<IP, OP> where IP: TInputProtocol, OP: TOutputProtocol {
+  fn i_prot_mut(&mut self) -> &mut dyn TInputProtocol { &mut self._i_prot }
+  fn o_prot_mut(&mut self) -> &mut dyn TOutputProtocol { &mut self._o_prot }
+  fn sequence_number(&self) -> i32 { self._sequence_number }
+  fn increment_sequence_number(&mut self) -> i32 { self._sequence_number += 1; self._sequence_number }
+}
+
+impl <IP, OP> THQueueFilterServiceSyncClientMarker for HQueueFilterServiceSyncClient<IP, OP> where IP: TInputProtocol, OP: TOutputProtocol {}
+
+impl <C: TThriftClient + THQueueFilterServiceSyncClientMarker> THQueueFilterServiceSyncClient for C {
+  fn message_scanner_open_filtered(&mut self, queue_name: Text, partition_i_d: i16, message_scan: TMessageScan) -> thrift::Result<ScannerID> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("messageScannerOpenFiltered", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueFilterServiceMessageScannerOpenFilteredArgs { queue_name, partition_i_d, message_scan };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("messageScannerOpenFiltered", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueFilterServiceMessageScannerOpenFilteredResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn fetch_filtered(&mut self, queue_name: Text, partition_i_d: i16, what: TFetch) -> thrift::Result<TFetched> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("fetchFiltered", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueFilterServiceFetchFilteredArgs { queue_name, partition_i_d, what };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("fetchFiltered", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueFilterServiceFetchFilteredResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn subscribe_filtered(&mut self, queue_name: Text, registration: TRegistration) -> thrift::Result<TRegistered> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("subscribeFiltered", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueFilterServiceSubscribeFilteredArgs { queue_name, registration };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("subscribeFiltered", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueFilterServiceSubscribeFilteredResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn attach_filtered(&mut self, queue_name: Text, registration: TRegistration, consumer_i_d: String) -> thrift::Result<TAttached> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("attachFiltered", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueFilterServiceAttachFilteredArgs { queue_name, registration, consumer_i_d };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("attachFiltered", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueFilterServiceAttachFilteredResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn prepare_subscriber_filtered(&mut self, queue_name: Text, registration: TRegistration) -> thrift::Result<TPrepared> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("prepareSubscriberFiltered", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueFilterServicePrepareSubscriberFilteredArgs { queue_name, registration };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("prepareSubscriberFiltered", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueFilterServicePrepareSubscriberFilteredResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn add_subscriber_filtered(&mut self, queue_name: Text, spec: TSubscriberSpec) -> thrift::Result<()> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("addSubscriberFiltered", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueFilterServiceAddSubscriberFilteredArgs { queue_name, spec };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("addSubscriberFiltered", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueFilterServiceAddSubscriberFilteredResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+  fn update_subscriber_filtered(&mut self, queue_name: Text, subscriber: Text, changes: TSubscriberChanges) -> thrift::Result<()> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("updateSubscriberFiltered", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueFilterServiceUpdateSubscriberFilteredArgs { queue_name, subscriber, changes };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("updateSubscriberFiltered", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueFilterServiceUpdateSubscriberFilteredResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
+}
+
+//
+// HQueueFilterService service processor
+//
+
+/// The methods that accept a TFilter, on the same port. Each works like the method without the suffix. A broker before 0.1.2 would ignore the
+/// unknown field, but it rejects these names.
+pub trait HQueueFilterServiceSyncHandler {
+  fn handle_message_scanner_open_filtered(&self, queue_name: Text, partition_i_d: i16, message_scan: TMessageScan) -> thrift::Result<ScannerID>;
+  fn handle_fetch_filtered(&self, queue_name: Text, partition_i_d: i16, what: TFetch) -> thrift::Result<TFetched>;
+  fn handle_subscribe_filtered(&self, queue_name: Text, registration: TRegistration) -> thrift::Result<TRegistered>;
+  fn handle_attach_filtered(&self, queue_name: Text, registration: TRegistration, consumer_i_d: String) -> thrift::Result<TAttached>;
+  fn handle_prepare_subscriber_filtered(&self, queue_name: Text, registration: TRegistration) -> thrift::Result<TPrepared>;
+  fn handle_add_subscriber_filtered(&self, queue_name: Text, spec: TSubscriberSpec) -> thrift::Result<()>;
+  fn handle_update_subscriber_filtered(&self, queue_name: Text, subscriber: Text, changes: TSubscriberChanges) -> thrift::Result<()>;
+}
+
+pub struct HQueueFilterServiceSyncProcessor<H: HQueueFilterServiceSyncHandler> {
+  handler: H,
+}
+
+impl <H: HQueueFilterServiceSyncHandler> HQueueFilterServiceSyncProcessor<H> {
+  pub fn new(handler: H) -> HQueueFilterServiceSyncProcessor<H> {
+    HQueueFilterServiceSyncProcessor {
+      handler,
+    }
+  }
+  fn process_message_scanner_open_filtered(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueFilterServiceProcessFunctions::process_message_scanner_open_filtered(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_fetch_filtered(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueFilterServiceProcessFunctions::process_fetch_filtered(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_subscribe_filtered(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueFilterServiceProcessFunctions::process_subscribe_filtered(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_attach_filtered(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueFilterServiceProcessFunctions::process_attach_filtered(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_prepare_subscriber_filtered(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueFilterServiceProcessFunctions::process_prepare_subscriber_filtered(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_add_subscriber_filtered(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueFilterServiceProcessFunctions::process_add_subscriber_filtered(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_update_subscriber_filtered(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueFilterServiceProcessFunctions::process_update_subscriber_filtered(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+}
+
+pub struct THQueueFilterServiceProcessFunctions;
+
+impl THQueueFilterServiceProcessFunctions {
+  pub fn process_message_scanner_open_filtered<H: HQueueFilterServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueFilterServiceMessageScannerOpenFilteredArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_message_scanner_open_filtered(args.queue_name, args.partition_i_d, args.message_scan) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("messageScannerOpenFiltered", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueFilterServiceMessageScannerOpenFilteredResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueFilterServiceMessageScannerOpenFilteredResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("messageScannerOpenFiltered", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("messageScannerOpenFiltered", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("messageScannerOpenFiltered", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("messageScannerOpenFiltered", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_fetch_filtered<H: HQueueFilterServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueFilterServiceFetchFilteredArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_fetch_filtered(args.queue_name, args.partition_i_d, args.what) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("fetchFiltered", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueFilterServiceFetchFilteredResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueFilterServiceFetchFilteredResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("fetchFiltered", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("fetchFiltered", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("fetchFiltered", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("fetchFiltered", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_subscribe_filtered<H: HQueueFilterServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueFilterServiceSubscribeFilteredArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_subscribe_filtered(args.queue_name, args.registration) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("subscribeFiltered", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueFilterServiceSubscribeFilteredResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueFilterServiceSubscribeFilteredResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("subscribeFiltered", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("subscribeFiltered", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("subscribeFiltered", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("subscribeFiltered", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_attach_filtered<H: HQueueFilterServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueFilterServiceAttachFilteredArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_attach_filtered(args.queue_name, args.registration, args.consumer_i_d) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("attachFiltered", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueFilterServiceAttachFilteredResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueFilterServiceAttachFilteredResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("attachFiltered", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("attachFiltered", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("attachFiltered", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("attachFiltered", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_prepare_subscriber_filtered<H: HQueueFilterServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueFilterServicePrepareSubscriberFilteredArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_prepare_subscriber_filtered(args.queue_name, args.registration) {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("prepareSubscriberFiltered", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueFilterServicePrepareSubscriberFilteredResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueFilterServicePrepareSubscriberFilteredResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("prepareSubscriberFiltered", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("prepareSubscriberFiltered", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("prepareSubscriberFiltered", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("prepareSubscriberFiltered", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_add_subscriber_filtered<H: HQueueFilterServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueFilterServiceAddSubscriberFilteredArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_add_subscriber_filtered(args.queue_name, args.spec) {
+      Ok(_) => {
+        let message_ident = TMessageIdentifier::new("addSubscriberFiltered", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueFilterServiceAddSubscriberFilteredResult { error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueFilterServiceAddSubscriberFilteredResult{ error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("addSubscriberFiltered", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("addSubscriberFiltered", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("addSubscriberFiltered", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("addSubscriberFiltered", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+  pub fn process_update_subscriber_filtered<H: HQueueFilterServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let args = HQueueFilterServiceUpdateSubscriberFilteredArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_update_subscriber_filtered(args.queue_name, args.subscriber, args.changes) {
+      Ok(_) => {
+        let message_ident = TMessageIdentifier::new("updateSubscriberFiltered", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueFilterServiceUpdateSubscriberFilteredResult { error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueFilterServiceUpdateSubscriberFilteredResult{ error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("updateSubscriberFiltered", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("updateSubscriberFiltered", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("updateSubscriberFiltered", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("updateSubscriberFiltered", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
+}
+
+impl <H: HQueueFilterServiceSyncHandler> TProcessor for HQueueFilterServiceSyncProcessor<H> {
+  fn process(&self, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let message_ident = i_prot.read_message_begin()?;
+    let res = match &*message_ident.name {
+      "messageScannerOpenFiltered" => {
+        self.process_message_scanner_open_filtered(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "fetchFiltered" => {
+        self.process_fetch_filtered(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "subscribeFiltered" => {
+        self.process_subscribe_filtered(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "attachFiltered" => {
+        self.process_attach_filtered(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "prepareSubscriberFiltered" => {
+        self.process_prepare_subscriber_filtered(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "addSubscriberFiltered" => {
+        self.process_add_subscriber_filtered(message_ident.sequence_number, i_prot, o_prot)
+      },
+      "updateSubscriberFiltered" => {
+        self.process_update_subscriber_filtered(message_ident.sequence_number, i_prot, o_prot)
+      },
+      method => {
+        Err(
+          thrift::Error::Application(
+            ApplicationError::new(
+              ApplicationErrorKind::UnknownMethod,
+              format!("unknown method {}", method)
+            )
+          )
+        )
+      },
+    };
+    thrift::server::handle_process_result(&message_ident, res, o_prot)
+  }
+}
+
+//
+// HQueueFilterServiceMessageScannerOpenFilteredArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueFilterServiceMessageScannerOpenFilteredArgs {
+  queue_name: Text,
+  partition_i_d: i16,
+  message_scan: TMessageScan,
+}
+
+impl HQueueFilterServiceMessageScannerOpenFilteredArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueFilterServiceMessageScannerOpenFilteredArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<i16> = None;
+    let mut f_3: Option<TMessageScan> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i16()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = TMessageScan::read_from_in_protocol(i_prot)?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueFilterServiceMessageScannerOpenFilteredArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueFilterServiceMessageScannerOpenFilteredArgs.partition_i_d", &f_2)?;
+    verify_required_field_exists("HQueueFilterServiceMessageScannerOpenFilteredArgs.message_scan", &f_3)?;
+    let ret = HQueueFilterServiceMessageScannerOpenFilteredArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      partition_i_d: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      message_scan: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("messageScannerOpenFiltered_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("partitionID", TType::I16, 2))?;
+    o_prot.write_i16(self.partition_i_d)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("messageScan", TType::Struct, 3))?;
+    self.message_scan.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueFilterServiceMessageScannerOpenFilteredResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueFilterServiceMessageScannerOpenFilteredResult {
+  result_value: Option<ScannerID>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueFilterServiceMessageScannerOpenFilteredResult {
+  fn ok_or(self) -> thrift::Result<ScannerID> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueFilterServiceMessageScannerOpenFiltered"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueFilterServiceMessageScannerOpenFilteredResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<ScannerID> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = i_prot.read_i32()?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueFilterServiceMessageScannerOpenFilteredResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueFilterServiceMessageScannerOpenFilteredResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::I32, 0))?;
+      o_prot.write_i32(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueFilterServiceFetchFilteredArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueFilterServiceFetchFilteredArgs {
+  queue_name: Text,
+  partition_i_d: i16,
+  what: TFetch,
+}
+
+impl HQueueFilterServiceFetchFilteredArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueFilterServiceFetchFilteredArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<i16> = None;
+    let mut f_3: Option<TFetch> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_i16()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = TFetch::read_from_in_protocol(i_prot)?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueFilterServiceFetchFilteredArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueFilterServiceFetchFilteredArgs.partition_i_d", &f_2)?;
+    verify_required_field_exists("HQueueFilterServiceFetchFilteredArgs.what", &f_3)?;
+    let ret = HQueueFilterServiceFetchFilteredArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      partition_i_d: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      what: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("fetchFiltered_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("partitionID", TType::I16, 2))?;
+    o_prot.write_i16(self.partition_i_d)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("what", TType::Struct, 3))?;
+    self.what.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueFilterServiceFetchFilteredResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueFilterServiceFetchFilteredResult {
+  result_value: Option<TFetched>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueFilterServiceFetchFilteredResult {
+  fn ok_or(self) -> thrift::Result<TFetched> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueFilterServiceFetchFiltered"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueFilterServiceFetchFilteredResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TFetched> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TFetched::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueFilterServiceFetchFilteredResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueFilterServiceFetchFilteredResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueFilterServiceSubscribeFilteredArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueFilterServiceSubscribeFilteredArgs {
+  queue_name: Text,
+  registration: TRegistration,
+}
+
+impl HQueueFilterServiceSubscribeFilteredArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueFilterServiceSubscribeFilteredArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<TRegistration> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = TRegistration::read_from_in_protocol(i_prot)?;
+          f_2 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueFilterServiceSubscribeFilteredArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueFilterServiceSubscribeFilteredArgs.registration", &f_2)?;
+    let ret = HQueueFilterServiceSubscribeFilteredArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      registration: f_2.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("subscribeFiltered_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("registration", TType::Struct, 2))?;
+    self.registration.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueFilterServiceSubscribeFilteredResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueFilterServiceSubscribeFilteredResult {
+  result_value: Option<TRegistered>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueFilterServiceSubscribeFilteredResult {
+  fn ok_or(self) -> thrift::Result<TRegistered> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueFilterServiceSubscribeFiltered"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueFilterServiceSubscribeFilteredResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TRegistered> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TRegistered::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueFilterServiceSubscribeFilteredResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueFilterServiceSubscribeFilteredResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueFilterServiceAttachFilteredArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueFilterServiceAttachFilteredArgs {
+  queue_name: Text,
+  registration: TRegistration,
+  consumer_i_d: String,
+}
+
+impl HQueueFilterServiceAttachFilteredArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueFilterServiceAttachFilteredArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<TRegistration> = None;
+    let mut f_3: Option<String> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = TRegistration::read_from_in_protocol(i_prot)?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = i_prot.read_string()?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueFilterServiceAttachFilteredArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueFilterServiceAttachFilteredArgs.registration", &f_2)?;
+    verify_required_field_exists("HQueueFilterServiceAttachFilteredArgs.consumer_i_d", &f_3)?;
+    let ret = HQueueFilterServiceAttachFilteredArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      registration: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      consumer_i_d: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("attachFiltered_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("registration", TType::Struct, 2))?;
+    self.registration.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("consumerID", TType::String, 3))?;
+    o_prot.write_string(&self.consumer_i_d)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueFilterServiceAttachFilteredResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueFilterServiceAttachFilteredResult {
+  result_value: Option<TAttached>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueFilterServiceAttachFilteredResult {
+  fn ok_or(self) -> thrift::Result<TAttached> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueFilterServiceAttachFiltered"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueFilterServiceAttachFilteredResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TAttached> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TAttached::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueFilterServiceAttachFilteredResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueFilterServiceAttachFilteredResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueFilterServicePrepareSubscriberFilteredArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueFilterServicePrepareSubscriberFilteredArgs {
+  queue_name: Text,
+  registration: TRegistration,
+}
+
+impl HQueueFilterServicePrepareSubscriberFilteredArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueFilterServicePrepareSubscriberFilteredArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<TRegistration> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = TRegistration::read_from_in_protocol(i_prot)?;
+          f_2 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueFilterServicePrepareSubscriberFilteredArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueFilterServicePrepareSubscriberFilteredArgs.registration", &f_2)?;
+    let ret = HQueueFilterServicePrepareSubscriberFilteredArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      registration: f_2.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("prepareSubscriberFiltered_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("registration", TType::Struct, 2))?;
+    self.registration.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueFilterServicePrepareSubscriberFilteredResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueFilterServicePrepareSubscriberFilteredResult {
+  result_value: Option<TPrepared>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueFilterServicePrepareSubscriberFilteredResult {
+  fn ok_or(self) -> thrift::Result<TPrepared> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueFilterServicePrepareSubscriberFiltered"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueFilterServicePrepareSubscriberFilteredResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TPrepared> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TPrepared::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueFilterServicePrepareSubscriberFilteredResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueFilterServicePrepareSubscriberFilteredResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueFilterServiceAddSubscriberFilteredArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueFilterServiceAddSubscriberFilteredArgs {
+  queue_name: Text,
+  spec: TSubscriberSpec,
+}
+
+impl HQueueFilterServiceAddSubscriberFilteredArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueFilterServiceAddSubscriberFilteredArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<TSubscriberSpec> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = TSubscriberSpec::read_from_in_protocol(i_prot)?;
+          f_2 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueFilterServiceAddSubscriberFilteredArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueFilterServiceAddSubscriberFilteredArgs.spec", &f_2)?;
+    let ret = HQueueFilterServiceAddSubscriberFilteredArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      spec: f_2.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("addSubscriberFiltered_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("spec", TType::Struct, 2))?;
+    self.spec.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueFilterServiceAddSubscriberFilteredResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueFilterServiceAddSubscriberFilteredResult {
+  error: Option<HQueueError>,
+}
+
+impl HQueueFilterServiceAddSubscriberFilteredResult {
+  fn ok_or(self) -> thrift::Result<()> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else {
+      Ok(())
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueFilterServiceAddSubscriberFilteredResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueFilterServiceAddSubscriberFilteredResult {
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueFilterServiceAddSubscriberFilteredResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueFilterServiceUpdateSubscriberFilteredArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueFilterServiceUpdateSubscriberFilteredArgs {
+  queue_name: Text,
+  subscriber: Text,
+  changes: TSubscriberChanges,
+}
+
+impl HQueueFilterServiceUpdateSubscriberFilteredArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueFilterServiceUpdateSubscriberFilteredArgs> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<Text> = None;
+    let mut f_2: Option<Text> = None;
+    let mut f_3: Option<TSubscriberChanges> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = i_prot.read_bytes()?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let val = i_prot.read_bytes()?;
+          f_2 = Some(val);
+        },
+        3 => {
+          let val = TSubscriberChanges::read_from_in_protocol(i_prot)?;
+          f_3 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    verify_required_field_exists("HQueueFilterServiceUpdateSubscriberFilteredArgs.queue_name", &f_1)?;
+    verify_required_field_exists("HQueueFilterServiceUpdateSubscriberFilteredArgs.subscriber", &f_2)?;
+    verify_required_field_exists("HQueueFilterServiceUpdateSubscriberFilteredArgs.changes", &f_3)?;
+    let ret = HQueueFilterServiceUpdateSubscriberFilteredArgs {
+      queue_name: f_1.expect("auto-generated code should have checked for presence of required fields"),
+      subscriber: f_2.expect("auto-generated code should have checked for presence of required fields"),
+      changes: f_3.expect("auto-generated code should have checked for presence of required fields"),
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("updateSubscriberFiltered_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("queueName", TType::String, 1))?;
+    o_prot.write_bytes(&self.queue_name)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("subscriber", TType::String, 2))?;
+    o_prot.write_bytes(&self.subscriber)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_begin(&TFieldIdentifier::new("changes", TType::Struct, 3))?;
+    self.changes.write_to_out_protocol(o_prot)?;
+    o_prot.write_field_end()?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueFilterServiceUpdateSubscriberFilteredResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueFilterServiceUpdateSubscriberFilteredResult {
+  error: Option<HQueueError>,
+}
+
+impl HQueueFilterServiceUpdateSubscriberFilteredResult {
+  fn ok_or(self) -> thrift::Result<()> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else {
+      Ok(())
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueFilterServiceUpdateSubscriberFilteredResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueFilterServiceUpdateSubscriberFilteredResult {
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueFilterServiceUpdateSubscriberFilteredResult");
+    o_prot.write_struct_begin(&struct_ident)?;
     if let Some(ref fld_var) = self.error {
       o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
       fld_var.write_to_out_protocol(o_prot)?;
@@ -23441,8 +25606,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_101 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_101);
+            let list_elem_106 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_106);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -23679,8 +25844,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_102 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_102);
+            let list_elem_107 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_107);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -23766,8 +25931,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_103 = i_prot.read_i16()?;
-            val.push(list_elem_103);
+            let list_elem_108 = i_prot.read_i16()?;
+            val.push(list_elem_108);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -23857,8 +26022,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_104 = i_prot.read_i16()?;
-            val.push(list_elem_104);
+            let list_elem_109 = i_prot.read_i16()?;
+            val.push(list_elem_109);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use thrift::protocol::{TInputProtocol, TOutputProtocol};
 
 use super::{Arguments, Method, WireValue, read_fields, write_field};
+use crate::filter::Filter;
 use crate::generated::*;
 
 /// A line is: the marker, the name of the method, the name of the arguments' struct, the arguments with their field numbers and
 /// the type of the result. What the methods do stands in `idl/hqueue.thrift`.
 macro_rules! methods {
     ($(
-        $marker:ident = $name:literal $args:ident ( $($id:literal: $field:ident: $t:ty),* ) -> $success:ty;
+        $marker:ident = $name:literal $args:ident ( $($id:literal: $field:ident: $t:ty),* ) -> $success:ty $(, filter in $filtered:ident)?;
     )*) => { $(
         #[doc = concat!("`", $name, "`")]
         #[derive(Clone, Copy, Debug)]
@@ -28,6 +29,16 @@ macro_rules! methods {
             const AT_OWNER: &'static str = concat!("owner:", $name);
             type Args = $args;
             type Success = $success;
+
+            $(const ACCEPTS_FILTER: bool = true;
+
+            fn name_for(args: &$args) -> &'static str {
+                if Filter::from_wire(args.$filtered.filter.clone()).is_empty() { $name } else { concat!($name, "Filtered") }
+            }
+
+            fn owner_name_for(args: &$args) -> &'static str {
+                if Self::name_for(args) == $name { Self::AT_OWNER } else { concat!("owner:", $name, "Filtered") }
+            })?
         }
 
         impl Arguments for $args {
@@ -63,7 +74,7 @@ methods! {
 // HQueueService
 methods! {
     MessageScannerOpen = "messageScannerOpen"
-        MessageScannerOpenArgs(1: queue_name: Text, 2: partition: i16, 3: scan: TMessageScan) -> ScannerID;
+        MessageScannerOpenArgs(1: queue_name: Text, 2: partition: i16, 3: scan: TMessageScan) -> ScannerID, filter in scan;
     MessageScannerGet = "messageScannerGet" MessageScannerGetArgs(1: id: ScannerID) -> TMessage;
     MessageScannerGetList = "messageScannerGetList"
         MessageScannerGetListArgs(1: id: ScannerID, 2: nb_messages: i32) -> Vec<TMessage>;
@@ -78,9 +89,9 @@ methods! {
     GetDataLocations = "getDataLocations" GetDataLocationsArgs(1: queue_name: Text) -> Vec<Text>;
     PutMessagesForIds = "putMessagesForIds"
         PutMessagesForIdsArgs(1: queue_name: Text, 2: partition: i16, 3: messages: Vec<TMessage>) -> TPutResult;
-    Fetch = "fetch" FetchArgs(1: queue_name: Text, 2: partition: i16, 3: what: TFetch) -> TFetched;
+    Fetch = "fetch" FetchArgs(1: queue_name: Text, 2: partition: i16, 3: what: TFetch) -> TFetched, filter in what;
     Commit = "commit" CommitArgs(1: queue_name: Text, 2: subscriber: Text, 3: partition: i16, 4: next_id: TMessageID) -> ();
-    Subscribe = "subscribe" SubscribeArgs(1: queue_name: Text, 2: registration: TRegistration) -> TRegistered;
+    Subscribe = "subscribe" SubscribeArgs(1: queue_name: Text, 2: registration: TRegistration) -> TRegistered, filter in registration;
     Renew = "renew" RenewArgs(1: registration_id: i64) -> ();
     Unsubscribe = "unsubscribe" UnsubscribeArgs(1: registration_id: i64) -> ();
     MessageScannerReport = "messageScannerReport" MessageScannerReportArgs(1: id: ScannerID) -> TScanReport;
@@ -93,9 +104,11 @@ methods! {
         1: queue_name: Text, 2: subscriber: Text, 3: partition: i16, 4: next_id: TMessageID, 5: committed_id: TMessageID
     ) -> bool;
     PublishMany = "publishMany" PublishManyArgs(1: queue_name: Text, 2: requests: Vec<TPublishRequest>) -> Vec<TPublishOutcome>;
-    Attach = "attach" AttachArgs(1: queue_name: Text, 2: registration: TRegistration, 3: consumer_id: String) -> TAttached;
+    Attach = "attach" AttachArgs(1: queue_name: Text, 2: registration: TRegistration, 3: consumer_id: String) -> TAttached,
+        filter in registration;
     Identify = "identify" IdentifyArgs(1: queue_name: Text) -> TIdentity;
-    PrepareSubscriber = "prepareSubscriber" PrepareSubscriberArgs(1: queue_name: Text, 2: registration: TRegistration) -> TPrepared;
+    PrepareSubscriber = "prepareSubscriber" PrepareSubscriberArgs(1: queue_name: Text, 2: registration: TRegistration) -> TPrepared,
+        filter in registration;
 }
 
 // HQueueAdminService
@@ -107,7 +120,7 @@ methods! {
     EnableQueue = "enableQueue" EnableQueueArgs(1: queue_name: Text) -> ();
     DropQueue = "dropQueue" DropQueueArgs(1: queue_name: Text) -> ();
     TruncateQueue = "truncateQueue" TruncateQueueArgs(1: queue_name: Text) -> ();
-    AddSubscriber = "addSubscriber" AddSubscriberArgs(1: queue_name: Text, 2: spec: TSubscriberSpec) -> ();
+    AddSubscriber = "addSubscriber" AddSubscriberArgs(1: queue_name: Text, 2: spec: TSubscriberSpec) -> (), filter in spec;
     DeleteSubscriber = "deleteSubscriber" DeleteSubscriberArgs(1: queue_name: Text, 2: subscriber: Text) -> ();
     SetSubscriber = "setSubscriber"
         SetSubscriberArgs(1: queue_name: Text, 2: subscriber: Text, 3: options: BTreeMap<String, String>) -> ();
@@ -123,6 +136,7 @@ methods! {
         ExplainMessageArgs(1: queue_name: Text, 2: partition: i16, 3: id: TMessageID, 4: subscriber: Text) -> TExplanation;
     ListSubscribers = "listSubscribers" ListSubscribersArgs(1: queue_name: Text) -> Vec<TSubscriptionStatus>;
     QueueStatus = "queueStatus" QueueStatusArgs(1: queue_name: Text) -> TQueueStatus;
+    SubscriberStatus = "subscriberStatus" SubscriberStatusArgs(1: queue_name: Text, 2: subscriber: Text) -> TQueueStatus;
     ClusterStatus = "clusterStatus" ClusterStatusArgs() -> TClusterStatus;
     MovePartition = "movePartition" MovePartitionArgs(1: queue_name: Text, 2: partition: i16, 3: broker: String) -> ();
     SwitchBalancer = "switchBalancer" SwitchBalancerArgs(1: on: bool) -> ();
@@ -133,7 +147,7 @@ methods! {
     CloseBackup = "closeBackup" CloseBackupArgs(1: id: i64) -> ();
     AlterQueue = "alterQueue" AlterQueueArgs(1: queue_name: Text, 2: changes: TQueueChanges, 3: dry_run: bool) -> Vec<String>;
     UpdateSubscriber = "updateSubscriber"
-        UpdateSubscriberArgs(1: queue_name: Text, 2: subscriber: Text, 3: changes: TSubscriberChanges) -> ();
+        UpdateSubscriberArgs(1: queue_name: Text, 2: subscriber: Text, 3: changes: TSubscriberChanges) -> (), filter in changes;
     PreviewSeek = "previewSeek"
         PreviewSeekArgs(1: queue_name: Text, 2: subscriber: Text, 3: position: String, 4: partitions: Vec<i16>) -> TSeekPreview;
     ListAttempts = "listAttempts" ListAttemptsArgs(1: queue_name: Text, 2: subscriber: Text, 3: query: TAttemptQuery) -> TAttempts;

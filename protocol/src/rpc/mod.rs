@@ -27,6 +27,9 @@ pub use self::value::WireValue;
 use crate::generated::HQueueError;
 use crate::wire::Protocol;
 
+/// The suffix of the methods that accept a filter. An older broker would ignore the filter, but it rejects the unknown name.
+pub const FILTERED: &str = "Filtered";
+
 /// The bytes are no arguments, or no result, of the method.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RpcError {
@@ -56,9 +59,23 @@ pub trait Method {
     const NAME: &'static str;
     /// The name between brokers: the one that is called answers for what it owns, and asks nobody else.
     const AT_OWNER: &'static str;
+    /// Whether it is also served with the suffix [`FILTERED`].
+    const ACCEPTS_FILTER: bool = false;
     type Args: Arguments;
     /// `()` for a method that returns nothing.
     type Success: WireValue;
+
+    /// The name under which a call with these arguments is sent. It ends in [`FILTERED`] if they have a filter.
+    #[must_use]
+    fn name_for(_: &Self::Args) -> &'static str {
+        Self::NAME
+    }
+
+    /// Like [`name_for`](Self::name_for), between brokers.
+    #[must_use]
+    fn owner_name_for(_: &Self::Args) -> &'static str {
+        Self::AT_OWNER
+    }
 
     /// The struct of the arguments.
     #[must_use]

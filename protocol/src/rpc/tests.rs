@@ -37,7 +37,7 @@ samples! {
     Vec<TMessageID> = vec![TMessageID::sample()];
     TMessage = TMessage::new(TMessageID::sample(), 3, b"t".to_vec(), vec![1, 2], BTreeMap::from([("h".to_owned(), vec![9])]));
     Vec<TMessage> = vec![TMessage::sample(), TMessage::default()];
-    TMessageScan = TMessageScan::new(TMessageID::sample(), None, texts());
+    TMessageScan = TMessageScan::new(TMessageID::sample(), None, texts(), None);
     TScanReport = TScanReport::new(7, 1 << 40);
     TPutResult = TPutResult::new(5, vec![TMessageID::sample()]);
     TPublishRequest = TPublishRequest { messages: Some(Vec::sample()), delay_ms: Some(5), ..Default::default() };
@@ -213,6 +213,8 @@ same_bytes! {
         ExplainMessageArgs(queue_name: Text, partition: i16, id: TMessageID, subscriber: Text) -> TExplanation;
     ListSubscribers list_subscribers handle_list_subscribers ListSubscribersArgs(queue_name: Text) -> Vec<TSubscriptionStatus>;
     QueueStatus queue_status handle_queue_status QueueStatusArgs(queue_name: Text) -> TQueueStatus;
+    SubscriberStatus subscriber_status handle_subscriber_status
+        SubscriberStatusArgs(queue_name: Text, subscriber: Text) -> TQueueStatus;
     ClusterStatus cluster_status handle_cluster_status ClusterStatusArgs() -> TClusterStatus;
     MovePartition move_partition handle_move_partition
         MovePartitionArgs(queue_name: Text, partition: i16, broker: String) -> ();

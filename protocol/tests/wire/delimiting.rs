@@ -15,7 +15,7 @@ fn message(value: &[u8]) -> TMessage {
 }
 
 fn calls(protocol: Protocol) -> Vec<Vec<u8>> {
-    let scan = TMessageScan::new(TMessageID::new(1, 2), None, vec![b"a".to_vec(), vec![], vec![7; 300]]);
+    let scan = TMessageScan::new(TMessageID::new(1, 2), None, vec![b"a".to_vec(), vec![], vec![7; 300]], None);
     vec![
         consume_call(protocol, vec![]),
         consume_call(protocol, (0..20).map(|n| message(&vec![n; usize::from(n) * 17])).collect()),

@@ -151,7 +151,7 @@ fn settle<B: Backend>(queue: &Arc<Queue<B>>, partition: i16) {
         partitions.context.counters.record_commit(&settled.published);
         queue.tails.published(&Arc::downgrade(queue), settled.published.iter().map(|block| &**block));
         let listener = Arc::clone(&queue.listener.read());
-        listener.committed(partition);
+        listener.published(partition, &settled.published);
     }
     settled.answers.iter().for_each(|(pending, outcome)| partitions.answer(pending, outcome));
     if is_drained {

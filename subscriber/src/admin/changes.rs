@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hqueue_metadata::Compression;
-use hqueue_protocol::generated::{TQueueChanges, TSubscriberChanges};
+use hqueue_protocol::generated::{TFilter, TQueueChanges, TSubscriberChanges};
 
 use super::WhenFull;
 
@@ -47,8 +47,11 @@ impl QueueChanges {
 pub struct SubscriberChanges {
     /// Thrift addresses or webhook URLs. Empty: the subscriber pulls or registers.
     pub addresses: Option<Vec<String>>,
-    /// Empty: all topics.
+    /// Replaces the topics, and removes the prefixes unless `topic_prefixes` is set. With neither, all topics are delivered.
     pub topics: Option<Vec<Bytes>>,
+    pub topic_prefixes: Option<Vec<Bytes>>,
+    /// Headers that a message must have, with exactly these values.
+    pub match_headers: Option<BTreeMap<String, Vec<u8>>>,
     /// Webhook signing secrets (`whsec_...`). Empty: requests are not signed.
     pub secrets: Option<Vec<String>>,
     /// As in [`SubscriberSpec`](super::SubscriberSpec). Options that are not named keep their values.
@@ -62,6 +65,11 @@ impl SubscriberChanges {
             topics: self.topics.as_ref().map(|topics| topics.iter().map(|topic| topic.to_vec()).collect()),
             options: Some(self.options.clone()),
             secrets: self.secrets.clone(),
+            filter: (self.topic_prefixes.is_some() || self.match_headers.is_some()).then(|| TFilter {
+                topic_prefixes: self.topic_prefixes.as_ref().map(|all| all.iter().map(|prefix| prefix.to_vec()).collect()),
+                headers: self.match_headers.clone(),
+                contains: None,
+            }),
         }
     }
 }
@@ -71,6 +79,8 @@ impl fmt::Debug for SubscriberChanges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("SubscriberChanges")
             .field("topics", &self.topics)
+            .field("topic_prefixes", &self.topic_prefixes)
+            .field("match_headers", &self.match_headers)
             .field("options", &self.options.keys())
             .finish_non_exhaustive()
     }

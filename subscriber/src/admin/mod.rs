@@ -14,7 +14,8 @@ use std::time::Duration;
 
 use hqueue_metadata::Compression;
 use hqueue_protocol::client::RpcClient;
-use hqueue_protocol::generated::{TMessageID, TQueueSpec, TSubscriberSpec};
+use hqueue_protocol::filter::Filter;
+use hqueue_protocol::generated::{TFilter, TMessageID, TQueueSpec, TSubscriberSpec, TSubscriptionStatus};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc;
@@ -176,13 +177,33 @@ impl Admin {
 
     /// Adds a subscriber whose webhook requests are signed with each of the `secrets` (`whsec_...`).
     pub async fn add_subscriber_with_secrets(&self, queue: &str, spec: &SubscriberSpec, secrets: &[String]) -> Result<(), Error> {
-        let spec = TSubscriberSpec { secrets: (!secrets.is_empty()).then(|| secrets.to_vec()), ..spec.to_wire() };
+        self.add_filtered_subscriber(queue, spec, &Filter::default(), secrets).await
+    }
+
+    /// Adds a subscriber that also selects messages by topic prefix or header. `secrets` may be empty.
+    pub async fn add_filtered_subscriber(
+        &self,
+        queue: &str,
+        spec: &SubscriberSpec,
+        filter: &Filter,
+        secrets: &[String],
+    ) -> Result<(), Error> {
+        let spec = TSubscriberSpec {
+            filter: filter.to_wire(),
+            secrets: (!secrets.is_empty()).then(|| secrets.to_vec()),
+            ..spec.to_wire()
+        };
         self.call::<rpc::AddSubscriber>(&rpc::AddSubscriberArgs { queue_name: queue.into(), spec }).await
     }
 
-    /// Adds the subscriber of one of this process's consumers. Unlike an operator's, its filter is replaced by that of the next consumer.
-    pub(crate) async fn add_own_subscriber(&self, queue: &str, spec: &SubscriberSpec) -> Result<(), Error> {
-        let spec = TSubscriberSpec { from_consumer: Some(true), ..spec.to_wire() };
+    /// Adds the subscriber of one of this process's consumers. Unlike an operator's, its topics are replaced by those of the next consumer.
+    pub(crate) async fn add_own_subscriber(
+        &self,
+        queue: &str,
+        spec: &SubscriberSpec,
+        filter: Option<TFilter>,
+    ) -> Result<(), Error> {
+        let spec = TSubscriberSpec { from_consumer: Some(true), filter, ..spec.to_wire() };
         self.call::<rpc::AddSubscriber>(&rpc::AddSubscriberArgs { queue_name: queue.into(), spec }).await
     }
 
@@ -202,6 +223,27 @@ impl Admin {
         let args = rpc::ListSubscribersArgs { queue_name: queue.into() };
         let subscribers = self.client.call::<rpc::ListSubscribers>(&args).await?;
         subscribers.into_iter().map(SubscriptionReport::read).collect()
+    }
+
+    /// The report of one subscriber. Its cost does not depend on how many others the queue has.
+    pub async fn subscription_report(&self, queue: &str, subscriber: &str) -> Result<SubscriptionReport, Error> {
+        SubscriptionReport::read(self.subscriber_status(queue, subscriber).await?.ok_or_else(|| Error::Refused {
+            code: crate::error::ErrorCode::NotFound,
+            message: format!("queue {queue} has no subscriber {subscriber:?}"),
+        })?)
+    }
+
+    /// Not part of the stable API.
+    #[doc(hidden)]
+    pub async fn subscriber_status(&self, queue: &str, subscriber: &str) -> Result<Option<TSubscriptionStatus>, Error> {
+        let args = rpc::SubscriberStatusArgs { queue_name: queue.into(), subscriber: subscriber.into() };
+        let listed = match self.client.call::<rpc::SubscriberStatus>(&args).await {
+            Err(error) if error.is_unknown_method() => {
+                self.call::<rpc::ListSubscribers>(&rpc::ListSubscribersArgs { queue_name: args.queue_name }).await?
+            }
+            status => status?.subscriptions.unwrap_or_default(),
+        };
+        Ok(listed.into_iter().find(|status| status.name.as_deref() == Some(subscriber.as_bytes())))
     }
 
     /// A queue's partitions and subscriptions at this moment.
@@ -280,12 +322,12 @@ impl Admin {
 
     /// Changes a subscriber's addresses, topics, secrets and options together. Its checkpoints are kept.
     pub async fn update_subscriber(&self, queue: &str, subscriber: &str, changes: &SubscriberChanges) -> Result<(), Error> {
-        if changes.addresses.is_none() && changes.topics.is_none() && changes.secrets.is_none() {
+        let wire = changes.to_wire();
+        if wire.addresses.is_none() && wire.topics.is_none() && wire.filter.is_none() && wire.secrets.is_none() {
             // Brokers of earlier releases support this call too.
             return self.set_subscriber(queue, subscriber, &changes.options).await;
         }
-        let args =
-            rpc::UpdateSubscriberArgs { queue_name: queue.into(), subscriber: subscriber.into(), changes: changes.to_wire() };
+        let args = rpc::UpdateSubscriberArgs { queue_name: queue.into(), subscriber: subscriber.into(), changes: wire };
         Ok(self.client.call::<rpc::UpdateSubscriber>(&args).await?)
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
+use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::{
     TBlockedPartition, TClusterStatus, TKeyStatus, TPartitionStatus, TQueueStatus, TSubscriptionStatus,
 };
@@ -60,6 +61,8 @@ pub struct PartitionReport {
 #[non_exhaustive]
 pub struct SubscriptionReport {
     pub status: SubscriptionStatus,
+    /// The topic prefixes and headers that go with the topics in `status`.
+    pub filter: Filter,
     /// Conditions that need an operator's attention.
     pub warnings: Vec<String>,
     /// With ordering by key: keys whose oldest message is failing. The list may be truncated.
@@ -148,6 +151,7 @@ impl PartitionReport {
 impl SubscriptionReport {
     pub(super) fn read(mut status: TSubscriptionStatus) -> Result<Self, Error> {
         Ok(Self {
+            filter: Filter::from_wire(status.filter.take()),
             warnings: status.warnings.take().unwrap_or_default(),
             blocked_keys: status.blocked_keys.take().unwrap_or_default().into_iter().map(Bytes::from).collect(),
             blocked_partitions: status

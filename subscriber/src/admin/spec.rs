@@ -76,6 +76,7 @@ impl SubscriberSpec {
             options: Some(self.options.clone()),
             secrets: None,
             from_consumer: None,
+            filter: None,
         }
     }
 }

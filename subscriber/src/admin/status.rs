@@ -74,7 +74,7 @@ pub struct SubscriptionStatus {
     pub state: String,
     /// The address of each endpoint.
     pub endpoints: Vec<String>,
-    /// The topic filter. Empty means all topics.
+    /// The exact topics. Empty means all, unless the [report](super::SubscriptionReport::filter) has prefixes.
     pub topics: Vec<Bytes>,
     /// Matching messages that are not consumed yet.
     pub lag_messages: i64,
@@ -154,7 +154,7 @@ impl SubscriptionStatus {
             name: text(status.name),
             state: status.state.unwrap_or_default(),
             endpoints: status.endpoints.unwrap_or_default(),
-            topics: status.topics.unwrap_or_default().into_iter().map(Bytes::from).collect(),
+            topics: status.exact_topics.or(status.topics).unwrap_or_default().into_iter().map(Bytes::from).collect(),
             lag_messages: status.lag_messages.unwrap_or_default(),
             lag_exact: status.lag_exact.unwrap_or(true),
             lag_seconds: status.lag_seconds.unwrap_or_default().into_inner(),

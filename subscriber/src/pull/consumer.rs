@@ -9,13 +9,12 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue_protocol::client::ClientError;
+use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::TMessageID;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::names::SubscriberName;
 use hqueue_protocol::position::Position;
-use hqueue_protocol::rpc::{
-    Commit, CommitArgs, CommitFetched, CommitFetchedArgs, Fetch, Method, SeekSubscriber, SeekSubscriberArgs,
-};
+use hqueue_protocol::rpc::{Commit, CommitArgs, CommitFetched, CommitFetchedArgs, SeekSubscriber, SeekSubscriberArgs};
 use tokio::time::Instant;
 
 use super::Fetched;
@@ -43,6 +42,7 @@ pub struct PullConsumer {
     queue: Queue,
     name: Option<SubscriberName>,
     topics: Vec<Bytes>,
+    filter: Filter,
     connections: Arc<Connections>,
     /// Without a name: where each partition goes on.
     own: Arc<Mutex<BTreeMap<i16, MessageId>>>,
@@ -71,6 +71,7 @@ impl PullConsumer {
             queue,
             name,
             topics: Vec::new(),
+            filter: Filter::default(),
             connections,
             own: Arc::default(),
             added_from: Arc::new(i16::MAX.into()),
@@ -84,6 +85,14 @@ impl PullConsumer {
     #[must_use]
     pub fn topic(mut self, topic: impl Into<Bytes>) -> Self {
         self.topics.push(topic.into());
+        self
+    }
+
+    /// Adds topic prefixes and headers to the topics. A new subscriber is created with them, and an existing one must have the same
+    /// topics and filter. Without any, the subscriber's apply.
+    #[must_use]
+    pub fn filter(mut self, filter: Filter) -> Self {
+        self.filter = filter;
         self
     }
 
@@ -118,7 +127,7 @@ impl PullConsumer {
         };
         let spec =
             SubscriberSpec { name: name.to_owned(), topics: self.topics.clone(), start: Some(from), ..SubscriberSpec::default() };
-        match self.hqueue.admin().add_own_subscriber(self.queue.name(), &spec).await {
+        match self.hqueue.admin().add_own_subscriber(self.queue.name(), &spec, self.filter.to_wire()).await {
             Err(error) if error.code() == Some(ErrorCode::Exists) => {
                 self.warn_if_narrower(name).await;
                 Ok(false)
@@ -128,13 +137,13 @@ impl PullConsumer {
     }
 
     async fn warn_if_narrower(&self, subscriber: &str) {
-        if self.topics.is_empty() {
+        if self.topics.is_empty() || !self.filter.is_empty() {
             return;
         }
         let queue = self.queue.name();
-        let all = self.hqueue.admin().list_subscribers(queue).await.unwrap_or_default();
+        let report = self.hqueue.admin().subscription_report(queue, subscriber).await;
         let is_wider = |topics: &[Bytes]| topics.is_empty() || topics.iter().any(|topic| !self.topics.contains(topic));
-        if all.iter().any(|status| status.name == subscriber && is_wider(&status.topics)) {
+        if report.is_ok_and(|report| is_wider(&report.status.topics)) {
             tracing::warn!(
                 queue,
                 subscriber,
@@ -255,6 +264,7 @@ impl PullConsumer {
             position,
             subscriber: self.name().map(str::to_owned),
             topics: self.topics.clone(),
+            filter: self.filter.clone(),
             messages: max,
             wait: Duration::ZERO,
             committed,
@@ -266,7 +276,7 @@ impl PullConsumer {
         Box::pin(async move {
             let taken = self.connections.take();
             let client = taken.client.with_call_timeout(request.wait + ANSWER);
-            let body = client.call_encoded(Fetch::NAME, request.encode()).await?;
+            let body = client.call_encoded(request.method(), request.encode()).await?;
             taken.give_back();
             request::read(&body, request.partition)
         })

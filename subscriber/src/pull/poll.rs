@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use hqueue_protocol::rpc::{Fetch, Method};
 use tokio::time::Instant;
 
 use super::Fetched;
@@ -158,7 +157,7 @@ impl PullConsumer {
                 let client = taken.client.with_call_timeout(wait + ANSWER);
                 connections.push(taken);
                 for request in group {
-                    match client.start(Fetch::NAME, request.encode()).await {
+                    match client.start(request.method(), request.encode()).await {
                         Ok(call) => replies.push(async move { (call.reply().await, request.clone()) }),
                         Err(error) => gathered.fail(request.partition, error.into()),
                     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hqueue_protocol::client::ClientError;
+use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::{TFetch, TMessageID};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{Fetch, FetchArgs, Method};
@@ -30,6 +31,7 @@ pub(super) struct Request {
     pub(super) position: Option<String>,
     pub(super) subscriber: Option<String>,
     pub(super) topics: Vec<Bytes>,
+    pub(super) filter: Filter,
     pub(super) messages: u32,
     pub(super) wait: Duration,
     /// The committed position that this request continues from. `None` at first, and if the caller chose the position.
@@ -46,18 +48,26 @@ pub(super) struct Reply {
 }
 
 impl Request {
+    pub(super) fn method(&self) -> &'static str {
+        if self.filter.is_empty() { Fetch::NAME } else { Fetch::name_for(&self.args()) }
+    }
+
     pub(super) fn encode(&self) -> Bytes {
+        Fetch::encode_args(Protocol::Binary, &self.args()).into()
+    }
+
+    fn args(&self) -> FetchArgs {
         let what = TFetch {
             position: self.position.clone(),
             subscriber: self.subscriber.clone().map(String::into_bytes),
             max_messages: Some(i32::try_from(self.messages.min(MAX_MESSAGES)).unwrap_or(i32::MAX)),
             wait_ms: Some(i64::try_from(self.wait.min(MAX_WAIT).as_millis()).unwrap_or(i64::MAX)),
             topics: (!self.topics.is_empty()).then(|| self.topics.iter().map(|topic| topic.to_vec()).collect()),
+            filter: self.filter.to_wire(),
             committed_i_d: self.committed.map(|id| TMessageID::new(id.timestamp, id.sequence)),
             ..TFetch::default()
         };
-        let args = FetchArgs { queue_name: self.queue.clone().into_bytes(), partition: self.partition, what };
-        Fetch::encode_args(Protocol::Binary, &args).into()
+        FetchArgs { queue_name: self.queue.clone().into_bytes(), partition: self.partition, what }
     }
 }
 
@@ -139,6 +149,7 @@ mod tests {
             position: None,
             subscriber: Some("s".to_owned()),
             topics: Vec::new(),
+            filter: Filter::default(),
             messages: u32::MAX,
             wait: Duration::MAX,
             committed: None,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map;
 
 use hqueue_protocol::client::RpcClient;
+use hqueue_protocol::filter::Filter;
 
 use super::origin::Origin;
 use super::{PartitionScanner, Scan};
@@ -16,6 +17,7 @@ use crate::message::Message;
 pub struct CombinedPartitionScanner {
     client: RpcClient,
     queue: String,
+    filter: Filter,
     left: btree_map::IntoIter<i16, Scan>,
     current: Option<PartitionScanner>,
     /// In the partitions that are finished.
@@ -31,8 +33,16 @@ impl CombinedPartitionScanner {
             origin: Origin::new(scans.len()),
             left: scans.into_iter(),
             current: None,
+            filter: Filter::default(),
             damaged: 0,
         }
+    }
+
+    /// Adds topic prefixes and other conditions to the scan's topics. Call it before the first read.
+    #[must_use]
+    pub fn filter(mut self, filter: Filter) -> Self {
+        self.filter = filter;
+        self
     }
 
     /// The next message; `None` at the end.
@@ -73,7 +83,8 @@ impl CombinedPartitionScanner {
     fn scanner(&mut self) -> Option<&mut PartitionScanner> {
         if self.current.is_none() {
             let (partition, scan) = self.left.next()?;
-            self.current.insert(PartitionScanner::new(self.client.clone(), &self.queue, partition, scan)).origin = self.origin;
+            let scanner = PartitionScanner::new(self.client.clone(), &self.queue, partition, scan).filter(self.filter.clone());
+            self.current.insert(scanner).origin = self.origin;
         }
         self.current.as_mut()
     }
@@ -94,6 +105,13 @@ pub struct QueueScanner(CombinedPartitionScanner);
 impl QueueScanner {
     pub(crate) const fn new(all: CombinedPartitionScanner) -> Self {
         Self(all)
+    }
+
+    /// Adds topic prefixes and other conditions to the scan's topics. Call it before the first read.
+    #[must_use]
+    pub fn filter(mut self, filter: Filter) -> Self {
+        self.0.filter = filter;
+        self
     }
 
     /// The next message; `None` at the end.

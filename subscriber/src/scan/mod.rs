@@ -8,6 +8,7 @@ pub use self::combined::{CombinedPartitionScanner, QueueScanner};
 pub use self::partition::PartitionScanner;
 
 use bytes::Bytes;
+use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::{TMessageID, TMessageScan};
 use hqueue_protocol::id::MessageId;
 
@@ -50,9 +51,9 @@ impl Scan {
         self
     }
 
-    fn on_the_wire(&self, start: Option<MessageId>) -> TMessageScan {
+    fn on_the_wire(&self, start: Option<MessageId>, filter: &Filter) -> TMessageScan {
         let id = |id: MessageId| TMessageID::new(id.timestamp, id.sequence);
         let topics = (!self.topics.is_empty()).then(|| self.topics.iter().map(|t| t.to_vec()).collect());
-        TMessageScan { start_i_d: start.map(id), stop_i_d: self.stop.map(id), topics }
+        TMessageScan { start_i_d: start.map(id), stop_i_d: self.stop.map(id), topics, filter: filter.to_wire() }
     }
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use hqueue_protocol::client::{ClientError, PendingCall, RpcClient};
+use hqueue_protocol::filter::Filter;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::rpc::{
     MessageScannerClose, MessageScannerCloseArgs, MessageScannerGetList, MessageScannerGetListArgs, MessageScannerOpen,
@@ -36,6 +37,7 @@ pub struct PartitionScanner {
     queue: String,
     partition: i16,
     scan: Scan,
+    filter: Filter,
     /// The broker's number for it, while it is open.
     open: Option<i32>,
     /// Came and was not returned yet.
@@ -67,6 +69,7 @@ impl PartitionScanner {
             queue,
             partition,
             scan,
+            filter: Filter::default(),
             open: None,
             buffer: VecDeque::new(),
             ahead: None,
@@ -76,6 +79,13 @@ impl PartitionScanner {
             origin: Origin::default(),
             was_opened: false,
         }
+    }
+
+    /// Adds topic prefixes and other conditions to the scan's topics. Call it before the first read.
+    #[must_use]
+    pub fn filter(mut self, filter: Filter) -> Self {
+        self.filter = filter;
+        self
     }
 
     /// The next message; `None` at the end.
@@ -173,7 +183,7 @@ impl PartitionScanner {
                 let args = MessageScannerOpenArgs {
                     queue_name: self.queue.clone().into_bytes(),
                     partition: self.partition,
-                    scan: self.scan.on_the_wire(start),
+                    scan: self.scan.on_the_wire(start, &self.filter),
                 };
                 self.reported = 0;
                 let is_resumed = std::mem::replace(&mut self.was_opened, true);

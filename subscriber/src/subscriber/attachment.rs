@@ -165,7 +165,7 @@ impl Supervisor {
             self.attachment.consumer.orphans.lock().current().map(|(id, job)| (id, job.name.to_wire(id))).unzip();
         args.registration.running = Some(running);
         match stream.call::<Attach>(&args).await {
-            Err(error) if error.is_unknown_method() => {
+            Err(error) if error.is_unknown_method() && !error.lacks_filters() => {
                 let message =
                     format!("{address} does not support attached consumers, which require a broker of version 0.1.1 or later");
                 Err(Error::Refused { code: ErrorCode::WrongState, message }.into())

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use hqueue_metadata::MAX_CONNECTIONS;
+use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::TRegistration;
 use hqueue_protocol::rpc::AttachArgs;
 use hqueue_protocol::tls::TlsAcceptor;
@@ -45,6 +46,7 @@ pub struct HQueueSubscriber {
     hqueue: HQueue,
     queue: String,
     subscription: Subscription,
+    filter: Filter,
     listeners: Listeners,
     is_attached: bool,
     listen: ListenOptions,
@@ -69,6 +71,7 @@ impl HQueueSubscriber {
             hqueue: hqueue.clone(),
             queue: queue.to_owned(),
             subscription,
+            filter: Filter::default(),
             listeners,
             is_attached: false,
             listen: ListenOptions::default(),
@@ -87,6 +90,14 @@ impl HQueueSubscriber {
     #[must_use]
     pub fn attach(mut self) -> Self {
         self.is_attached = true;
+        self
+    }
+
+    /// Adds topic prefixes and headers to the topics. A new subscriber is created with them, and an existing one must have the same
+    /// topics and filter. Without any, the subscriber's apply.
+    #[must_use]
+    pub fn filter(mut self, filter: Filter) -> Self {
+        self.filter = filter;
         self
     }
 
@@ -182,6 +193,7 @@ impl HQueueSubscriber {
             connections: self.connection_count().map(|count| count.to_string()),
             connections_is_default: self.connection_count().map(|_| self.connections.is_none()),
             options: self.options(),
+            filter: self.filter.to_wire(),
             ..self.subscription.registration(String::new())
         }
     }

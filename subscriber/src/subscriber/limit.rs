@@ -14,7 +14,6 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use hqueue_protocol::duration;
-use hqueue_protocol::rpc::{ListSubscribers, ListSubscribersArgs};
 use parking_lot::Mutex;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep, timeout};
@@ -82,8 +81,7 @@ impl Share {
 
     /// If this fails, pushes keep their short wait, which is safe.
     pub(super) async fn read_call_timeout(&self, admin: &Admin, queue: &str, name: &str) {
-        let all = admin.call::<ListSubscribers>(&ListSubscribersArgs { queue_name: queue.into() }).await.unwrap_or_default();
-        let own = all.into_iter().find(|status| status.name.as_deref() == Some(name.as_bytes()));
+        let own = admin.subscriber_status(queue, name).await.unwrap_or_default();
         if let Some(timeout) = own.and_then(|status| duration::parse(status.options?.get("call-timeout")?).ok()) {
             *self.wait.lock() = timeout / TIMEOUT_DIVISOR;
         }

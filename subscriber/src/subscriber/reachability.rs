@@ -14,9 +14,9 @@ const INTERVAL: Backoff = Backoff::new(Duration::from_secs(4), Duration::from_se
 pub(super) async fn watch(admin: Admin, queue: String, subscriber: String) {
     for check in 1.. {
         sleep(INTERVAL.delay(check)).await;
-        let all = admin.list_subscribers(&queue).await.unwrap_or_default();
+        let status = admin.subscriber_status(&queue, &subscriber).await.unwrap_or_default();
         // Without an error there may be nothing to push yet, or no broker for the partitions.
-        if let Some(last_error) = all.into_iter().find(|status| status.name == subscriber).and_then(|status| status.last_error) {
+        if let Some(last_error) = status.and_then(|status| status.last_error) {
             let advice = "attach instead, or advertise an address that brokers can reach";
             return tracing::warn!(queue, subscriber, last_error, "no broker has reached this subscriber: {advice}");
         }

@@ -74,6 +74,7 @@ impl Subscription {
             options: None,
             worker_i_d: None,
             running: None,
+            filter: None,
         }
     }
 }

@@ -14,7 +14,7 @@ fn message(topic: &[u8], value: &[u8], partition: impl Into<Option<i16>>) -> TMe
 }
 
 fn topics(names: &[&str]) -> TMessageScan {
-    TMessageScan::new(None, None, names.iter().map(|name| name.as_bytes().to_vec()).collect::<Vec<_>>())
+    TMessageScan::new(None, None, names.iter().map(|name| name.as_bytes().to_vec()).collect::<Vec<_>>(), None)
 }
 
 fn hex(bytes: Option<&Vec<u8>>) -> String {
@@ -76,7 +76,7 @@ fn main() -> thrift::Result<()> {
         all.push(m);
     }
     let lists = client.message_scanner_open(queue.clone(), 0, topics(&["even", "odd"]))?;
-    let some = TMessageScan::new(all[100].id.clone(), all[200].id.clone(), vec![b"odd".to_vec()]);
+    let some = TMessageScan::new(all[100].id.clone(), all[200].id.clone(), vec![b"odd".to_vec()], None);
     let part = client.message_scanner_open(queue.clone(), 0, some)?;
     show("single", &all);
     loop {

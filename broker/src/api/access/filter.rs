@@ -42,6 +42,12 @@ impl Filter<TQueueStatus> for rpc::QueueStatusArgs {
     }
 }
 
+impl Filter<TQueueStatus> for rpc::SubscriberStatusArgs {
+    fn filter(&self, principal: &Principal, status: &mut TQueueStatus) {
+        rpc::QueueStatusArgs { queue_name: self.queue_name.clone() }.filter(principal, status);
+    }
+}
+
 impl Filter<Vec<TSubscriptionStatus>> for rpc::ListSubscribersArgs {
     fn filter(&self, principal: &Principal, subscriptions: &mut Vec<TSubscriptionStatus>) {
         hide_content(principal, &self.queue_name, subscriptions);

@@ -122,6 +122,7 @@ rules! {
     ListDelayed(a: ListDelayedArgs) => AnyGrant(&a.queue_name);
 
     QueueStatus(a: QueueStatusArgs) filtered => Queue(Monitor, &a.queue_name);
+    SubscriberStatus(a: SubscriberStatusArgs) filtered => Queue(Monitor, &a.queue_name);
     ListSubscribers(a: ListSubscribersArgs) filtered => Queue(Monitor, &a.queue_name);
     ExplainMessage(a: ExplainMessageArgs) filtered => Queue(Monitor, &a.queue_name);
     ListAttempts(a: ListAttemptsArgs) filtered => Queue(Monitor, &a.queue_name);

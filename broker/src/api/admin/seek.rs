@@ -19,6 +19,7 @@ use crate::api::subscribers::positions::{absolute, check_name, check_partitions,
 use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::api::{CONCURRENT_REQUESTS, RequestContext};
 use crate::catalog::Queue;
+use crate::partition::count_between;
 use crate::peer::{Access, Route};
 use crate::refusal::Refusal;
 use crate::time::Moment;
@@ -178,7 +179,7 @@ impl Seeks {
         let (name, position) = (check_name(&args.subscriber)?, parse_position(Some(&args.position))?);
         // Only the next owner of a partition knows that it has not claimed it yet.
         self.broker.router.check_online(&queue, &args.partitions, "the seek cannot be previewed")?;
-        let topics = queue.subscription(&name).map(|found| Arc::clone(found.filter().topics())).unwrap_or_default();
+        let filter = queue.subscription(&name).map(|found| found.filter()).unwrap_or_default();
         let max_inspected = MAX_INSPECTED / args.partitions.len().max(1) as u64;
         let (mut replayed, mut skipped, mut exact) = (0, 0, true);
         for partition in args.partitions.into_iter().filter(|p| queue.owns(*p)) {
@@ -191,19 +192,15 @@ impl Seeks {
             if target == current && finished == 0 {
                 continue;
             }
-            let count_after =
-                |id: MessageId| queue.store.count_from(partition, id.successor(), Arc::clone(&topics), max_inspected);
-            let committed = queue.store.committed(partition)?;
-            // In this order, a concurrent put can only increase the difference.
-            let (later, earlier) = (count_after(target.max(current)).await?, count_after(target.min(current)).await?);
+            let count = |ids| count_between(&*queue.store, partition, &filter, ids, max_inspected);
+            let (earlier, later) = (target.min(current).successor(), target.max(current).successor());
+            let between = count(earlier..later).await?;
             let total = if target < current { &mut replayed } else { &mut skipped };
-            *total += earlier.messages.saturating_sub(if later.exact { later.messages } else { 0 });
-            replayed += finished.min(later.messages);
-            exact &= finished == 0
-                && checkpoint.is_some()
-                && earlier.exact
-                && later.exact
-                && queue.store.committed(partition)? == committed;
+            *total += between.messages;
+            if finished > 0 {
+                replayed += finished.min(count(later..MessageId::MAX).await?.messages);
+            }
+            exact &= finished == 0 && checkpoint.is_some() && between.exact;
         }
         Ok(TSeekPreview::new(to_i64(replayed), to_i64(skipped), exact))
     }

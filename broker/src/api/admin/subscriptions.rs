@@ -13,6 +13,7 @@ use super::subscriber_endpoints::SubscriberEndpoints;
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::members::registrations::Registrations;
+use crate::api::subscribers::filters;
 use crate::api::subscribers::positions::{Positions, check_name, check_partitions, parse_position};
 use crate::api::subscribers::subscriber_records::{SubscriberRecords, already_exists, apply_options};
 use crate::catalog::Queue;
@@ -64,6 +65,7 @@ impl SubscriptionAdmin {
             options: SubscriptionConfig::for_new_subscription(),
             ..Default::default()
         };
+        record.options.filter = filters::of_subscriber(spec.filter)?;
         let mut options = spec.options.unwrap_or_default();
         let headers = take_headers(&mut options)?;
         apply_options(&mut record, &options).map_err(Refusal::invalid)?;
@@ -121,7 +123,7 @@ impl SubscriptionAdmin {
 
     /// Changes the named options.
     pub async fn set_options(&self, context: RequestContext, args: rpc::SetSubscriberArgs) -> Result<(), Refusal> {
-        let changes = TSubscriberChanges::new(None, None, args.options, None);
+        let changes = TSubscriberChanges::new(None, None, args.options, None, None);
         self.update(context, rpc::UpdateSubscriberArgs { queue_name: args.queue_name, subscriber: args.subscriber, changes })
             .await
     }
@@ -130,10 +132,10 @@ impl SubscriptionAdmin {
     pub async fn update(&self, context: RequestContext, mut args: rpc::UpdateSubscriberArgs) -> Result<(), Refusal> {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let name = &*String::from_utf8_lossy(&args.subscriber);
-        let TSubscriberChanges { addresses, topics, options, secrets } = std::mem::take(&mut args.changes);
+        let TSubscriberChanges { addresses, topics, options, secrets, filter } = std::mem::take(&mut args.changes);
         let mut options = options.unwrap_or_default();
         let headers = take_headers(&mut options)?;
-        let only_options = addresses.is_none() && topics.is_none() && secrets.is_none() && headers.is_none();
+        let only_options = addresses.is_none() && topics.is_none() && filter.is_none() && secrets.is_none() && headers.is_none();
         if only_options && options.is_empty() {
             return Err(Refusal::invalid(format!("no option was given; the options are {}", OPTION_NAMES.join(", "))));
         }
@@ -141,10 +143,12 @@ impl SubscriptionAdmin {
         let topics = topics.map(check_topics).transpose().map_err(Refusal::invalid)?;
         let _lock = self.records.lock(&queue, name).await?;
         let mut next = self.records.require(&queue, name).await?;
-        let overrides_members =
-            addresses.as_ref().is_some_and(|new| !new.is_empty()) || topics.as_ref().is_some_and(|new| *new != next.topics);
+        let filter = filters::changed(&next.options.filter, filter, topics.is_some())?;
+        let overrides_members = filter != next.options.filter
+            || addresses.as_ref().is_some_and(|new| !new.is_empty())
+            || topics.as_ref().is_some_and(|new| *new != next.topics);
         if overrides_members && next.addresses.is_empty() && self.records.is_registered(&queue, name).await? {
-            let why = "which choose their own addresses and topics: change or stop them first";
+            let why = "which choose their own addresses, topics and filters: change or stop them first";
             return Err(Refusal::new(
                 TErrorCode::WRONG_STATE,
                 format!("subscriber {name} of queue {} has registered processes, {why}", queue.name),
@@ -152,6 +156,7 @@ impl SubscriptionAdmin {
         }
         let unchanged = |error| Refusal::invalid(format!("nothing is changed: {error}"));
         let old_options = next.options.clone();
+        next.options.filter = filter;
         apply_options(&mut next, &options).map_err(unchanged)?;
         let mut features = Feature::of_options(&old_options, &next.options);
         features.extend((!only_options).then_some(Feature::ENDPOINT_CHANGES));
@@ -162,6 +167,7 @@ impl SubscriptionAdmin {
         self.endpoints.prepare(queue.name.as_str(), name, &mut next, addresses, secrets, headers).await?;
         let change = |record: &mut SubscriberRecord| {
             (record.addresses, record.secrets) = (next.addresses.clone(), next.secrets);
+            record.options.filter.clone_from(&next.options.filter);
             if let Some(topics) = &topics {
                 record.set_operator_topics(topics.clone());
             }

@@ -209,10 +209,8 @@ impl Poller {
         let deadline = Instant::now() + Duration::from_millis(question.wait_ms).min(ROUND);
         loop {
             let queue = self.broker.registry.find(question.queue.as_bytes()).await?;
-            let fetches = queue.waiters.fetches();
-            // Registered before the check, so that no commit is missed.
-            let mut commits: FuturesUnordered<_> =
-                question.from.iter().filter_map(|(partition, _)| Some(fetches.of(*partition)?.notified())).collect();
+            let filter = queue.subscription(&question.subscriber).map(|found| found.filter()).unwrap_or_default();
+            let watch = queue.waiters.watch(question.from.iter().map(|(partition, _)| *partition).collect(), &filter);
             let is_pulled =
                 queue.subscription(&question.subscriber).is_ok_and(|found| found.status().endpoint_addresses().is_empty());
             let is_ready = |&&(partition, (timestamp, sequence)): &&(i16, _)| {
@@ -230,10 +228,7 @@ impl Poller {
             };
             let ready: Vec<i16> = question.from.iter().filter(is_ready).map(|(partition, _)| *partition).collect();
             drop(queue);
-            if !ready.is_empty()
-                || Instant::now() >= deadline
-                || !matches!(timeout_at(deadline, commits.next()).await, Ok(Some(())))
-            {
+            if !ready.is_empty() || Instant::now() >= deadline || timeout_at(deadline, watch.changed()).await.is_err() {
                 return Ok(ready);
             }
         }

@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use hqueue_metadata::paths;
+use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::{TErrorCode, TFetch, TFetched};
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::position::Position;
@@ -24,15 +25,16 @@ use tokio::time::{Instant, sleep_until};
 use super::continuity::{Continuity, GapCheck, Mark};
 use super::relay::Relay;
 use crate::api::context::Context;
+use crate::api::subscribers::filters;
 use crate::api::subscribers::narrowing::note_pull;
 use crate::api::{Messages, RequestContext};
 use crate::catalog::Queue;
 use crate::memory::limit;
 use crate::memory::{ReplyBudget, Tenant};
-use crate::partition::{Fill, MessageScanner};
+use crate::partition::{Fill, MessageScanner, TopicFilter};
 use crate::peer::Access;
 use crate::refusal::Refusal;
-use crate::subscription::SubscriptionWorker;
+use crate::subscription::{SubscriptionState, SubscriptionWorker};
 use crate::wire::{read_id, to_i64, wire_id};
 
 const MAX_MESSAGES: u32 = 100_000;
@@ -66,6 +68,13 @@ impl Fetched {
     }
 }
 
+/// What a fetch reads, and for which subscriber.
+struct Selection {
+    worker: Option<Arc<SubscriptionWorker>>,
+    filter: TopicFilter,
+    count: u32,
+}
+
 #[derive(Debug)]
 pub struct Reader {
     broker: Arc<Context>,
@@ -84,6 +93,7 @@ impl Reader {
         interrupt: &Hurry,
     ) -> Result<Messages<Fetched>, Refusal> {
         let (count, wait) = limits(&args.what)?;
+        let conditions = filters::of_read(args.what.filter.clone(), self.broker.router.placement())?;
         // Generated code in some languages sends an empty value for an unset field.
         args.what.position = args.what.position.filter(|text| !text.is_empty());
         args.what.subscriber = args.what.subscriber.filter(|name| !name.is_empty());
@@ -96,10 +106,9 @@ impl Reader {
                 let relay = Relay { owner: &owner, budget: &self.budget, tenant, interrupt };
                 return relay.fetch(args, deadline).await.map(Messages::Relayed);
             }
-            let fetches = queue.waiters.fetches();
-            // Registered before the read, so that no commit is missed.
-            let commit = OptionFuture::from(fetches.of(args.partition).map(|commits| commits.notified()));
-            let found = self.read(tenant, &queue, &args, count, deadline, interrupt).await?;
+            let selection = self.select(&queue, &args, &conditions, count).await?;
+            let watch = (!wait.is_zero()).then(|| queue.waiters.watch(vec![args.partition], &selection.filter));
+            let found = self.read(tenant, &queue, &args, selection, deadline, interrupt).await?;
             if found.ends_wait() || Instant::now() >= deadline || interrupt.is_told() {
                 note_pull(&queue, &args.what);
                 for slice in &found.slices {
@@ -115,7 +124,7 @@ impl Reader {
             // A waiting fetch must not keep a dropped queue alive.
             drop(queue);
             tokio::select! {
-                _ = commit => {}
+                _ = OptionFuture::from(watch.as_ref().map(|watch| watch.changed())) => {}
                 () = sleep_until(deadline) => {}
                 () = interrupt.told() => {}
             }
@@ -188,30 +197,34 @@ impl Reader {
         Err(self.broker.checkpoints.disk_full(&what).unwrap_or_else(|| Refusal::busy(format!("{what}: see the broker's log"))))
     }
 
+    async fn select(&self, queue: &Queue, args: &FetchArgs, conditions: &Filter, count: u32) -> Result<Selection, Refusal> {
+        let topics = args.what.topics.clone().unwrap_or_default();
+        let Some(subscriber) = &args.what.subscriber else {
+            return Ok(Selection { worker: None, filter: queue.filter(topics, conditions.clone()), count });
+        };
+        let worker = self.worker(queue, subscriber, args.partition).await?;
+        let (own, name) = (worker.filter(), String::from_utf8_lossy(subscriber));
+        filters::check_consumer(&name, (own.exact_topics(), own.conditions()), (&topics, conditions))?;
+        let filter = if topics.is_empty() { own } else { queue.filter(topics, own.conditions().clone()) };
+        Ok(Selection { worker: Some(worker), filter, count })
+    }
+
     async fn read(
         &self,
         tenant: Tenant,
         queue: &Queue,
         args: &FetchArgs,
-        count: u32,
+        Selection { worker, filter, count }: Selection,
         deadline: Instant,
         interrupt: &Hurry,
     ) -> Result<Fetched, Refusal> {
         let (what, partition) = (&args.what, args.partition);
-        let worker = match &what.subscriber {
-            Some(subscriber) => Some(self.worker(queue, subscriber, partition).await?),
-            None => None,
-        };
-        let filter = match (what.topics.clone().unwrap_or_default(), &worker) {
-            (topics, Some(worker)) if topics.is_empty() => worker.filter(),
-            (topics, _) => queue.filter(topics),
-        };
         let follows_checkpoint = what.position.is_none() || what.committed_i_d.is_some();
         let checkpoint = worker.as_ref().filter(|_| follows_checkpoint).map(|worker| worker.checkpoint());
         let committed = checkpoint.map(|checkpoint| checkpoint.id.successor());
         let from = start(queue, partition, what, committed)?;
         let checkpoint = checkpoint.filter(|_| committed == Some(from));
-        let topics = Arc::clone(filter.topics());
+        let topics = filter.store_topics();
         let mut scanner = MessageScanner::new(Arc::clone(&queue.store), partition, filter, from, MessageId::MAX);
         if let Some(checkpoint) = checkpoint {
             scanner.reset(from, checkpoint.number);
@@ -266,6 +279,10 @@ impl Reader {
             None => self.starting_worker(queue, &name, partition).await?,
         };
         let subscription = queue.subscription(&name)?;
+        if !subscription.is_record_stored() && subscription.status().state() == SubscriptionState::Broken {
+            // The record may have a filter.
+            return Err(Refusal::offline(format!("the settings of subscriber {name} cannot be read: see the status")));
+        }
         if subscription.record().addresses.is_empty() && subscription.status().endpoint_addresses().is_empty() {
             return Ok(worker);
         }

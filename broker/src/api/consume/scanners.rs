@@ -13,6 +13,7 @@ use super::relay::Relay;
 use crate::api::access::Holder;
 use crate::api::context::Context;
 use crate::api::leases::Leases;
+use crate::api::subscribers::filters;
 use crate::api::{Messages, RequestContext};
 use crate::memory::limit;
 use crate::memory::{ReplyBudget, Reservation, Retained, Tenant};
@@ -50,12 +51,14 @@ impl Scanners {
         let queue = self.broker.registry.find(&args.queue_name).await?;
         let tenant = context.tenant(&args.queue_name);
         limit::check_filter(args.scan.topics.as_deref())?;
-        let memory = self.retained.scanner(tenant, args.scan.topics.as_deref().unwrap_or_default())?;
+        let conditions = filters::of_read(args.scan.filter.clone(), self.broker.router.placement())?;
+        let topics = args.scan.topics.iter().flatten().map(Vec::as_slice);
+        let memory = self.retained.scanner(tenant, topics.chain(filters::parts(&conditions)))?;
         let scanner = if let Some(owner) = self.broker.router.owner(context.origin, &queue, args.partition, Access::Read).await? {
             let id = owner.call::<rpc::MessageScannerOpen>(&args).await?;
             Scanner::Remote(owner, id, tenant)
         } else {
-            let filter = queue.filter(args.scan.topics.unwrap_or_default());
+            let filter = queue.filter(args.scan.topics.unwrap_or_default(), conditions);
             let from = args.scan.start_i_d.map_or(Ok(MessageId::MIN), |id| read_id(&id))?;
             let stop = args.scan.stop_i_d.map_or(Ok(MessageId::MAX), |id| read_id(&id))?;
             let scanner = MessageScanner::new(Arc::clone(&queue.store), args.partition, filter, from, stop);

@@ -7,6 +7,7 @@ use hqueue_metadata::{SubscriberRecord, SubscriptionConfig, SubscriptionRecord, 
 use hqueue_protocol::generated::{TErrorCode, TRegistration};
 use hqueue_protocol::position::Position;
 
+use crate::api::subscribers::filters;
 use crate::api::subscribers::narrowing::{self, Narrowing};
 use crate::api::subscribers::positions::{Positions, check_name, check_partitions, check_size, parse_position};
 use crate::api::subscribers::subscriber_records::{SubscriberLock, SubscriberRecords, apply_options};
@@ -42,14 +43,20 @@ impl Wanted {
             (start, partition_starts) = (Position::Earliest, BTreeMap::new());
         }
         limit::check_filter(request.topics.as_deref())?;
-        let record = SubscriptionRecord {
+        let mut record = SubscriptionRecord {
             topics: check_topics(request.topics.unwrap_or_default()).map_err(Refusal::invalid)?,
             partitions: check_partitions(queue, request.partitions)?,
             options: SubscriptionConfig::for_new_subscription(),
             ..Default::default()
         };
+        record.options.filter = filters::of_subscriber(request.filter)?;
         check_size(&record)?;
         Ok(Self { name, record, options: request.options.unwrap_or_default(), start, partition_starts })
+    }
+
+    /// The topics for the registration's znodes. With a filter there are none, since an older broker would skip all others.
+    pub fn member_topics(&self) -> Vec<Vec<u8>> {
+        if self.record.options.filter.is_empty() { self.record.topics.clone() } else { Vec::new() }
     }
 
     fn start_of(&self, partition: i16) -> Position {
@@ -84,6 +91,9 @@ impl Enrollment {
         let lock = self.records.lock(queue, &wanted.name).await?;
         let stored = self.records.stored(queue, &wanted.name).await?;
         if let Some(mut next) = stored.clone() {
+            let named = (wanted.record.topics.as_slice(), &wanted.record.options.filter);
+            filters::check_consumer(&wanted.name, (&next.topics, &next.options.filter), named)?;
+            wanted.record.options.filter.clone_from(&next.options.filter);
             next.set_consumer_topics(&wanted.record.topics);
             wanted.record.partitions = next.consumer_partitions(&wanted.record.partitions);
             wanted.record.topics = next.subscription.topics;
@@ -102,7 +112,10 @@ impl Enrollment {
     async fn create(&self, queue: &Queue, wanted: &Wanted) -> Result<Enrolled, Refusal> {
         let mut record = SubscriberRecord::from_consumer(wanted.record.clone());
         apply_options(&mut record, &wanted.options).map_err(Refusal::invalid)?;
-        self.router.placement().require(&Feature::of_options(&wanted.record.options, &record.options)).await?;
+        self.router
+            .placement()
+            .require(&Feature::of_options(&SubscriptionConfig::for_new_subscription(), &record.options))
+            .await?;
         let _memory =
             self.positions.create_subscriber(queue, &wanted.name, &record, |partition| wanted.start_of(partition)).await?;
         Ok(Enrolled { options: record.subscription.options, warnings: None })

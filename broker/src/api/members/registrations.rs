@@ -113,7 +113,7 @@ impl Registrations {
                 queue.name.as_str(),
                 &name,
                 &endpoint,
-                &TopicsRecord(wanted.record.topics),
+                &TopicsRecord(wanted.member_topics()),
             ),
             address: address.address,
             partitions: Mutex::new(partitions.clone()),
@@ -136,7 +136,7 @@ impl Registrations {
         let mut wanted = Wanted::parse(&queue, args.registration)?;
         let locked = self.enrollment.lock(&queue, &mut wanted).await?;
         let enrolled = self.enrollment.enroll(&queue, &locked, &wanted).await?;
-        Ok(TPrepared::new(wanted.record.topics, wanted.record.partitions, queue.uid.to_string(), enrolled.warnings))
+        Ok(TPrepared::new(wanted.member_topics(), wanted.record.partitions, queue.uid.to_string(), enrolled.warnings))
     }
 
     pub async fn count_skipped(&self, _: RequestContext, change: Narrowing) -> Result<Option<u64>, Refusal> {

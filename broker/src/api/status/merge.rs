@@ -79,6 +79,8 @@ fn combine(a: TSubscriptionStatus, b: TSubscriptionStatus) -> TSubscriptionStatu
         state,
         endpoints: union(a.endpoints, b.endpoints),
         topics: union(a.topics, b.topics),
+        exact_topics: a.exact_topics.or(b.exact_topics),
+        filter: a.filter.or(b.filter),
         lag_messages: sum(a.lag_messages, b.lag_messages),
         lag_exact: Some(a.lag_exact.unwrap_or(true) && b.lag_exact.unwrap_or(true)),
         lag_seconds: a.lag_seconds.max(b.lag_seconds),

@@ -17,7 +17,7 @@ use super::summary;
 use crate::api::RequestContext;
 use crate::api::context::{BrokerIdentity, Context};
 use crate::catalog::{Queue, Unavailable};
-use crate::cluster::hex;
+use crate::cluster::{Feature, hex};
 use crate::peer::{Access, Route};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
@@ -51,7 +51,36 @@ impl Status {
 
     pub async fn queue(&self, context: RequestContext, args: rpc::QueueStatusArgs) -> Result<TQueueStatus, Refusal> {
         let (local, reports) = tokio::join!(self.queue_local(context, args.clone()), self.ask_peers::<rpc::QueueStatus>(&args));
-        let (mut status, mut warnings) = (local?, Vec::new());
+        Ok(self.merge(&args.queue_name, local?, reports))
+    }
+
+    /// The status of a queue with only one of its subscribers.
+    pub async fn subscriber(&self, context: RequestContext, args: rpc::SubscriberStatusArgs) -> Result<TQueueStatus, Refusal> {
+        let remote = async {
+            match self.broker.router.placement().require_of_running(Feature::SUBSCRIBER_STATUS) {
+                Ok(()) => self.ask_peers::<rpc::SubscriberStatus>(&args).await,
+                Err(_) => self.ask_peers::<rpc::QueueStatus>(&rpc::QueueStatusArgs { queue_name: args.queue_name.clone() }).await,
+            }
+        };
+        let (local, reports) = tokio::join!(self.subscriber_local(context, args.clone()), remote);
+        let mut status = self.merge(&args.queue_name, local?, reports);
+        status.subscriptions.get_or_insert_default().retain(|found| found.name.as_ref() == Some(&args.subscriber));
+        Ok(status)
+    }
+
+    pub async fn subscriber_local(&self, _: RequestContext, args: rpc::SubscriberStatusArgs) -> Result<TQueueStatus, Refusal> {
+        // Fails for a queue that is not open, whose subscribers are unknown.
+        self.broker.registry.find(&args.queue_name).await?;
+        self.report(rpc::QueueStatusArgs { queue_name: args.queue_name }, Some(&String::from_utf8_lossy(&args.subscriber))).await
+    }
+
+    fn merge(
+        &self,
+        name: &[u8],
+        mut status: TQueueStatus,
+        reports: Vec<(String, Result<TQueueStatus, Refusal>)>,
+    ) -> TQueueStatus {
+        let mut warnings = Vec::new();
         for (broker, report) in reports {
             match report {
                 Ok(report) => merge_statuses(&mut status, &broker, report),
@@ -64,7 +93,7 @@ impl Status {
             partition.reason.get_or_insert_with(|| format!("its broker {owner} does not report it"));
             owners.insert(owner);
         }
-        let queue = self.broker.registry.get(&args.queue_name);
+        let queue = self.broker.registry.get(name);
         for subscription in status.subscriptions.iter_mut().flatten() {
             if !owners.is_empty() || queue.as_ref().is_some_and(|queue| omits_partitions(queue, subscription)) {
                 subscription.lag_exact = Some(false);
@@ -73,10 +102,15 @@ impl Status {
         warnings.extend(owners.iter().filter_map(|owner| self.down_warning(owner)));
         warnings.extend(self.session_warning());
         status.warnings = union(status.warnings, Some(warnings));
-        Ok(status)
+        status
     }
 
     pub async fn queue_local(&self, _: RequestContext, args: rpc::QueueStatusArgs) -> Result<TQueueStatus, Refusal> {
+        self.report(args, None).await
+    }
+
+    /// Reports on this broker's partitions, and on one subscriber or all.
+    async fn report(&self, args: rpc::QueueStatusArgs, subscriber: Option<&str>) -> Result<TQueueStatus, Refusal> {
         let (mut partitions, mut subscriptions, probe) = (Vec::new(), Vec::new(), StoreProbe::new(&*self.broker.store));
         let mut warnings =
             unserved_data(&*self.broker.store, &self.broker.registry, &self.broker.identity.name, Some(&args.queue_name)).await;
@@ -92,7 +126,9 @@ impl Status {
                 }
                 delayed = Some(queue.delayed.summary());
                 partitions = probe.each((0..queue.partitions()).collect(), |p| self.partition(&queue, p, &probe)).await;
-                for subscription in queue.subscriptions() {
+                for subscription in
+                    subscriber.map_or_else(|| queue.subscriptions(), |name| Vec::from_iter(queue.subscription(name)))
+                {
                     subscriptions
                         .push(in_detail(&subscription, &probe.read(lag(&queue, &subscription)).await.unwrap_or_default()));
                 }

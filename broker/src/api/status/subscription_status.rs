@@ -68,12 +68,15 @@ pub fn with_lag(subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus {
     let checkpoints =
         workers.iter().map(|w| TCheckpoint { partition: Some(w.partition()), id: Some(w.checkpoint().id.to_string()) }).collect();
     let latency = Duration::from_micros(counters.recent_call_micros.load(Ordering::Relaxed));
+    let filter = subscription.filter();
     let last_error = reporter.last_error();
     TSubscriptionStatus {
         name: Some(reporter.name.as_bytes().to_vec()),
         state: Some(subscription.status().state().name().to_owned()),
         endpoints: Some(subscription.status().endpoint_addresses()),
-        topics: Some(subscription.filter().topics().to_vec()),
+        topics: Some(filter.store_topics().to_vec()),
+        exact_topics: (!filter.conditions().topic_prefixes.is_empty()).then(|| filter.exact_topics().to_vec()),
+        filter: filter.conditions().to_wire(),
         lag_messages: Some(to_i64(lag.messages)),
         lag_exact: Some(lag.exact),
         lag_seconds: Some(lag.seconds().into()),
@@ -99,11 +102,14 @@ pub fn with_lag(subscription: &Subscription, lag: &Lag) -> TSubscriptionStatus {
 
 /// Also brings the count of expired messages up to date.
 pub async fn lag(queue: &Queue, subscription: &Subscription) -> Result<Lag, Refusal> {
+    subscription.catch_up();
     let mut total = Lag { messages: 0, exact: queue.has_all_workers(subscription), oldest: None };
     // With a filter the partitions share one budget, and so are read in turn.
     let is_filtered = !subscription.filter().is_all();
+    // Conditions also spend it on messages that they exclude, so each partition gets a fixed share.
+    let shares = if subscription.filter().conditions().is_empty() { 1 } else { subscription.workers().len().max(1) as u64 };
     for workers in subscription.workers().chunks(if is_filtered { 1 } else { CONCURRENT_PARTITIONS }) {
-        let budget = MAX_INSPECTED.saturating_sub(if is_filtered { total.messages } else { 0 });
+        let budget = MAX_INSPECTED.saturating_sub(if is_filtered { total.messages } else { 0 }).min(MAX_INSPECTED / shares);
         for lag in try_join_all(workers.iter().map(|worker| partition_lag(queue, worker, budget))).await? {
             total.messages += lag.messages;
             total.exact &= lag.exact;

@@ -28,7 +28,7 @@ pub fn shown_until() -> Moment {
 pub fn note_pull(queue: &Queue, fetch: &TFetch) {
     let (Some(name), Some(named @ [_, ..])) = (&fetch.subscriber, fetch.topics.as_deref()) else { return };
     let Ok(subscription) = queue.subscription(&String::from_utf8_lossy(name)) else { return };
-    if leaves_out(subscription.filter().topics(), named) {
+    if leaves_out(subscription.filter().exact_topics(), named) {
         let text = "a process pulls fewer topics than the subscriber has, so its commits skip the messages of the others";
         subscription.reporter().pull_notice.set(Some((text.to_owned(), shown_until())));
     }
@@ -105,7 +105,12 @@ impl Narrowing {
         for worker in workers {
             let (partition, from) = (worker.partition(), worker.checkpoint().id.successor());
             let count = |topics: &Vec<Vec<u8>>| {
-                queue.store.count_from(partition, from, queue.filter(topics.clone()).topics().clone(), max_inspected)
+                queue.store.count_from(
+                    partition,
+                    from,
+                    queue.filter(topics.clone(), Default::default()).store_topics(),
+                    max_inspected,
+                )
             };
             let kept = if self.kept.is_empty() { None } else { Some(count(&self.kept).await?) };
             let before = count(&self.before).await?;

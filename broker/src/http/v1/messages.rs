@@ -4,12 +4,13 @@ use axum::Json;
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
 use hqueue_json::{Explanation, Message};
+use hqueue_protocol::filter::Filter;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc;
 use serde::{Deserialize, Serialize};
 
-use super::extract::{Client, NoQuery, Query, QueuePath, Result, call, page_size, parse, restore_offset};
+use super::extract::{Client, NoQuery, Query, QueuePath, Result, call, invalid_field, page_size, parse, restore_offset};
 use crate::api::{BrowseQuery, Browsed};
 use crate::refusal::Refusal;
 use crate::wire::wire_id;
@@ -42,6 +43,12 @@ struct MessageQuery {
     partition: Vec<i16>,
     #[serde(default)]
     topic: Vec<String>,
+    /// A message must have one of the topics or prefixes, if any are given.
+    #[serde(default)]
+    topic_prefix: Vec<String>,
+    /// `NAME=VALUE`: a header that a message must have.
+    #[serde(default, rename = "match")]
+    matches: Vec<String>,
     /// The value of the `hq-key` header.
     key: Option<String>,
     /// Text in the value, or in the name or value of a header. Letter case matters.
@@ -77,7 +84,14 @@ struct MessagePage<'a> {
     responses((status = 200, body = MessagePage))
 ))]
 async fn browse_messages(client: Client, Path(path): Path<QueuePath>, Query(query): Query<MessageQuery>) -> Result<Response> {
+    let mut filter = query.topic_prefix.into_iter().fold(Filter::default(), Filter::topic_prefix);
+    query
+        .matches
+        .iter()
+        .try_for_each(|text| filter.parse_header(text.as_bytes()))
+        .map_err(|error| invalid_field("match", error))?;
     let query = BrowseQuery {
+        filter,
         queue: path.queue,
         partitions: query.partition,
         topics: query.topic.into_iter().map(String::into_bytes).collect(),

@@ -59,13 +59,9 @@ async fn describe_subscriber(client: Client, Path(path): Path<SubscriberPath>, _
 }
 
 pub(super) async fn details(client: &Client, SubscriberPath { queue, subscriber }: &SubscriberPath) -> Result<SubscriberDetails> {
-    let status = call!(client.status.queue(rpc::QueueStatusArgs { queue_name: queue.clone().into() }))?;
-    let found = status.subscriptions.into_iter().flatten().find(|found| found.name.as_deref() == Some(subscriber.as_bytes()));
-    let Some(found) = found else {
-        // Fails with the reason if the queue is not open, in which case its subscribers are unknown.
-        call!(client.status.locations(rpc::GetQueueLocationsArgs { queue_name: queue.clone().into() }))?;
-        return Err(Refusal::no_subscriber(queue, subscriber).into());
-    };
+    let args = rpc::SubscriberStatusArgs { queue_name: queue.clone().into(), subscriber: subscriber.clone().into() };
+    let status = call!(client.status.subscriber(args))?;
+    let found = status.subscriptions.into_iter().flatten().next().ok_or_else(|| Refusal::no_subscriber(queue, subscriber))?;
     Ok(SubscriberDetails::new(found, status.dead_letters.unwrap_or_default().remove(subscriber).unwrap_or_default()))
 }
 

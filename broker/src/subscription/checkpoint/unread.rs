@@ -94,8 +94,15 @@ impl Unread {
         // Of one that nobody knows any more nothing counts.
         let Some(of) = known.partitions.get_mut(&partition) else { return };
         if let Some(need) = of.needs.get_mut(subscriber) {
+            let before = need.from;
             change(need);
-            self.tell(partition, of);
+            if !of.complete {
+                return;
+            }
+            // The minimum can rise only if this was the last subscriber at it.
+            if need.from < of.told || (before <= of.told && of.needs.values().all(|other| other.from > of.told)) {
+                self.tell(partition, of);
+            }
         }
     }
 
@@ -146,10 +153,8 @@ impl Unread {
     }
 
     fn tell(&self, partition: i16, of: &mut Partition) {
-        let from = match (of.complete, of.needs.values().map(|need| need.from).min()) {
-            (true, lowest) => lowest.unwrap_or(MessageId::MAX),
-            (false, _) => MessageId::MIN,
-        };
+        let lowest = || of.needs.values().map(|need| need.from).min().unwrap_or(MessageId::MAX);
+        let from = if of.complete { lowest() } else { MessageId::MIN };
         if from == of.told {
             return;
         }

@@ -13,6 +13,7 @@ use super::attempt::{Attempt, AttemptFilter, AttemptOutcome};
 use super::call::Call;
 use super::failures::{Failures, SubscriberKey};
 use super::fair_log::FairLog;
+use crate::partition::TopicFilter;
 use crate::time::Moment;
 
 /// The log keeps this many calls, and at most as many other events.
@@ -62,8 +63,8 @@ pub enum What {
     Buried { id: MessageId },
     /// Messages from `from` on and before `to` were not there when they were to be read.
     Missed { from: MessageId, to: MessageId },
-    /// Until now these topics were wanted.
-    Topics { before: Arc<[Vec<u8>]> },
+    /// Until now this filter applied.
+    Topics { before: TopicFilter },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -241,7 +242,7 @@ mod tests {
         let (one, other) = (Calls::new(&log, SubscriberKey::default()), Calls::new(&log, SubscriberKey::default()));
         one.note(Some(3), call(10, 20));
         one.note(Some(3), What::Moved { by: Mover::Seek, from: id(20), to: id(12) });
-        one.note(None, What::Topics { before: Arc::from([]) });
+        one.note(None, What::Topics { before: TopicFilter::default() });
         let kinds = |calls: &Calls, partition, ms| calls.of(partition, id(ms)).len();
         assert_eq!((kinds(&one, 3, 9), kinds(&one, 3, 10), kinds(&one, 3, 12), kinds(&one, 3, 13)), (1, 2, 2, 3));
         assert_eq!((kinds(&one, 3, 20), kinds(&one, 3, 21), kinds(&one, 2, 15), kinds(&other, 3, 15)), (3, 1, 1, 0));

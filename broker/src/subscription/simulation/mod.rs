@@ -113,7 +113,7 @@ impl Simulation {
             stop: CancellationToken::new(),
             abort: CancellationToken::new(),
         };
-        let waiters = Arc::new(CommitWaiters::new(self.partitions));
+        let waiters = CommitWaiters::new(self.partitions, scope.clone());
         let uid = uuid::Uuid::from_u128(7);
         let spec = QueueSpec { name: QUEUE.to_owned(), uid, partitions: self.partitions, ttl_ms: i64::MAX / 4, limit: None };
         let store = self.store.open_queue(spec, Arc::clone(&waiters) as Arc<_>).await.unwrap();

@@ -1,16 +1,30 @@
-//! Subtracts the messages that were finished out of order from a partition's backlog.
+//! Counts a partition's backlog, without the messages that were finished out of order.
 
 use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
-use hqueue_storage::store::StoreError;
+use hqueue_storage::store::{Backlog, StoreError};
 
 use super::subscription_worker::SubscriptionWorker;
+use crate::partition::{Tally, count_between};
 
 impl SubscriptionWorker {
     /// How many messages after the checkpoint are finished. Some of them may no longer be stored.
     pub fn finished_out_of_order(&self) -> u64 {
         self.state.lock().delivery.view().finished()
+    }
+
+    /// Counts the backlog of a filter that the store cannot count. While the checkpoint rests, each call continues the previous one.
+    ///
+    /// `first_number` is the running number of the first stored message after the checkpoint, which changes when messages are removed.
+    pub async fn tally_backlog(&self, first_number: Option<u64>, max_inspected: u64) -> Result<Backlog, StoreError> {
+        let (from, filter) = (self.checkpoint().id.successor(), self.filter());
+        let key = first_number.filter(|_| !filter.hides_messages()).map(|number| (from, number, filter.fingerprint()));
+        let earlier = self.tally.lock().as_deref().copied().filter(|(earlier, _)| Some(*earlier) == key);
+        let mut tally = earlier.map_or(Tally::starting_at(from), |(_, tally)| tally);
+        let backlog = tally.extend(&*self.context.store, self.partition(), &filter, MessageId::MAX, max_inspected).await?;
+        *self.tally.lock() = key.map(|key| Box::new((key, tally)));
+        Ok(backlog)
     }
 
     /// The lag, given how many messages the store has after the checkpoint, and the oldest of them if it is known.
@@ -31,7 +45,11 @@ impl SubscriptionWorker {
     }
 
     async fn count_after(&self, id: MessageId) -> Result<u64, StoreError> {
-        let (store, topics) = (&self.context.store, Arc::clone(self.filter().topics()));
+        let (store, filter) = (&*self.context.store, self.filter());
+        if !filter.conditions().is_empty() {
+            return Ok(count_between(store, self.partition(), &filter, id.successor()..MessageId::MAX, 0).await?.messages);
+        }
+        let topics = filter.store_topics();
         Ok(match store.backlog(self.partition(), id.successor(), Arc::clone(&topics)).await? {
             Some(backlog) => backlog.count.messages,
             None => store.count_from(self.partition(), id.successor(), topics, 0).await?.messages,

@@ -14,6 +14,7 @@ mod missing;
 mod pulls;
 mod reader;
 mod reading;
+mod skipping;
 mod source;
 mod state;
 mod subscription_worker;

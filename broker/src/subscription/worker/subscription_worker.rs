@@ -16,7 +16,7 @@ use super::context::WorkerContext;
 use super::hold::Hold;
 use super::state::{Summary, Turn, Update, WorkerState};
 use super::{dead_letter, expiry};
-use crate::partition::{MissingCounts, TopicFilter, Wake};
+use crate::partition::{MissingCounts, Tally, TopicFilter, Unwanted, Wake};
 use crate::subscription::checkpoint::{CheckpointState, Checkpointed, Commit, Write};
 use crate::subscription::delivery::{Delivery, Event, KeyStanding, key_of};
 use crate::subscription::flow::Lookahead;
@@ -40,6 +40,9 @@ pub enum Unskippable {
     NotStored(String),
 }
 
+/// A count of the backlog, with the start, first running number and filter fingerprint for which it is valid.
+type KeyedTally = ((MessageId, u64, u64), Tally);
+
 /// A worker has no task of its own. When it has caught up, it is only an entry in the partition's `CommitWaiters`.
 #[derive(Debug)]
 pub struct SubscriptionWorker {
@@ -47,9 +50,16 @@ pub struct SubscriptionWorker {
     pub(super) context: Arc<WorkerContext>,
     pub(super) state: Mutex<WorkerState>,
     writing: tokio::sync::Mutex<()>,
+    pub(super) tally: Mutex<Option<Box<KeyedTally>>>,
 }
 
 impl Wake for SubscriptionWorker {
+    fn on_unwanted(self: Arc<Self>, messages: Unwanted) {
+        if !self.skip_unwanted(messages) {
+            self.on_commit();
+        }
+    }
+
     fn on_commit(self: Arc<Self>) {
         let mut state = self.state.lock();
         if !std::mem::replace(&mut state.reading.has_unread, true) {
@@ -136,7 +146,7 @@ impl SubscriptionWorker {
         delivery.limit_keys(context.options().key_interval());
         let lookahead = Lookahead::new(Arc::clone(&context.lookahead));
         let state = Mutex::new(WorkerState::new(delivery, checkpoint, filter, dead_in_a_row, lookahead, hold));
-        Self { partition, context, state, writing: tokio::sync::Mutex::default() }
+        Self { partition, context, state, writing: tokio::sync::Mutex::default(), tally: Mutex::default() }
     }
 
     #[must_use]

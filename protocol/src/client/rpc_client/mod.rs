@@ -214,7 +214,7 @@ impl RpcClient {
     ///
     /// A dropped future does not stop the broker from carrying the call out; the connection stays usable.
     pub async fn call<M: Method>(&self, args: &M::Args) -> Result<M::Success, ClientError> {
-        let (body, address) = self.exchange(M::NAME, M::encode_args(Protocol::Binary, args).into()).await?;
+        let (body, address) = self.exchange(M::name_for(args), M::encode_args(Protocol::Binary, args).into()).await?;
         let result =
             M::decode_result(Protocol::Binary, &body).map_err(|e| ClientError::BadReply { address, reason: e.to_string() })?;
         Ok(result?)
@@ -222,7 +222,7 @@ impl RpcClient {
 
     /// Has a broker do its own part of a call, without asking others: for calls between brokers.
     pub async fn call_owner<M: Method>(&self, args: &M::Args) -> Result<M::Success, ClientError> {
-        let (body, address) = self.exchange(M::AT_OWNER, M::encode_args(Protocol::Binary, args).into()).await?;
+        let (body, address) = self.exchange(M::owner_name_for(args), M::encode_args(Protocol::Binary, args).into()).await?;
         let result =
             M::decode_result(Protocol::Binary, &body).map_err(|e| ClientError::BadReply { address, reason: e.to_string() })?;
         Ok(result?)

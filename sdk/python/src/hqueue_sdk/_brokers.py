@@ -9,7 +9,17 @@ from typing import Any, TypeVar
 from . import _decode, _dialer, _encode, _runtime
 from ._connection import Connection
 from ._credentials import Credentials
-from ._errors import BrokerError, ClosedError, Error, ErrorCode, NetworkError, has_code, is_transient, needs_another_broker
+from ._errors import (
+    BrokerError,
+    ClosedError,
+    Error,
+    ErrorCode,
+    NetworkError,
+    UnsupportedError,
+    has_code,
+    is_transient,
+    needs_another_broker,
+)
 from ._identity import identify
 from ._target import Identity, Target
 from ._watchdog import PATIENCE_SECONDS, Watchdog
@@ -203,9 +213,12 @@ class Brokers(_runtime.ForkAware):
         return await self.retrying(lambda: self.use(calls))
 
     async def subscription(self, queue: str, name: str) -> _decode.Subscription:
-        returns = _decode.list_of(_decode.struct(_decode.Subscription))
-        listed: list[_decode.Subscription] = await self.call_with_retries("listSubscribers", returns, _encode.string(1, queue))
-        for each in listed:
+        arguments = _encode.string(1, queue) + _encode.string(2, name)
+        try:
+            status: _decode.QueueStatus = await self.call_with_retries("subscriberStatus", _decode.struct(_decode.QueueStatus), arguments)
+        except UnsupportedError:
+            status = await self.call_with_retries("queueStatus", _decode.struct(_decode.QueueStatus), _encode.string(1, queue))
+        for each in status.subscriptions:
             if each.name == name:
                 return each
         raise BrokerError(f"queue {queue!r} has no subscriber {name!r}", ErrorCode.NOT_FOUND)

@@ -149,6 +149,11 @@ class Subscription(Struct):
     )
 
 
+class QueueStatus(Struct):
+    subscriptions: Sequence[Subscription] = ()
+    thrift_spec = _spec(subscriptions=(4, list_of(struct(Subscription))))
+
+
 class Pushed(Struct):
     id = 0
     partition = 0

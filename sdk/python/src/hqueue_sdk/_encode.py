@@ -60,7 +60,7 @@ def partitions(field: int, numbers: Iterable[int]) -> bytes:
     return sequence(field, I16, [_number(I16, each) for each in numbers])
 
 
-def options(field: int, values: Mapping[str, str]) -> bytes:
+def options(field: int, values: Mapping[str, Data]) -> bytes:
     entries = (_sized(name) + _sized(value) for name, value in values.items())
     return b"".join((_field(MAP, field), bytes([STRING, STRING]), length(len(values)), *entries))
 

@@ -5,7 +5,7 @@ import contextlib
 import logging
 import time
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from . import _decode, _encode, _runtime
@@ -13,7 +13,8 @@ from ._client import BaseQueue
 from ._connection import Connection
 from ._encode import I16, I32, I64
 from ._errors import ClosedError, Error, NetworkError, is_transient
-from ._message import Data, Message, MessageId, Position, to_bytes
+from ._filter import Filter
+from ._message import Data, Message, MessageId, Position
 from ._registration import Registration
 from ._scanner import Reader
 
@@ -60,6 +61,8 @@ class BasePuller(Reader, _runtime.ForkAware):
         name: str,
         *,
         topics: Data | Iterable[Data] = (),
+        topic_prefixes: Data | Iterable[Data] = (),
+        match: Mapping[str, Data] | None = None,
         partitions: Iterable[int] = (),
         start: Position = "latest",
         idle_timeout: float | None = None,
@@ -69,7 +72,8 @@ class BasePuller(Reader, _runtime.ForkAware):
         self._brokers = queue._brokers
         self._partitions = list(partitions)
         self._reads_all = not self._partitions
-        self._registration = Registration(queue.name, name, topics, self._partitions, start, {})
+        self._filter = Filter(topics, topic_prefixes, match)
+        self._registration = Registration(queue.name, name, self._filter, self._partitions, start, {})
         self._created_ms: int | None = None
         self._idle_timeout = idle_timeout
         self._is_closed = False
@@ -92,7 +96,7 @@ class BasePuller(Reader, _runtime.ForkAware):
     async def _open(self) -> None:
         await self._join_queue()
         self._queue._client._pullers.add(self)
-        if named := set(map(to_bytes, self._registration.topics)):
+        if (named := set(self._filter.topics)) and not self._filter.has_conditions:
             with contextlib.suppress(Error):
                 stored = (await self._brokers.subscription(self._queue.name, self.name)).topics
                 if not stored or not named.issuperset(stored):
@@ -210,11 +214,12 @@ class BasePuller(Reader, _runtime.ForkAware):
             _encode.string(2, self.name),
             _encode.number(3, I32, _FETCH_MESSAGES),
             _encode.number(4, I64, round(wait * 1000)),
-            _encode.topics(5, self._registration.topics),
+            _encode.topics(5, self._filter.topics),
             _encode.message_id(6, cursor.committed),
+            self._filter.conditions(7),
         )
         arguments = (_encode.string(1, self._queue.name), _encode.number(2, I16, cursor.partition), what)
-        fits = True
+        method, fits = self._filter.method("fetch"), True
 
         def admit(size: int) -> bool:
             nonlocal fits
@@ -226,7 +231,7 @@ class BasePuller(Reader, _runtime.ForkAware):
         async def call(connection: Connection) -> _decode.Fetched | None:
             connection.admit, timeout = admit, self._brokers.timeout + wait
             try:
-                fetched: _decode.Fetched = await connection.call("fetch", _decode.struct(_decode.Fetched), arguments, timeout)
+                fetched: _decode.Fetched = await connection.call(method, _decode.struct(_decode.Fetched), arguments, timeout)
             except NetworkError:
                 if fits:
                     raise

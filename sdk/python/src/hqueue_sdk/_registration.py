@@ -10,7 +10,8 @@ from . import _decode, _encode
 from ._connection import Connection
 from ._encode import BOOL, STRING, STRUCT
 from ._errors import Error, ErrorCode, has_code
-from ._message import Data, Position, position_text
+from ._filter import Filter
+from ._message import Position, position_text
 from ._target import Identity
 
 Options = Mapping[str, str | int | timedelta]
@@ -25,16 +26,14 @@ def _option_text(name: object, value: object) -> str:
 
 
 class Registration:
-    def __init__(
-        self, queue: str, name: str, topics: Data | Iterable[Data], partitions: Iterable[int], start: Position, options: Options
-    ) -> None:
+    def __init__(self, queue: str, name: str, wanted: Filter, partitions: Iterable[int], start: Position, options: Options) -> None:
         self.queue = queue
         self.name = name
-        self.topics = [topics] if isinstance(topics, str | bytes) else list(topics)
+        self.filter = wanted
         self.connections = 1
         self.connections_is_default = True
         # TRegistration and TSubscriberSpec have these fields in common.
-        self._common = _encode.string(1, name) + _encode.topics(3, self.topics) + _encode.partitions(4, partitions)
+        self._common = _encode.string(1, name) + _encode.topics(3, wanted.topics) + _encode.partitions(4, partitions)
         self._start = position_text(start)
         self._options = {option: _option_text(option, value) for option, value in options.items()}
         self._consumer_id = f"{re.sub(r'[^A-Za-z0-9_.-]', '_', socket.gethostname())[:100]}-{os.urandom(6).hex()}"
@@ -48,9 +47,10 @@ class Registration:
     async def add_subscriber(self, connection: Connection, is_new_queue: bool, timeout: float) -> None:
         """Creates the subscriber if it is missing. In a queue that has replaced the consumer's, it starts at the first message."""
         no_addresses, from_consumer = _encode.sequence(2, STRING, []), _encode.number(8, BOOL, True)
-        spec = _encode.nested(2, self._fields(is_new_queue), no_addresses, _encode.options(6, self._options), from_consumer)
+        options, conditions = _encode.options(6, self._options), self.filter.conditions(9)
+        spec = _encode.nested(2, self._fields(is_new_queue), no_addresses, options, from_consumer, conditions)
         try:
-            await connection.call("addSubscriber", _decode.VOID, [_encode.string(1, self.queue), spec], timeout)
+            await connection.call(self.filter.method("addSubscriber"), _decode.VOID, [_encode.string(1, self.queue), spec], timeout)
         except Error as error:
             if not has_code(error, ErrorCode.EXISTS):
                 raise
@@ -70,8 +70,10 @@ class Registration:
             _encode.options(13, self._options),
             _encode.string(14, self._worker_id),
             _encode.sequence(15, STRUCT, running),
+            self.filter.conditions(16),
         )
         arguments = (_encode.string(1, self.queue), registration, _encode.string(3, self._consumer_id))
-        attached: _decode.Attached = await connection.call("attach", _decode.struct(_decode.Attached), arguments, timeout)
+        method = self.filter.method("attach")
+        attached: _decode.Attached = await connection.call(method, _decode.struct(_decode.Attached), arguments, timeout)
         self._queue_id, self._created_ms = attached.queue_id or self._queue_id, identity.created_ms
         return attached

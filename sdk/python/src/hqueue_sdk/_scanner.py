@@ -11,6 +11,7 @@ from ._client import BaseQueue, Resource
 from ._connection import Connection
 from ._encode import I16, I32
 from ._errors import BrokerError, DamagedError, Error, ErrorCode, has_code
+from ._filter import Filter
 from ._identity import identify
 from ._message import Data, Message, MessageId, Position, position_id
 from ._waiting import within
@@ -44,13 +45,16 @@ class BaseScanner(Reader, _runtime.ForkAware):
         start: Position = "earliest",
         stop: Position | None = None,
         topics: Data | Iterable[Data] = (),
+        topic_prefixes: Data | Iterable[Data] = (),
+        match: Mapping[str, Data] | None = None,
         partitions: Iterable[int] | Mapping[int, Position] | None = None,
         skip_damaged: bool = False,
     ) -> None:
         self._queue = queue
         self._brokers = queue._brokers
         self._start = position_id(start)
-        self._filter = _encode.message_id(2, None if stop is None else position_id(stop)) + _encode.topics(3, topics)
+        self._stop = _encode.message_id(2, None if stop is None else position_id(stop))
+        self._filter = Filter(topics, topic_prefixes, match)
         self._skip_damaged = skip_damaged
         self._buffer = deque()
         self._created_ms: int | None = None
@@ -104,9 +108,10 @@ class BaseScanner(Reader, _runtime.ForkAware):
         call = self._connection.call
         if self._scanner_id is None:
             await self._check_queue(self._connection)
-            scan = _encode.nested(3, _encode.message_id(1, remaining[partition]), self._filter)
+            wanted = _encode.topics(3, self._filter.topics) + self._filter.conditions(4)
+            scan = _encode.nested(3, _encode.message_id(1, remaining[partition]), self._stop, wanted)
             arguments = [_encode.string(1, self._queue.name), _encode.number(2, I16, partition), scan]
-            self._scanner_id = await call("messageScannerOpen", _decode.I32, arguments, timeout)
+            self._scanner_id = await call(self._filter.method("messageScannerOpen"), _decode.I32, arguments, timeout)
             self._reported = _decode.ScanReport()
         scanner = _encode.number(1, I32, self._scanner_id)
         messages = await call("messageScannerGetList", _decode.MESSAGES, [scanner, _encode.number(2, I32, _PAGE_MESSAGES)], timeout)

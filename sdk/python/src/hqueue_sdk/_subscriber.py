@@ -6,12 +6,13 @@ import contextvars
 import functools
 import math
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from . import _decode, _exit, _runtime
 from ._client import BaseQueue, Draining
 from ._dispatcher import MAX_CONCURRENCY, Dispatcher
 from ._errors import Error
+from ._filter import Filter
 from ._health import Health, State
 from ._message import Data, Position, duration_ms
 from ._push import Listener, Push
@@ -46,6 +47,8 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
         concurrency: int | None = None,
         drain_timeout: float = 30.0,
         options: Options | None = None,
+        topic_prefixes: Data | Iterable[Data] = (),
+        match: Mapping[str, Data] | None = None,
     ) -> None:
         if not callable(listener):
             raise TypeError("the listener must be callable")
@@ -56,7 +59,7 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
         self._client = queue._client
         self._listener = listener
         self._drain_timeout = drain_timeout
-        self._registration = Registration(queue.name, name, topics, partitions, start, options or {})
+        self._registration = Registration(queue.name, name, Filter(topics, topic_prefixes, match), partitions, start, options or {})
         self._registration.connections = min(concurrency or _DEFAULT_CONCURRENCY, self._client._max_concurrency or MAX_CONCURRENCY)
         self._registration.connections_is_default = concurrency is None
         super().__init__()

@@ -181,6 +181,8 @@ class Queue(BaseQueue):
         listener: Callable[[Message], object],
         *,
         topics: Data | Iterable[Data] = (),
+        topic_prefixes: Data | Iterable[Data] = (),
+        match: Mapping[str, Data] | None = None,
         partitions: Iterable[int] = (),
         start: Position = "latest",
         concurrency: int | None = None,
@@ -193,8 +195,12 @@ class Queue(BaseQueue):
         time, for messages that need no order among them. Closing waits up to `drain_timeout` seconds for the calls in flight.
 
         Without `topics`, `partitions` or `concurrency`, the operator's settings apply, or else all topics, all partitions and 16.
+
+        A message must have one of the `topics` or `topic_prefixes`, if any are given, and every header in `match`. With prefixes or
+        headers, an existing subscriber must have the same filter.
         """
-        return Opening(Subscriber(self, name, listener, topics, partitions, start, concurrency, drain_timeout, options))
+        subscriber = Subscriber(self, name, listener, topics, partitions, start, concurrency, drain_timeout, options, topic_prefixes, match)
+        return Opening(subscriber)
 
     def subscribe_batch(
         self,
@@ -202,6 +208,8 @@ class Queue(BaseQueue):
         listener: Callable[[list[Message]], object],
         *,
         topics: Data | Iterable[Data] = (),
+        topic_prefixes: Data | Iterable[Data] = (),
+        match: Mapping[str, Data] | None = None,
         partitions: Iterable[int] = (),
         start: Position = "latest",
         concurrency: int | None = None,
@@ -212,7 +220,7 @@ class Queue(BaseQueue):
 
         Returning consumes them all. Raising `FailedAt` consumes those before its index, and any other exception consumes none.
         """
-        subscriber = Subscriber(self, name, listener, topics, partitions, start, concurrency, drain_timeout, options)
+        subscriber = Subscriber(self, name, listener, topics, partitions, start, concurrency, drain_timeout, options, topic_prefixes, match)
         subscriber._is_batch = True
         return Opening(subscriber)
 
@@ -222,6 +230,8 @@ class Queue(BaseQueue):
         start: Position = "earliest",
         stop: Position | None = None,
         topics: Data | Iterable[Data] = (),
+        topic_prefixes: Data | Iterable[Data] = (),
+        match: Mapping[str, Data] | None = None,
         partitions: Iterable[int] | Mapping[int, Position] | None = None,
         skip_damaged: bool = False,
     ) -> Scanner:
@@ -230,13 +240,17 @@ class Queue(BaseQueue):
         `partitions` selects some, and as a mapping gives each its own start. If messages were damaged on the broker's disk, the iteration
         ends with a `DamagedError`, unless `skip_damaged` is set.
         """
-        return Scanner(self, start=start, stop=stop, topics=topics, partitions=partitions, skip_damaged=skip_damaged)
+        return Scanner(
+            self, start=start, stop=stop, topics=topics, topic_prefixes=topic_prefixes, match=match, partitions=partitions, skip_damaged=skip_damaged
+        )
 
     def pull(
         self,
         name: str,
         *,
         topics: Data | Iterable[Data] = (),
+        topic_prefixes: Data | Iterable[Data] = (),
+        match: Mapping[str, Data] | None = None,
         partitions: Iterable[int] = (),
         start: Position = "latest",
         idle_timeout: float | None = None,
@@ -246,7 +260,10 @@ class Queue(BaseQueue):
         Only `commit` moves the checkpoints. With `idle_timeout`, the iteration ends once no message has come for that many seconds.
         Without `partitions`, it also reads those that are added to the queue later.
         """
-        return Opening(Puller(self, name, topics=topics, partitions=partitions, start=start, idle_timeout=idle_timeout))
+        puller = Puller(
+            self, name, topics=topics, topic_prefixes=topic_prefixes, match=match, partitions=partitions, start=start, idle_timeout=idle_timeout
+        )
+        return Opening(puller)
 
     async def lag(self, subscriber: str) -> Lag:
         """Asks how far a subscriber is behind. An unknown name raises a `BrokerError` with the code `NOT_FOUND`."""

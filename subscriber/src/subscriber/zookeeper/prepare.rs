@@ -34,7 +34,7 @@ impl SubscriberZooKeeper {
         store.check_registration_fits(queue, &wanted.name, &partitions)?;
         let args = PrepareSubscriberArgs { queue_name: args.queue_name, registration: request.clone() };
         let prepared = match client.with_call_timeout(PREPARE_TIMEOUT).call::<PrepareSubscriber>(&args).await {
-            Err(error) if error.is_unknown_method() || error.code() == Some(TErrorCode::FAILED) => {
+            Err(error) if request.filter.is_none() && (error.is_unknown_method() || error.code() == Some(TErrorCode::FAILED)) => {
                 prepare_directly(client, store, queue, wanted, partitions).await?;
                 TPrepared::new(request.topics.clone(), request.partitions.clone(), None, None)
             }
@@ -65,7 +65,7 @@ async fn prepare_directly(
     }
     let (name, topics, named) = (wanted.name.clone(), wanted.topics.clone(), wanted.partitions.keys().copied().collect());
     let spec = SubscriberSpec { name, topics, partitions: named, start: Some(start), ..SubscriberSpec::default() };
-    match Admin::new(client.clone()).add_own_subscriber(queue, &spec).await {
+    match Admin::new(client.clone()).add_own_subscriber(queue, &spec, None).await {
         Err(error) if error.code() == Some(ErrorCode::Exists) => {
             create_checkpoints(store, queue, wanted, &partitions).await?;
             let extend = |record: &mut SubscriptionRecord| {

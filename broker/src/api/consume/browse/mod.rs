@@ -10,9 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use hqueue_protocol::filter::Filter;
 use hqueue_protocol::generated::TMessage;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::position::Position;
+use hqueue_protocol::stored::StoredMessage;
 use thrift::protocol::{TBinaryInputProtocol, TSerializable};
 use tokio::sync::Semaphore;
 
@@ -22,6 +24,7 @@ pub use self::search::SearchMessages;
 use self::search::{Search, Span, Summary};
 use crate::api::RequestContext;
 use crate::api::context::Context;
+use crate::api::subscribers::filters;
 use crate::api::subscribers::positions::check_partitions;
 use crate::catalog::Queue;
 use crate::memory::{ReplyBudget, Tenant};
@@ -40,6 +43,8 @@ pub struct BrowseQuery {
     /// Empty means all, as for `topics`.
     pub partitions: Vec<i16>,
     pub topics: Vec<Vec<u8>>,
+    /// Topic prefixes and headers.
+    pub filter: Filter,
     pub key: Option<Vec<u8>>,
     /// Text in the value or a header.
     pub contains: Option<String>,
@@ -78,8 +83,10 @@ impl Browser {
     pub async fn browse(&self, _: RequestContext, query: BrowseQuery) -> Result<Browsed, Refusal> {
         let (queue, now) = (self.broker.registry.find(query.queue.as_bytes()).await?, Moment::now());
         let spans = spans(&queue, &query, now)?;
+        let Filter { topic_prefixes, headers, .. } = filters::of_read(query.filter.to_wire(), self.broker.router.placement())?;
         let BrowseQuery { queue: name, topics, key, contains, limit, newest_first, .. } = query;
-        let search = Search { queue: name, spans, topics, key, contains, limit, newest_first };
+        let search = Search { queue: name, spans, topics, topic_prefixes, headers, key, contains, limit, newest_first };
+        let filter = search.filter(&queue)?;
         let _permit = self.pages.acquire().await;
         let (mut page, mut ends, mut errors) = (Page::new(limit, newest_first), Positions::new(), Vec::new());
         let mut damage = Vec::new();
@@ -110,16 +117,15 @@ impl Browser {
         let damaged: BTreeSet<i16> = damage.into_iter().filter(|key| page.covers(*key)).map(|key| key.partition).collect();
         let damaged =
             damaged.iter().map(|partition| format!("partition {partition} has damaged messages, which this page omits"));
-        let decode = |(_, stored): (_, Vec<u8>)| TMessage::read_from_in_protocol(&mut TBinaryInputProtocol::new(&*stored, true));
-        let more = page.boundary().is_some();
-        let mut messages: Vec<_> =
-            page.into_messages().into_iter().map(decode).collect::<Result<_, _>>().map_err(Refusal::failed)?;
-        if let Some(text) = &search.contains {
-            // An older broker ignores this filter.
-            messages.retain(|message| {
-                let headers = || message.headers.iter().flatten().map(|(name, value)| (name.as_str(), value.as_slice()));
-                search::contains(message.value.as_deref().unwrap_or_default(), headers, text)
-            });
+        let (more, mut messages) = (page.boundary().is_some(), Vec::new());
+        for (key, raw) in page.into_messages() {
+            let message =
+                TMessage::read_from_in_protocol(&mut TBinaryInputProtocol::new(&*raw, true)).map_err(Refusal::failed)?;
+            let [topic, value] = [&message.topic, &message.value].map(|bytes| bytes.as_deref().unwrap_or_default());
+            // An older broker ignores `contains`.
+            if filter.selects(&StoredMessage { id: key.id, partition: key.partition, topic, value, raw: &raw }) {
+                messages.push(message);
+            }
         }
         Ok(Browsed {
             more,

@@ -1,10 +1,13 @@
 //! One broker's share of a page: the search of its own partitions.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hqueue_protocol::filter::Filter;
 use hqueue_protocol::id::MessageId;
+use hqueue_protocol::key::KEY_HEADER;
 use hqueue_protocol::rpc::Method;
 use hqueue_storage::store::{QueueStore, StoreError};
 use serde::{Deserialize, Serialize};
@@ -12,7 +15,7 @@ use tokio::time::Instant;
 
 use super::page::{IdFields, Page, SortKey};
 use crate::catalog::Queue;
-use crate::partition::{Fill, MessageScanner};
+use crate::partition::{Fill, MessageScanner, TopicFilter};
 use crate::peer::JsonArgs;
 use crate::refusal::Refusal;
 
@@ -39,6 +42,10 @@ pub struct Search {
     pub(super) queue: String,
     pub(super) spans: Vec<Span>,
     pub(super) topics: Vec<Vec<u8>>,
+    #[serde(default)]
+    pub(super) topic_prefixes: BTreeSet<Vec<u8>>,
+    #[serde(default)]
+    pub(super) headers: BTreeMap<String, Vec<u8>>,
     pub(super) key: Option<Vec<u8>>,
     #[serde(default)]
     pub(super) contains: Option<String>,
@@ -69,8 +76,17 @@ pub(super) struct Summary {
 }
 
 impl Search {
+    pub(super) fn filter(&self, queue: &Queue) -> Result<TopicFilter, Refusal> {
+        let mut filter = Filter::default();
+        (filter.topic_prefixes, filter.headers) = (self.topic_prefixes.clone(), self.headers.clone());
+        filter.contains.clone_from(&self.contains);
+        self.key.iter().try_for_each(|key| filter.require_header(KEY_HEADER, key)).map_err(Refusal::invalid)?;
+        Ok(queue.filter(self.topics.clone(), filter))
+    }
+
     pub(super) async fn run(&self, queue: &Queue) -> Result<(Summary, Vec<Vec<u8>>), Refusal> {
         let (mut page, mut ends, mut damage) = (Page::new(self.limit, self.newest_first), Vec::new(), Vec::new());
+        let filter = &self.filter(queue)?;
         let share = SEARCH_TIME.div_f64(self.spans.len().max(1) as f64);
         for &Span { partition, from, to } in &self.spans {
             let end = queue.store.committed(partition)?.last.map_or(MessageId::MIN, MessageId::successor);
@@ -79,7 +95,7 @@ impl Search {
             if ids.is_empty() {
                 continue;
             }
-            let mut search = PartitionSearch { search: self, queue, partition, page: &mut page, damage: &mut damage };
+            let mut search = PartitionSearch { filter, search: self, queue, partition, page: &mut page, damage: &mut damage };
             if self.newest_first { search.backward(ids, deadline).await? } else { search.forward(ids, Some(deadline)).await? }
         }
         let boundary = page.boundary();
@@ -88,20 +104,8 @@ impl Search {
     }
 }
 
-/// Whether `text` occurs in a message's value, or in the name or value of a header.
-pub(super) fn contains<'a, H: IntoIterator<Item = (&'a str, &'a [u8])>>(
-    value: &[u8],
-    headers: impl FnOnce() -> H,
-    text: &str,
-) -> bool {
-    let is_in = |bytes: &[u8]| match std::str::from_utf8(bytes) {
-        Ok(all) => all.contains(text),
-        Err(_) => bytes.utf8_chunks().any(|chunk| chunk.valid().contains(text)),
-    };
-    is_in(value) || headers().into_iter().any(|(name, value)| name.contains(text) || is_in(value))
-}
-
 struct PartitionSearch<'a> {
+    filter: &'a TopicFilter,
     search: &'a Search,
     queue: &'a Queue,
     partition: i16,
@@ -111,18 +115,14 @@ struct PartitionSearch<'a> {
 
 impl PartitionSearch<'_> {
     async fn forward(&mut self, ids: Range<MessageId>, deadline: Option<Instant>) -> Result<(), Refusal> {
-        let (partition, filter) = (self.partition, self.queue.filter(self.search.topics.clone()));
+        let (partition, filter) = (self.partition, self.filter.clone());
         let mut scanner = MessageScanner::new(Arc::clone(&self.queue.store), partition, filter, ids.start, ids.end);
         loop {
             let fill = scanner.fill_within(1, READ_BYTES, 1).await?;
             for slice in scanner.take(u32::MAX, usize::MAX)? {
                 for message in slice.messages() {
                     let message = message.map_err(Refusal::failed)?;
-                    if self.search.key.as_deref().is_none_or(|key| message.header("hq-key") == Some(key))
-                        && self.search.contains.as_deref().is_none_or(|text| contains(message.value, || message.headers(), text))
-                    {
-                        self.page.insert(SortKey { id: message.id, partition }, message.raw);
-                    }
+                    self.page.insert(SortKey { id: message.id, partition }, message.raw);
                 }
             }
             let next = scanner.scanned_to();

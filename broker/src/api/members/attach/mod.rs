@@ -84,11 +84,11 @@ impl Attachments {
         let enrolled = self.enrollment.enroll(&queue, &locked, &wanted).await?;
         let connections = concurrency(&endpoint, &enrolled.options);
 
-        let owners = share.owners(&self.context);
+        let (owners, topics) = (share.owners(&self.context), TopicsRecord(wanted.member_topics()));
         let name = ConsumerName { queue: queue.name.to_string(), subscriber: wanted.name, consumer: args.consumer_id.clone() };
         let attachment = Attachment {
             context: Arc::clone(&self.context),
-            writer: metadata.endpoint_registration(&name.queue, &name.subscriber, &endpoint, &TopicsRecord(wanted.record.topics)),
+            writer: metadata.endpoint_registration(&name.queue, &name.subscriber, &endpoint, &topics),
             link: Arc::new(link),
             authorize: Box::new(move || caller.check(&args)),
             endpoint,

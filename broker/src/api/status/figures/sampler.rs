@@ -76,16 +76,22 @@ impl Figures {
     }
 }
 
-/// Reads no messages, so with HBase the lag of a subscriber with a topic filter is an upper bound.
+/// Reads as few messages as possible, so the lag of a subscriber with a filter may be an upper bound.
 async fn count_lag(queue: &Queue, subscription: &Subscription) -> Result<u64, Refusal> {
+    subscription.catch_up();
     let mut lag = 0;
     for worker in subscription.workers() {
         let (partition, from) = (worker.partition(), worker.checkpoint().id.successor());
         if or_default_if_unowned(queue.store.committed(partition))?.last < Some(from) {
             continue;
         }
-        let topics = Arc::clone(worker.filter().topics());
-        let (count, oldest) = match queue.store.backlog(partition, from, Arc::clone(&topics)).await? {
+        let (filter, topics) = (worker.filter(), worker.filter().store_topics());
+        let backlog = if filter.conditions().is_empty() {
+            queue.store.backlog(partition, from, Arc::clone(&topics)).await?
+        } else {
+            Some(queue.backlog(&worker, 0).await?)
+        };
+        let (count, oldest) = match backlog {
             Some(backlog) => (backlog.count, backlog.oldest),
             None => (queue.store.count_from(partition, from, topics, 0).await?, None),
         };

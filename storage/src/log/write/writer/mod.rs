@@ -165,11 +165,8 @@ impl LogWriter {
             }
         }
         shared.caches.tails.published(&(Arc::downgrade(&self.log) as _), group.blocks().map(|(block, _)| &**block));
-        let mut notified = None;
         for (block, _) in group.blocks() {
-            if notified.replace(block.partition) != Some(block.partition) {
-                self.listener.committed(block.partition);
-            }
+            self.listener.published(block.partition, std::slice::from_ref(block));
         }
         shared.counters.add(|c| &c.appended_messages, messages);
         shared.counters.add(|c| &c.appended_bytes, bytes);

@@ -139,8 +139,9 @@ public abstract class MessageScanner implements Closeable {
       throw new HQueueException(Code.NOT_FOUND, "queue " + queue.name + " was dropped and created again during the scan");
     }
     identity = current.createdMs == null ? identity : current;
-    Encoder.Fields range = out -> out.id(1, resume == null ? scan.start : resume).id(2, scan.stop).binaries(3, scan.topics);
-    scanner = connection.call("messageScannerOpen", out -> out.string(1, queue.name).i16(2, partition).struct(3, range), Decoder::i32);
+    Encoder.Fields range = out -> scan.filter.write(out, 4).id(1, resume == null ? scan.start : resume).id(2, scan.stop).binaries(3, scan.topics);
+    String method = scan.filter.method("messageScannerOpen");
+    scanner = connection.call(method, out -> out.string(1, queue.name).i16(2, partition).struct(3, range), Decoder::i32);
     expiredBefore = expired;
     damagedBefore = damaged;
     request(scan);

@@ -40,7 +40,7 @@ public final class PullConsumer implements AutoCloseable {
     name = subscription.name;
     this.subscription = subscription.copy();
     queue.brokers.askAny(connection -> open(connection, this.subscription));
-    if (!subscription.topics.isEmpty()) {
+    if (!subscription.topics.isEmpty() && subscription.filter.isEmpty()) {
       warnIfNarrower();
     }
   }
@@ -194,7 +194,7 @@ public final class PullConsumer implements AutoCloseable {
     try {
       connection.setTimeout(queue.brokers.dialer.timeoutMs + waitMs);
       for (PullCursor cursor : group) {
-        connection.send("fetch", cursor.fetch(queue.name, name, subscription.topics, GROUP_MESSAGES / group.size(), waitMs));
+        connection.send(subscription.filter.method("fetch"), cursor.fetch(queue.name, subscription, GROUP_MESSAGES / group.size(), waitMs));
       }
       long bytes = 0;
       for (PullCursor cursor : group) {
@@ -228,7 +228,7 @@ public final class PullConsumer implements AutoCloseable {
 
   private void receive(Connection connection, PullCursor cursor) throws HQueueException {
     try {
-      long skipped = connection.receive("fetch", cursor::readFetched);
+      long skipped = connection.receive(subscription.filter.method("fetch"), cursor::readFetched);
       if (skipped > 0) {
         damaged += skipped;
         LOG.warn("skipped {} damaged messages in partition {} of {}", skipped, cursor.partition, queue.name);

@@ -2,7 +2,6 @@ package com.etao.hadoop.hbase.queue;
 
 import java.util.ArrayDeque;
 import java.util.Deque;
-import java.util.List;
 import org.apache.thrift.TException;
 
 /** A pull consumer's progress in one partition. */
@@ -23,9 +22,10 @@ final class PullCursor {
     this.partition = partition;
   }
 
-  Encoder.Fields fetch(String queue, String subscriber, List<byte[]> topics, int maxMessages, long waitMs) {
-    return out -> out.string(1, queue).i16(2, partition).struct(3, what -> what.string(1, next == null ? null : next.toString())
-        .string(2, subscriber).i32(3, maxMessages).i64(4, waitMs).binaries(5, topics).id(6, checkpoint));
+  Encoder.Fields fetch(String queue, Subscription subscription, int maxMessages, long waitMs) {
+    return out -> out.string(1, queue).i16(2, partition).struct(3, what -> subscription.filter.write(what, 7)
+        .string(1, next == null ? null : next.toString())
+        .string(2, subscription.name).i32(3, maxMessages).i64(4, waitMs).binaries(5, subscription.topics).id(6, checkpoint));
   }
 
   /** Reads a TFetched, and returns its count of damaged messages. */

@@ -32,8 +32,9 @@ final class PushStream implements AutoCloseable {
     this.identity = identity;
   }
 
-  static PushStream attach(Connection connection, Identity identity, Set<Long> registered, Encoder.Fields arguments) throws HQueueException {
-    return connection.call("attach", arguments, new PushStream(connection, identity, registered)::readAttached);
+  static PushStream attach(Connection connection, Identity identity, Set<Long> registered, Filter filter, Encoder.Fields arguments)
+      throws HQueueException {
+    return connection.call(filter.method("attach"), arguments, new PushStream(connection, identity, registered)::readAttached);
   }
 
   private PushStream readAttached(Decoder in) throws TException {

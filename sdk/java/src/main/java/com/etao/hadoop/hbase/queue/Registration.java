@@ -52,7 +52,7 @@ final class Registration {
         settings.writeRegistration(out, maxConcurrency, queueId);
         out.string(14, workerId).structs(15, running.values(), fields -> fields);
       };
-      PushStream stream = PushStream.attach(connection, identity, running.keySet(),
+      PushStream stream = PushStream.attach(connection, identity, running.keySet(), settings.filter,
           out -> out.string(1, queue.name).struct(2, registration).string(3, consumerId));
       queueId = stream.queueId;
       attached = identity;

@@ -10,6 +10,7 @@ public final class Scan {
   final MessageID start;
   final MessageID stop;
   final List<byte[]> topics = new ArrayList<>();
+  Filter filter = Filter.NONE;
   int batchSize = 1000;
 
   /** All messages. */
@@ -33,6 +34,21 @@ public final class Scan {
     return addTopic(topic.getBytes(UTF_8));
   }
 
+  /**
+   * Selects the topics that start with one of these prefixes, in addition to those that are named in full. Requires brokers of version
+   * 0.1.2 or later.
+   */
+  public Scan topicPrefixes(String... prefixes) {
+    filter = filter.withPrefixes(prefixes);
+    return this;
+  }
+
+  /** Selects only messages whose header has exactly this value. The requirements of {@link #topicPrefixes} apply. */
+  public Scan match(String header, String value) {
+    filter = filter.withHeader(header, value);
+    return this;
+  }
+
   /** The most messages per call to the broker. Default: 1000. */
   public Scan setBatchSize(int messages) {
     if (messages < 1) {
@@ -45,6 +61,7 @@ public final class Scan {
   Scan copy() {
     Scan copy = new Scan(start, stop).setBatchSize(batchSize);
     copy.topics.addAll(topics);
+    copy.filter = filter;
     return copy;
   }
 }

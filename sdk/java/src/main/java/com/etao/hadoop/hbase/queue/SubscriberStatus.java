@@ -22,8 +22,17 @@ final class SubscriberStatus {
   private String name;
 
   static SubscriberStatus fetch(HQueue queue, String subscriber) throws HQueueException {
-    return queue.brokers.callAny("listSubscribers", out -> out.string(1, queue.name), in -> in.list(SubscriberStatus::read)).stream()
-        .filter(status -> subscriber.equals(status.name)).findAny()
+    List<SubscriberStatus> listed;
+    try {
+      listed = queue.brokers.callAny("subscriberStatus", out -> out.string(1, queue.name).string(2, subscriber),
+          in -> in.only(4, all -> all.list(SubscriberStatus::read)));
+    } catch (HQueueException error) {
+      if (error.getCode() != Code.UNSUPPORTED) {
+        throw error;
+      }
+      listed = queue.brokers.callAny("listSubscribers", out -> out.string(1, queue.name), in -> in.list(SubscriberStatus::read));
+    }
+    return listed.stream().filter(status -> subscriber.equals(status.name)).findAny()
         .orElseThrow(() -> new HQueueException(Code.NOT_FOUND, "queue " + queue.name + " has no subscriber " + subscriber));
   }
 

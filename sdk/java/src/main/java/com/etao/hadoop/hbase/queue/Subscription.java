@@ -20,6 +20,7 @@ public final class Subscription {
   final String name;
   final Set<Short> partitions = new TreeSet<>();
   final List<byte[]> topics = new ArrayList<>();
+  Filter filter = Filter.NONE;
   int concurrency = 16;
   boolean concurrencyIsDefault = true;
   Executor executor;
@@ -39,6 +40,21 @@ public final class Subscription {
     if (topics != null) {
       topics.forEach(topic -> this.topics.add(topic.getBytes(UTF_8)));
     }
+  }
+
+  /**
+   * Selects the topics that start with one of these prefixes, in addition to those that are named in full. Requires brokers of version
+   * 0.1.2 or later. An existing subscriber must have the same topics, prefixes and headers.
+   */
+  public Subscription topicPrefixes(String... prefixes) {
+    filter = filter.withPrefixes(prefixes);
+    return this;
+  }
+
+  /** Selects only messages whose header has exactly this value. The requirements of {@link #topicPrefixes} apply. */
+  public Subscription match(String header, String value) {
+    filter = filter.withHeader(header, value);
+    return this;
   }
 
   /** Reads only these partitions. A new subscriber starts each at its id or, if that is null, at {@link #setStart the start}. */
@@ -94,6 +110,7 @@ public final class Subscription {
     copy.concurrencyIsDefault = concurrencyIsDefault;
     copy.drainTimeoutMs = drainTimeoutMs;
     copy.topics.addAll(topics);
+    copy.filter = filter;
     copy.partitions.addAll(partitions);
     copy.partitionStarts.putAll(partitionStarts);
     copy.options.putAll(options);
@@ -115,6 +132,7 @@ public final class Subscription {
   void writeRegistration(Encoder out, int maxConcurrency, String queueId) throws TException {
     out.string(1, name).string(2, "").binaries(3, topics).i16s(4, partitions).string(5, start).mapByPartition(6, partitionStarts)
         .string(9, Integer.toString(Math.min(concurrency, maxConcurrency))).bool(11, concurrencyIsDefault).string(12, queueId).mapByName(13, options);
+    filter.write(out, 16);
   }
 
   /** Adds the subscriber to the queue, unless it exists. */
@@ -122,10 +140,10 @@ public final class Subscription {
     if (!partitionStarts.isEmpty()) {
       throw new HQueueException(Code.INVALID, "a start id per partition cannot be combined with options or pulling: use setStart");
     }
-    Encoder.Fields spec = out -> out.string(1, name).binaries(2, Collections.emptyList()).binaries(3, topics).i16s(4, partitions)
+    Encoder.Fields spec = out -> filter.write(out, 9).string(1, name).binaries(2, Collections.emptyList()).binaries(3, topics).i16s(4, partitions)
         .string(5, start).mapByName(6, options).bool(8, true);
     try {
-      connection.call("addSubscriber", out -> out.string(1, queue).struct(2, spec), null);
+      connection.call(filter.method("addSubscriber"), out -> out.string(1, queue).struct(2, spec), null);
     } catch (HQueueException error) {
       if (error.getCode() != Code.EXISTS) {
         throw error;

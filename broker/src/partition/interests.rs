@@ -1,0 +1,114 @@
+//! Finds the filters that want a block, without trying each of them.
+//!
+//! A filter is indexed under terms of which every message that it wants has one: either its topics and prefixes, or one of its headers.
+//! Terms are hashes, so the filter itself confirms each candidate.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use hqueue_protocol::key::key_hash;
+use hqueue_protocol::stored::TopicTable;
+use hqueue_storage::store::Block;
+
+use super::filter::TopicFilter;
+
+/// A filter with more topics and prefixes is indexed under the empty prefix, which bounds the memory per reader.
+const MAX_TERMS: usize = 16;
+/// Waking a reader costs about as much as this many lookups.
+const LOOKUPS_PER_READER: usize = 16;
+/// A term with this many readers counts as crowded as any other.
+const CROWDED: usize = 32;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Term {
+    Topic(u64),
+    /// The length and the hash.
+    Prefix(usize, u64),
+    Header(u64),
+}
+
+impl Term {
+    fn prefix(prefix: &[u8]) -> Self {
+        Self::Prefix(prefix.len(), key_hash(prefix))
+    }
+
+    fn header(name: &str, value: &[u8]) -> Self {
+        Self::Header(key_hash(name.as_bytes()).rotate_left(1) ^ key_hash(value))
+    }
+}
+
+/// The filters of one partition's readers, by reader id.
+#[derive(Debug, Default)]
+pub(super) struct Interests {
+    filters: BTreeMap<u64, Box<(TopicFilter, Vec<Term>)>>,
+    index: BTreeSet<(Term, u64)>,
+    /// The number of filters that have conditions on headers.
+    header_filters: usize,
+}
+
+impl Interests {
+    pub(super) fn insert(&mut self, id: u64, filter: TopicFilter) {
+        let topics = filter.exact_topics().iter().map(|topic| Term::Topic(key_hash(topic)));
+        let prefixes = filter.conditions().topic_prefixes.iter().map(|prefix| Term::prefix(prefix));
+        let by_topic: Vec<Term> = topics.chain(prefixes).take(MAX_TERMS + 1).collect();
+        let by_header = filter.conditions().headers.iter().map(|(name, value)| vec![Term::header(name, value)]);
+        // The least shared terms are those that tell readers apart, such as a customer's id as opposed to its region.
+        let terms = by_header
+            .chain(Some(by_topic).filter(|terms| (1..=MAX_TERMS).contains(&terms.len())))
+            .min_by_key(|terms| terms.iter().flat_map(|term| self.readers(*term)).take(CROWDED).count())
+            .unwrap_or_else(|| vec![Term::prefix(b"")]);
+        self.index.extend(terms.iter().map(|term| (*term, id)));
+        self.header_filters += usize::from(!filter.conditions().headers.is_empty());
+        self.filters.insert(id, Box::new((filter, terms)));
+    }
+
+    pub(super) fn remove(&mut self, id: u64) {
+        let Some((filter, terms)) = self.filters.remove(&id).map(|entry| *entry) else { return };
+        self.header_filters -= usize::from(!filter.conditions().headers.is_empty());
+        for term in terms {
+            self.index.remove(&(term, id));
+        }
+    }
+
+    /// The readers that may want a message of the block. This runs on the committing thread, so it gives up and returns `None` where
+    /// waking all readers would be cheaper.
+    pub(super) fn of(&self, block: &Block) -> Option<BTreeSet<u64>> {
+        let (mut found, mut budget) = (BTreeSet::new(), LOOKUPS_PER_READER * self.filters.len());
+        let filter = |id: &u64| self.filters.get(id).map(|entry| &entry.0);
+        if let (TopicTable::Few(topics), 0) = (&block.topics, self.header_filters) {
+            for (topic, _) in topics {
+                let candidates = self.terms_of(topic).flat_map(|term| self.readers(term));
+                found.extend(candidates.filter(|id| filter(id).is_some_and(|filter| filter.wants_topic(topic))));
+            }
+            return Some(found);
+        }
+        budget = budget.checked_sub(block.count as usize)?;
+        for message in block.parts.iter().flat_map(|part| part.messages()) {
+            let message = message.ok()?;
+            let headers = if self.header_filters > 0 { message.headers() } else { Vec::new() };
+            budget = budget.checked_sub(headers.len())?;
+            let terms = self.terms_of(message.topic).chain(headers.iter().map(|(name, value)| Term::header(name, value)));
+            for id in terms.flat_map(|term| self.readers(term)) {
+                budget = budget.checked_sub(1)?;
+                // A search for text is left to its reader.
+                if filter(&id).is_some_and(|filter| filter.conditions().contains.is_some() || filter.selects(&message)) {
+                    found.insert(id);
+                }
+            }
+        }
+        Some(found)
+    }
+
+    fn readers(&self, term: Term) -> impl Iterator<Item = u64> {
+        self.index.range((term, 0)..=(term, u64::MAX)).map(|(_, id)| *id)
+    }
+
+    /// The topic itself, and its prefix of each length that is indexed.
+    fn terms_of(&self, topic: &[u8]) -> impl Iterator<Item = Term> {
+        let length_from = move |least| match self.index.range((Term::Prefix(least, 0), 0)..).next() {
+            Some((Term::Prefix(length, _), _)) => Some(*length),
+            _ => None,
+        };
+        let lengths = std::iter::successors(length_from(0), move |length| length_from(length + 1));
+        lengths.map_while(move |length| topic.get(..length)).map(Term::prefix).chain([Term::Topic(key_hash(topic))])
+    }
+}

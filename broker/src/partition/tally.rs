@@ -1,0 +1,92 @@
+//! Counts the messages that a filter selects. Stores count by exact topic, so other conditions require reading the messages.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use hqueue_protocol::id::MessageId;
+use hqueue_storage::store::{Backlog, Count, Cursor, QueueStore, StoreError};
+
+use super::filter::{TopicFilter, Wanted};
+
+const READ_BYTES: usize = 256 << 10;
+/// A large message counts as one inspected message for each time that it has this size.
+const BYTES_PER_INSPECTION: usize = 512;
+
+/// A count in one partition that can be continued.
+#[derive(Clone, Copy, Debug)]
+pub struct Tally {
+    /// The first id that has not been examined.
+    next: MessageId,
+    messages: u64,
+    oldest: Option<MessageId>,
+}
+
+impl Tally {
+    pub const fn starting_at(next: MessageId) -> Self {
+        Self { next, messages: 0, oldest: None }
+    }
+
+    /// Examines about `max_inspected` more messages before `stop`, in at least one read. The rest are assumed to match.
+    pub async fn extend(
+        &mut self,
+        store: &dyn QueueStore,
+        partition: i16,
+        filter: &TopicFilter,
+        stop: MessageId,
+        max_inspected: u64,
+    ) -> Result<Backlog, StoreError> {
+        let stop = stop.min(store.committed(partition)?.last.map_or(MessageId::MIN, MessageId::successor));
+        let (mut cursor, mut inspected) = (Cursor::at(self.next), 0);
+        while self.next < stop && inspected <= max_inspected {
+            let read = store.read_topics(partition, cursor, READ_BYTES, filter.store_topics()).await?;
+            let ids = self.next..stop;
+            let blocks = read.blocks.iter().filter(|block| filter.of_table(&block.topics) != Wanted::None);
+            for message in blocks.flat_map(|block| &block.parts).flat_map(|part| part.messages().flatten()) {
+                if ids.contains(&message.id) && filter.wants(&message) {
+                    self.messages += 1;
+                    self.oldest.get_or_insert(message.id);
+                }
+            }
+            let bytes = read.blocks.iter().map(|block| block.byte_len()).sum::<usize>().max(READ_BYTES);
+            let messages: u64 = read.blocks.iter().flat_map(|block| &block.parts).map(|part| u64::from(part.count)).sum();
+            inspected += messages.max((bytes / BYTES_PER_INSPECTION) as u64);
+            (cursor, self.next) = (read.next, if read.at_end { stop } else { read.next.from.min(stop) });
+            tokio::task::coop::consume_budget().await;
+        }
+        let rest = count_topics(store, partition, filter.store_topics(), self.next..stop, 0).await?.messages;
+        let count = Count { messages: self.messages + rest, exact: rest == 0 };
+        Ok(Backlog::new(count, self.oldest.or((rest > 0).then_some(self.next))))
+    }
+}
+
+/// Counts the wanted messages with these ids. A count that is not exact is an upper bound.
+pub async fn count_between(
+    store: &dyn QueueStore,
+    partition: i16,
+    filter: &TopicFilter,
+    ids: Range<MessageId>,
+    max_inspected: u64,
+) -> Result<Count, StoreError> {
+    if filter.conditions().is_empty() {
+        return count_topics(store, partition, filter.store_topics(), ids, max_inspected).await;
+    }
+    Ok(Tally::starting_at(ids.start).extend(store, partition, filter, ids.end, max_inspected).await?.count)
+}
+
+async fn count_topics(
+    store: &dyn QueueStore,
+    partition: i16,
+    topics: Arc<[Vec<u8>]>,
+    ids: Range<MessageId>,
+    max_inspected: u64,
+) -> Result<Count, StoreError> {
+    if ids.is_empty() {
+        return Ok(Count { messages: 0, exact: true });
+    }
+    let committed = store.committed(partition)?;
+    // In this order, a concurrent put can only increase the difference.
+    let after = store.count_from(partition, ids.end, Arc::clone(&topics), max_inspected).await?;
+    let all = store.count_from(partition, ids.start, topics, max_inspected).await?;
+    let messages = all.messages.saturating_sub(if after.exact { after.messages } else { 0 });
+    Ok(Count { messages, exact: all.exact && after.exact && store.committed(partition)? == committed })
+}

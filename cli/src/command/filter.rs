@@ -1,0 +1,47 @@
+//! The flags that select messages.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
+
+use bytes::Bytes;
+use clap::Args;
+use hqueue::Filter;
+use hqueue_protocol::text::trim;
+
+use crate::failure::Failure;
+use crate::stderr::warn;
+use crate::values;
+
+#[derive(Args, Debug)]
+pub(super) struct FilterFlags {
+    /// Only messages with exactly this topic. Can be repeated.
+    #[arg(long = "topic", value_name = "T", value_parser = values::topic())]
+    topics: Vec<OsString>,
+    /// Only messages whose topic starts with this, in addition to those of --topic. Can be repeated.
+    #[arg(long = "topic-prefix", value_name = "P", value_parser = values::topic())]
+    topic_prefixes: Vec<OsString>,
+    /// Only messages with exactly this header. If repeated, all must match.
+    #[arg(long = "match", value_name = "NAME=VALUE")]
+    matches: Vec<OsString>,
+}
+
+impl FilterFlags {
+    /// Returns the topics and the other conditions, and warns of those that were probably meant as lists or patterns.
+    pub(super) fn read(&self) -> Result<(Vec<Bytes>, Filter), Failure> {
+        let mut filter = Filter::default();
+        for prefix in &self.topic_prefixes {
+            values::check_literal(prefix, "--topic-prefix needs no wildcard, and can be repeated");
+            filter = filter.topic_prefix(prefix.as_bytes());
+        }
+        for condition in &self.matches {
+            filter.parse_header(condition.as_bytes()).map_err(|error| Failure::usage(format!("invalid --match: {error}")))?;
+            let text = condition.to_string_lossy();
+            let (name, value) = text.split_once('=').unwrap_or_default();
+            let has_operator = name.ends_with(['!', '<', '>', '~']) || value.starts_with(['=', '~']);
+            if has_operator || value.contains([',', '*']) || trim(name) != name || trim(value) != value {
+                warn(format_args!("--match is literal: header {name:?} must have exactly the value {value:?}"));
+            }
+        }
+        Ok((values::topic_filter(&self.topics), filter))
+    }
+}
