@@ -102,7 +102,7 @@ pub struct Api {
 
 impl Api {
     pub fn new(context: &Arc<Context>, memory: &MemoryBudgets, allow: Arc<AllowList>, attached: Arc<AttachedConsumers>) -> Self {
-        let Context { identity, access, metadata, registry, router, checkpoints, scope, .. } = &**context;
+        let Context { identity, access, metadata, registry, router, scope, .. } = &**context;
         let (broker, replies) = (|| Arc::clone(context), &memory.replies);
         let records = Arc::new(SubscriberRecords::new(broker(), allow));
         let records = || Arc::clone(&records);
@@ -119,7 +119,6 @@ impl Api {
             metadata: metadata.clone(),
             registry: Arc::clone(registry),
             placement: router.placement().clone(),
-            checkpoints: Arc::clone(checkpoints),
             consumers: Arc::clone(&attached),
             scope: scope.clone(),
         };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use hqueue_metadata::{Checkpoint, Progress, SubscriptionConfig, SubscriptionRecord};
 use parking_lot::{Mutex, RwLock};
 
@@ -202,6 +203,13 @@ impl Subscription {
         self.set_endpoints(Vec::new());
         let _ = tokio::time::timeout(at_most, self.endpoints.drained()).await;
         workers.iter().for_each(SubscriptionWorker::close);
+    }
+
+    /// Writes those of its checkpoints that have changed.
+    pub async fn store_checkpoints(&self) {
+        let workers = self.workers();
+        let writes: Vec<_> = workers.iter().map(|worker| self.context.checkpoints.write_now(worker)).collect();
+        join_all(writes).await;
     }
 
     /// Stores no more checkpoints, because the subscription is deleted and its name may be reused.

@@ -203,7 +203,10 @@ impl SubscriptionAdmin {
 
     pub async fn pause(&self, _: RequestContext, args: rpc::PauseSubscriberArgs) -> Result<(), Refusal> {
         self.set_paused(&args.queue_name, &args.subscriber, true).await?;
-        self.broker.checkpoints.flush().await;
+        let queue = self.broker.registry.find(&args.queue_name).await?;
+        if let Ok(subscription) = queue.subscription(&String::from_utf8_lossy(&args.subscriber)) {
+            subscription.store_checkpoints().await;
+        }
         Ok(())
     }
 

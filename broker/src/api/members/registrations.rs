@@ -20,7 +20,7 @@ use crate::cluster::{Feature, Lease};
 use crate::memory::ConsumerMemory;
 use crate::peer::{ForwardedRenew, ForwardedUnsubscribe, RegistrationArgs};
 use crate::refusal::Refusal;
-use crate::subscription::AttachedConsumers;
+use crate::subscription::{AttachedConsumers, Subscription};
 use crate::wire::to_i64;
 
 /// A registration expires unless it is renewed within this time.
@@ -197,22 +197,24 @@ impl Registrations {
     /// Also serves a client that has written and removed its own znodes, and only waits for the calls to end.
     pub async fn unsubscribe_local(&self, _: RequestContext, args: RegistrationArgs) -> Result<(), Refusal> {
         let id = self.check_holder(args)?;
-        let mut result = Err(no_registration(id));
-        if let Some(registration) = self.leases.remove(id) {
+        let registry = &self.broker.registry;
+        let endpoint_in = |subscription: &Subscription| subscription.endpoint_of(id).or_else(|| subscription.leaving_of(id));
+        let subscription = if let Some(registration) = self.leases.remove(id) {
             registration.remove_nodes().await;
-            result = Ok(());
-        }
-        let subscriptions: Vec<_> = self.broker.registry.queues().iter().flat_map(|queue| queue.subscriptions()).collect();
-        for subscription in subscriptions {
-            let Some(endpoint) = subscription.endpoint_of(id).or_else(|| subscription.leaving_of(id)) else { continue };
-            self.broker.registry.wait_until(DRAIN_TIMEOUT, || subscription.endpoint_of(id).is_none()).await;
+            let queue = registry.get(registration.queue.as_bytes());
+            let Some(found) = queue.and_then(|queue| queue.subscription(&registration.subscriber).ok()) else { return Ok(()) };
+            found
+        } else {
+            // Only the broker that holds the lease knows the subscriber's name.
+            let mut all = registry.queues().into_iter().flat_map(|queue| queue.subscriptions());
+            all.find(|subscription| endpoint_in(subscription).is_some()).ok_or_else(|| no_registration(id))?
+        };
+        if let Some(endpoint) = endpoint_in(&subscription) {
+            registry.wait_until(DRAIN_TIMEOUT, || subscription.endpoint_of(id).is_none()).await;
             endpoint.drained(DRAIN_TIMEOUT).await;
-            result = Ok(());
         }
-        if result.is_ok() {
-            self.broker.checkpoints.flush().await;
-        }
-        result
+        subscription.store_checkpoints().await;
+        Ok(())
     }
 
     /// Drops the leases and streams of a subscriber that is being deleted.

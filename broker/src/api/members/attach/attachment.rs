@@ -159,7 +159,9 @@ impl Attachment {
         let is_gone = || self.queue.subscription(&self.name.subscriber).map_or(true, |s| s.endpoint_of(self.id).is_none());
         self.context.registry.wait_until(APPLY_TIMEOUT, is_gone).await;
         self.drained().await;
-        self.context.checkpoints.flush().await;
+        if let Ok(subscription) = self.queue.subscription(&self.name.subscriber) {
+            subscription.store_checkpoints().await;
+        }
     }
 
     async fn stopped(&self) {

@@ -20,7 +20,7 @@ use crate::catalog::QueueRegistry;
 use crate::cluster::{Feature, Lease};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
-use crate::subscription::{AttachedConsumers, CheckpointUpdater, ConsumerName, Link};
+use crate::subscription::{AttachedConsumers, ConsumerName, Link};
 use crate::tasks::TaskScope;
 use crate::wire::to_i32;
 
@@ -35,7 +35,6 @@ pub struct AttachContext {
     pub metadata: MetadataStore,
     pub registry: Arc<QueueRegistry>,
     pub placement: Placement,
-    pub checkpoints: Arc<CheckpointUpdater>,
     pub consumers: Arc<AttachedConsumers>,
     pub scope: TaskScope,
 }
