@@ -49,8 +49,8 @@ impl Watcher {
     pub async fn poll(&mut self, session: &Session) -> Result<Vec<String>, Error> {
         let next_floor = self.next_floor(session).await?;
         let polled =
-            query(&session.connection, POLL, &[&self.floor], |row| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?)));
-        let (last_id, file, queues): (i64, u32, Vec<String>) = polled.await?.pop().unwrap_or_default();
+            query(&session.connection, POLL, &[&self.floor], |row| Ok((row.try_get(0)?, row.try_get(1)?, row.try_get(2)?))).await;
+        let (last_id, file, queues): (i64, u32, Vec<String>) = polled?.pop().unwrap_or_default();
         if last_id < self.last_id || *self.sequence_file.get_or_insert(file) != file {
             return Err(Error::new(ErrorKind::Unavailable, "the outbox was recreated, or its ids were reset"));
         }
