@@ -61,7 +61,8 @@ impl<'a> Selection<'a> {
         let wanted = wanted.ok_or_else(|| Refusal::invalid("a dead letter is identified by its partition and its id"))?;
         let end = letters.store.committed(0)?.last.map_or(MessageId::MIN, MessageId::successor);
         let oldest = letters.letters.as_ref().and_then(|index| index.oldest(subscriber)).unwrap_or(end);
-        let (filter, start) = (letters.filter(vec![subscriber.into()]), oldest.max(resumed_at.unwrap_or(oldest)));
+        let (filter, start) =
+            (letters.filter(vec![subscriber.into()], Default::default()), oldest.max(resumed_at.unwrap_or(oldest)));
         let scanner = MessageScanner::new(Arc::clone(&letters.store), 0, filter, start, end);
         let place = |&(partition, id)| letters.letters.as_ref()?.id_of(&Key { subscriber: subscriber.into(), partition, id });
         let places = wanted.iter().filter_map(place).filter(|at| (start..end).contains(at)).collect();
