@@ -1017,6 +1017,13 @@ service HQueueAdminService {
   list<string> alterQueue(1: Text queueName, 2: TQueueChanges changes, 3: bool dryRun) throws (1: HQueueError error),
   /** Like setSubscriber, but can also change addresses, topics and secrets. Checkpoints are kept. */
   void updateSubscriber(1: Text queueName, 2: Text subscriber, 3: TSubscriberChanges changes) throws (1: HQueueError error),
+  /** The settings of a queue and its subscribers, as the JSON that docs/definitions.md describes. Secrets are masked. */
+  string getDefinition(1: Text queueName) throws (1: HQueueError error),
+  /**
+   * Creates or changes a queue and its subscribers to match that JSON, and returns the differences as JSON. An invalid definition changes
+   * nothing, and is reported there as "invalid". WRONG_STATE: messages could be lost, rejected or reordered, and confirmed is false.
+   */
+  string applyDefinition(1: Text queueName, 2: string definition, 3: bool dryRun, 4: bool confirmed) throws (1: HQueueError error),
   /** Counts what seekSubscriber would replay and skip. Changes nothing. */
   TSeekPreview previewSeek(1: Text queueName, 2: Text subscriber, 3: string position, 4: list<i16> partitions) throws (1: HQueueError error),
   /** Lists the recent calls to a subscriber that the running brokers have made. */

@@ -6,23 +6,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::ffi::OsString;
-use std::fs::{self, File};
-use std::io::{self, Read};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use clap::builder::PossibleValue;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
-use encoding_rs_io::DecodeReaderBytesBuilder;
 use toml::{Spanned, Value};
 
 use crate::failure::Failure;
-use crate::paths;
 use crate::stderr::warn;
-use crate::typography::{is_dash, is_invisible, is_quote};
+use crate::text_file::TextFile;
 
 const FLAG: &str = "config";
-const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// Adds `--config` to a subcommand if it runs a broker.
 pub(crate) fn add_flag(command: Command) -> Command {
@@ -63,30 +59,33 @@ pub(crate) fn warn_about_ignored_variables(program: &Command, matches: &ArgMatch
     }
 }
 
+/// Warns about a variable such as `HQUEUE_CONECT`. Others with the prefix may be the user's own, or come from Kubernetes.
+pub(crate) fn warn_about_mistyped_variables(program: &Command) {
+    let of_flags = program.get_subcommands().flat_map(Command::get_arguments).filter_map(|option| option.get_env()?.to_str());
+    let known: BTreeSet<_> = of_flags.chain(["HQUEUE_TOKEN", "HQUEUE_LOG", "HQUEUE_LOG_FORMAT"]).collect();
+    for name in std::env::vars_os().filter_map(|(name, _)| name.into_string().ok()) {
+        let upper = name.to_ascii_uppercase();
+        let is_meant = |known: &&&str| strsim::osa_distance(&upper, known) <= 1 && std::env::var_os(known).is_none();
+        if upper.starts_with("HQ")
+            && let Some(meant) = known.iter().find(is_meant)
+        {
+            warn(format_args!("{name} is ignored; did you mean {meant}?"));
+        }
+    }
+}
+
 fn load(path: &Path, program: &Command, command: &Command, given: &ArgMatches) -> Result<Vec<OsString>, Failure> {
-    let text = read(path).map_err(|error| Failure::failed(format!("cannot read {}: {error}", path.display())))?;
-    let error_at = |offset: usize, reason: &str| {
-        let line = 1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count();
-        Failure::usage(format!("{}, line {line}: {reason}", path.display()))
-    };
-    let settings: BTreeMap<Spanned<String>, Value> = toml::from_str(&text).map_err(|error| {
-        let offset = error.span().map_or(0, |span| span.start);
-        let mut rest_of_line = text.get(offset..).unwrap_or_default().chars().take_while(|c| *c != '\n');
-        let reason = match rest_of_line.find(|c| !c.is_ascii() && (is_quote(*c) || is_invisible(*c) || is_dash(*c))) {
-            Some(c) => format!("{}; retype the typographic quote, dash or space (U+{:04X})", error.message(), u32::from(c)),
-            None => error.message().to_owned(),
-        };
-        error_at(offset, &format!("invalid TOML: {reason}"))
-    })?;
+    let file = read(path)?;
+    let settings: BTreeMap<Spanned<String>, Value> = toml::from_str(&file.text).map_err(|error| file.invalid_toml(&error))?;
     // A truncated file must not start a broker without its data directory and security settings.
-    if text.trim().is_empty() {
+    if file.text.trim().is_empty() {
         return Err(Failure::usage(format!("{} is empty; omit --config to use the defaults", path.display())));
     }
     let directory = path.parent().unwrap_or(path);
     let (mut flags, mut seen) = (Vec::new(), BTreeSet::new());
     for (key, value) in &settings {
-        let invalid = |reason: String| error_at(key.span().start, &reason);
-        let name = key.get_ref().replace('_', "-");
+        let invalid = |reason: String| Failure::Usage(file.at(key.span().start, reason));
+        let name = key.get_ref().to_ascii_lowercase().replace('_', "-");
         if value.is_table() {
             return Err(invalid(format!("{:?} is a table, but options must be at the top level", key.get_ref())));
         }
@@ -103,16 +102,12 @@ fn load(path: &Path, program: &Command, command: &Command, given: &ArgMatches) -
     Ok(flags)
 }
 
-fn read(path: &Path) -> io::Result<String> {
-    paths::check(path).map_err(io::Error::other)?;
-    let metadata = fs::metadata(path)?;
+fn read(path: &Path) -> Result<TextFile, Failure> {
     // The broker may re-execute itself (see `allocator`), and would then find a pipe empty.
-    if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
-        return Err(io::Error::other("expected a regular file of at most 1 MiB"));
+    if path == Path::new("-") || fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
+        return Err(Failure::failed(format!("cannot read {}: expected a regular file", path.display())));
     }
-    let mut text = String::new();
-    DecodeReaderBytesBuilder::new().utf8_passthru(true).strip_bom(true).build(File::open(path)?).read_to_string(&mut text)?;
-    Ok(text.replace("\r\n", "\n").replace('\r', "\n"))
+    TextFile::read(path, 1)
 }
 
 fn find_option<'a>(command: &'a Command, name: &str) -> Option<&'a Arg> {
@@ -264,7 +259,7 @@ mod tests {
 
     #[test]
     fn only_regular_files_are_read() {
-        assert!(read(Path::new("/dev/null")).unwrap_err().to_string().contains("regular file"));
+        assert!(read(Path::new("/dev/null")).err().unwrap().to_string().contains("regular file"));
     }
 
     #[test]

@@ -32,8 +32,9 @@ impl Confirm {
         if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
             return Err(Failure::Usage(format!("this {what}; pass --yes to confirm")));
         }
+        say(format_args!("This {what}."));
         let mut err = io::stderr().lock();
-        write!(err, "This {what}.\nContinue? Type yes: ")?;
+        write!(err, "Continue? Type yes: ")?;
         err.flush()?;
         let mut answer = String::new();
         io::stdin().lock().read_line(&mut answer).map_err(Failure::failed)?;

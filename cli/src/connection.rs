@@ -79,6 +79,13 @@ impl Connection {
     /// A new connection.
     pub(crate) async fn make(&self) -> Result<HQueue, Failure> {
         let auth = self.zookeeper_auth.clone().map(UserAndPassword::into_pair);
+        // The variable is usually set for a whole deployment, so only the flag gets a warning.
+        if auth.is_some()
+            && !trim(&self.connect).to_ascii_lowercase().starts_with("zk:")
+            && std::env::var_os("HQUEUE_ZOOKEEPER_AUTH").is_none()
+        {
+            warn("--zookeeper-auth has no effect without --connect zk://");
+        }
         let options = ConnectOptions { connect_timeout: CONNECT_TIMEOUT, zookeeper_auth: auth, ..ConnectOptions::default() };
         HQueue::connect_secured(&self.connect, options, self.credentials.load()?).await.map_err(|error| match error {
             Error::Invalid(reason) => Failure::Usage(reason),

@@ -9,7 +9,7 @@ use clap::{Arg, Args};
 use encoding_rs_io::DecodeReaderBytes;
 use hqueue::Credentials;
 use hqueue::tls::{Identity, Roots, TlsConnector};
-use hqueue_protocol::text::{is_keyword, trim};
+use hqueue_protocol::text::trim;
 
 use crate::failure::Failure;
 use crate::paths;
@@ -144,7 +144,8 @@ fn check_path(flag: &str, file: &Path) -> Result<(), Failure> {
 
 /// Any value other than a spelling of "false" turns a switch on.
 fn is_on(text: &str) -> bool {
-    !["", "0", "f", "false", "n", "no", "off"].iter().any(|off| is_keyword(text.trim().trim_matches(is_quote), off))
+    let text = trim(text.trim().trim_matches(is_quote));
+    !text.is_empty() && crate::values::boolean(text) != Ok(false)
 }
 
 /// Accepts UTF-8, and the UTF-16 that a redirection in Windows PowerShell writes.

@@ -7,6 +7,7 @@ mod config;
 mod confirm;
 mod connection;
 mod credentials;
+mod definitions;
 mod failure;
 mod input;
 mod logging;
@@ -14,11 +15,14 @@ mod output;
 mod paths;
 mod progress;
 mod reload;
+mod secrets;
 mod session;
 mod shell;
 mod signals;
 mod stderr;
+mod stdout;
 mod table;
+mod text_file;
 mod typography;
 mod values;
 
@@ -54,6 +58,7 @@ async fn run(invocation: Invocation) -> Result<(), Failure> {
 
 fn main() -> ExitCode {
     let program = table::command_line();
+    config::warn_about_mistyped_variables(&program);
     let args = table::help_words(std::env::args_os());
     let matches = match typography::check_arguments(&program, &args).and_then(|()| config::expand(&program, args)) {
         Ok(args) => program.try_get_matches_from(args).unwrap_or_else(|error| exit_with(error)),

@@ -8,7 +8,7 @@ use std::io::{self, Write};
 use std::sync::{OnceLock, mpsc};
 use std::time::Duration;
 
-use hqueue_protocol::text::{MAX_ERROR_BYTES, sanitized};
+use hqueue_protocol::text::{MAX_ERROR_BYTES, printable, sanitized};
 use parking_lot::Mutex;
 use tracing_appender::non_blocking::{NonBlocking, NonBlockingBuilder, WorkerGuard};
 use tracing_subscriber::fmt::writer::EitherWriter;
@@ -46,9 +46,15 @@ pub(crate) fn dropped_lines() -> u64 {
     QUEUE.get().map_or(0, |queue| queue.error_counter().dropped_lines() as u64)
 }
 
-/// Prints a line on standard error, ignoring write errors.
+/// Prints a line on standard error with its control characters escaped, and ignores write errors.
 pub(crate) fn say(line: impl Display) {
-    let _ = stderr().write_all(format!("{line}\n").as_bytes());
+    let lines: String = line.to_string().split('\n').map(|line| printable(line).into_owned() + "\n").collect();
+    let _ = stderr().write_all(lines.as_bytes());
+}
+
+/// Prints a broker's remark about a command.
+pub(crate) fn note(notice: impl Display) {
+    say(format_args!("note: {}", one_line(notice)));
 }
 
 /// Warns about input that is valid but probably not what was meant.

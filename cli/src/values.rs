@@ -10,6 +10,7 @@ use clap::builder::{OsStringValueParser, TypedValueParser};
 use hqueue_protocol::limits::MAX_TOPIC_BYTES;
 use hqueue_protocol::names::{QueueName, SubscriberName};
 use hqueue_protocol::text::{bracket_hint, trim};
+pub(crate) use hqueue_protocol::values::{boolean, size_limit, ttl};
 use hqueue_protocol::{duration, size};
 
 use crate::stderr::warn;
@@ -43,13 +44,6 @@ pub(crate) fn bytes<T: TryFrom<i128>>(least: i128, most: i128) -> impl Fn(&str) 
         within(size::parse(text).ok().map(i128::from), least, most)
             .ok_or_else(|| format!("expected a number of bytes{}, with an optional unit such as MB or MiB", limits(least, most)))
     }
-}
-
-/// A time to live, in seconds.
-pub(crate) fn ttl(text: &str) -> Result<i64, String> {
-    let seconds = duration::parse_seconds(text).ok().filter(|ttl| ttl.subsec_nanos() == 0).map(|ttl| ttl.as_secs().into());
-    within(seconds, 1, UNLIMITED)
-        .ok_or_else(|| "expected a whole number of seconds, 1 or more, or a duration such as 90s, 1h30m or 7d".to_owned())
 }
 
 /// A partition number.

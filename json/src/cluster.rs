@@ -187,10 +187,16 @@ impl From<TQueueSummary> for QueueOverview {
 #[serde(deny_unknown_fields)]
 pub struct BalancerState {
     #[cfg_attr(feature = "openapi", schema(inline))]
+    #[serde(deserialize_with = "switch")]
     balancer: Switch,
 }
 
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
+fn switch<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Switch, D::Error> {
+    let is_on = hqueue_protocol::text::keyword(&String::deserialize(from)?, &[("on", true), ("off", false)]);
+    is_on.map(|is_on| BalancerState::new(is_on).balancer).ok_or_else(|| serde::de::Error::custom("expected `on` or `off`"))
+}
+
+#[derive(Debug, PartialEq, Serialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 enum Switch {

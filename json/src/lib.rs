@@ -4,6 +4,8 @@
 
 mod attempt;
 mod cluster;
+#[doc(hidden)]
+pub mod definition;
 mod explanation;
 mod message;
 mod new_message;

@@ -1,10 +1,13 @@
-//! A subscriber's options and fixed webhook headers, as input.
+//! Settings and fixed webhook headers, as input.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
+use hqueue_protocol::values;
 use serde::de::{Error, Visitor};
 use serde::{Deserialize, Deserializer};
+
+use crate::patch::ambiguous_null;
 
 /// The option that carries fixed webhook headers over Thrift, one `Name: value` per line.
 const HEADERS_OPTION: &str = "webhook-headers";
@@ -53,6 +56,27 @@ impl Visitor<'_> for ValueVisitor {
     fn visit_f64<E: Error>(self, number: f64) -> Result<String, E> {
         Ok(number.to_string())
     }
+}
+
+/// Reads a string or a number with the parser of the corresponding flag.
+fn parsed<'de, D: Deserializer<'de>>(from: D, parse: fn(&str) -> Result<i64, String>) -> Result<Option<i64>, D::Error> {
+    Option::<OptionValue>::deserialize(from)?.map(|text| parse(&text.0).map_err(Error::custom)).transpose()
+}
+
+pub(crate) fn ttl<'de, D: Deserializer<'de>>(from: D) -> Result<Option<i64>, D::Error> {
+    parsed(from, values::ttl)
+}
+
+pub(crate) fn millis<'de, D: Deserializer<'de>>(from: D) -> Result<Option<i64>, D::Error> {
+    parsed(from, values::millis)?.ok_or_else(ambiguous_null).map(Some)
+}
+
+pub(crate) fn size_limit<'de, D: Deserializer<'de>>(from: D) -> Result<Option<i64>, D::Error> {
+    parsed(from, values::size_limit)
+}
+
+pub(crate) fn changed_size_limit<'de, D: Deserializer<'de>>(from: D) -> Result<Option<i64>, D::Error> {
+    size_limit(from)?.ok_or_else(ambiguous_null).map(Some)
 }
 
 /// Reads an object of header names and values as the text of [`HEADERS_OPTION`].

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use hqueue_protocol::generated::{TPartitionStatus, TQueueChanges, TQueueDescription, TQueueSpec, TQueueStatus};
 use serde::{Deserialize, Serialize};
 
+use crate::options;
 use crate::patch::not_null;
 use crate::subscriber::Subscription;
 use crate::text::{list, name, rfc3339};
@@ -165,7 +166,7 @@ pub struct OfflinePartition {
     pub broker: String,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewQueue {
@@ -176,6 +177,17 @@ pub struct NewQueue {
     /// The default is 7 days.
     #[cfg_attr(feature = "openapi", schema(minimum = 1, example = 86400))]
     ttl_seconds: Option<i64>,
+    /// Instead of `ttl_seconds`: a duration such as `7 days`.
+    #[serde(default, deserialize_with = "options::ttl")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<options::OptionValue>))]
+    ttl: Option<i64>,
+    /// Instead of `dedup_window_ms`: a duration such as `2m`.
+    #[serde(default, deserialize_with = "options::millis")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, nullable = false))]
+    dedup_window: Option<i64>,
+    /// A number of bytes, or a size such as `10GB`.
+    #[serde(default, deserialize_with = "options::size_limit")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<options::OptionValue>))]
     max_bytes: Option<i64>,
     /// `reject` or `drop_oldest`
     when_full: Option<String>,
@@ -193,20 +205,20 @@ impl From<NewQueue> for TQueueSpec {
         Self {
             name: Some(queue.name.into_bytes()),
             partitions: Some(queue.partitions.unwrap_or(4)),
-            ttl_seconds: Some(queue.ttl_seconds.unwrap_or(604_800)),
+            ttl_seconds: Some(queue.ttl_seconds.or(queue.ttl).unwrap_or(604_800)),
             configuration: queue.configuration,
             max_bytes: queue.max_bytes,
             when_full: queue.when_full,
             keep_unread: queue.keep_unread,
             compression: queue.compression,
             adopt: queue.adopt,
-            dedup_window_ms: queue.dedup_window_ms,
+            dedup_window_ms: queue.dedup_window_ms.or(queue.dedup_window),
         }
     }
 }
 
 /// Absent fields keep their values.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Default, PartialEq, Eq, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct QueueChanges {
@@ -217,9 +229,17 @@ pub struct QueueChanges {
     /// Can only grow.
     partitions: Option<i32>,
     ttl_seconds: Option<i64>,
-    /// 0 removes the limit.
-    #[serde(default, deserialize_with = "not_null")]
-    #[cfg_attr(feature = "openapi", schema(nullable = false))]
+    /// Instead of `ttl_seconds`: a duration such as `7 days`.
+    #[serde(default, deserialize_with = "options::ttl")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<options::OptionValue>))]
+    ttl: Option<i64>,
+    /// Instead of `dedup_window_ms`: a duration such as `2m`.
+    #[serde(default, deserialize_with = "options::millis")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<String>, nullable = false))]
+    dedup_window: Option<i64>,
+    /// A number of bytes, or a size such as `10GB`. 0 or `none` removes the limit.
+    #[serde(default, deserialize_with = "options::changed_size_limit")]
+    #[cfg_attr(feature = "openapi", schema(value_type = Option<options::OptionValue>, nullable = false))]
     max_bytes: Option<i64>,
     when_full: Option<String>,
     keep_unread: Option<bool>,
@@ -229,10 +249,47 @@ pub struct QueueChanges {
 }
 
 impl From<QueueChanges> for TQueueChanges {
-    fn from(
-        QueueChanges { partitions, ttl_seconds, max_bytes, when_full, keep_unread, dedup_window_ms, compression }: QueueChanges,
-    ) -> Self {
-        Self { partitions, ttl_seconds, max_bytes, when_full, keep_unread, dedup_window_ms, compression }
+    fn from(changes: QueueChanges) -> Self {
+        Self {
+            partitions: changes.partitions,
+            ttl_seconds: changes.ttl_seconds.or(changes.ttl),
+            max_bytes: changes.max_bytes,
+            when_full: changes.when_full,
+            keep_unread: changes.keep_unread,
+            compression: changes.compression,
+            dedup_window_ms: changes.dedup_window_ms.or(changes.dedup_window),
+        }
+    }
+}
+
+impl NewQueue {
+    /// A queue with the default settings.
+    #[doc(hidden)]
+    pub fn named(name: &str) -> Self {
+        Self { name: name.to_owned(), ..Self::default() }
+    }
+
+    /// Rejects a setting that is given in both of its forms.
+    #[doc(hidden)]
+    pub fn check(&self) -> Result<(), &'static str> {
+        check_forms([self.ttl, self.ttl_seconds], [self.dedup_window, self.dedup_window_ms])
+    }
+}
+
+impl QueueChanges {
+    /// Rejects a setting that is given in both of its forms.
+    #[doc(hidden)]
+    pub fn check(&self) -> Result<(), &'static str> {
+        check_forms([self.ttl, self.ttl_seconds], [self.dedup_window, self.dedup_window_ms])
+    }
+}
+
+fn check_forms(ttl: [Option<i64>; 2], dedup_window: [Option<i64>; 2]) -> Result<(), &'static str> {
+    match (ttl, dedup_window) {
+        ([Some(_), Some(_)], _) => Err("`ttl` and `ttl_seconds` cannot be combined"),
+        (_, [Some(_), Some(_)]) => Err("`dedup_window` and `dedup_window_ms` cannot be combined"),
+        (_, [Some(0), _]) => Err("`dedup_window` must be from 1s to 24h"),
+        _ => Ok(()),
     }
 }
 

@@ -65,11 +65,9 @@ impl Filter {
 impl Filter {
     /// Adds a condition that a user has written as `NAME=VALUE`.
     pub fn parse_header(&mut self, text: &[u8]) -> Result<(), String> {
-        let mut parts = text.splitn(2, |byte| *byte == b'=');
-        match (parts.next().map(std::str::from_utf8), parts.next()) {
-            (Some(Ok(name)), Some(value)) if !name.is_empty() => self.require_header(name, value),
-            _ => Err(format!("expected NAME=VALUE, found \"{}\"", escaped(text))),
-        }
+        let (name, value) =
+            crate::values::header(text).ok_or_else(|| format!("expected NAME=VALUE, found \"{}\"", escaped(text)))?;
+        self.require_header(name, value)
     }
 
     /// Fails if another value is already required.

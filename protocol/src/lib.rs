@@ -26,4 +26,6 @@ pub mod stored;
 pub mod text;
 pub mod tls;
 mod untrusted;
+#[doc(hidden)]
+pub mod values;
 pub mod wire;

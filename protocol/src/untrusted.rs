@@ -14,9 +14,17 @@ const SECRETS: [(&str, usize); 2] = [("whsec_", 1), ("hq_", 43)];
 /// what was expected. Backslashes are kept, so text can pass through this more than once.
 pub fn sanitized(text: &str, max_bytes: usize) -> String {
     let masked = SECRETS.iter().fold(mask_urls(text), |text, (prefix, least)| mask_after(&text, prefix, *least));
+    shortened(&printable(&shortened(&masked, max_bytes)), max_bytes).into_owned()
+}
+
+/// Escapes the characters that are not printable. Backslashes are kept, so text can pass through this more than once.
+pub fn printable(text: &str) -> Cow<'_, str> {
+    if text.chars().all(is_printable) {
+        return Cow::Borrowed(text);
+    }
     let mut out = String::new();
-    shortened(&masked, max_bytes).chars().for_each(|c| push_printable(&mut out, c));
-    shortened(&out, max_bytes).into_owned()
+    text.chars().for_each(|c| push_printable(&mut out, c));
+    Cow::Owned(out)
 }
 
 /// Makes bytes safe for a terminal and for line-based tools. Printable UTF-8 is kept, and the rest is escaped: `\t`, `\n`, `\r`, `\\`,

@@ -21,6 +21,8 @@ const PRINCIPALS: &[(&str, &str)] = &[
 
 /// The principals that may call each group of methods.
 const RULES: &[(&str, &str)] = &[
+    ("monitor operator consumer mailer billing owner root", "getDefinition"),
+    ("owner root", "applyDefinition"),
     (
         "outsider monitor operator producer consumer mailer billing owner root",
         "ping listQueues clusterStatus renew unsubscribe messageScannerGet messageScannerGetList messageScannerReport messageScannerClose",

@@ -55,14 +55,19 @@ fn headers_are_kept_for_their_origin_and_never_shown() {
 
 #[test]
 fn a_response_that_repeats_a_header_does_not_reveal_it() {
-    let echo = |_, _: &_| Some("HTTP/1.1 500 No\r\ncontent-length: 21\r\n\r\nwrong key hunter2-key".to_owned());
+    let echo = |_, _: &_| Some("HTTP/1.1 500 No\r\ncontent-length: 29\r\n\r\nwrong key hunter2-key, c4a7e1".to_owned());
     let (broker, receiver) = (Broker::start(), Receiver::start(echo));
     broker.create("q", 1);
     broker.subscribe("q", "s", &receiver.url(), &QUICK);
-    broker.run_with(&["set_subscriber", "q", "s", "--header-file", "-"], b"Authorization: Bearer hunter2-key").text();
+    broker
+        .run_with(
+            &["set_subscriber", "q", "s", "--header-file", "-"],
+            b"Authorization: Bearer hunter2-key\nCookie: id=\"c4a7e1\"; lang=en",
+        )
+        .text();
     broker.put("q", 0, &["v"]);
     wait("a dead letter", PATIENCE, || letters(&broker, "q", "s").len() == 1);
     let http = Http::new(&broker);
     let shown = format!("{}{}{}", http.get(SUBSCRIBER), http.get(&format!("{SUBSCRIBER}/dead-letters")), broker.log());
-    assert!(shown.contains("answered 500") && !shown.contains("hunter2"), "{shown}");
+    assert!(shown.contains("wrong key ***, ***") && !shown.contains("hunter2"), "{shown}");
 }

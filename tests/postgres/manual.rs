@@ -92,17 +92,15 @@ fn a_dump_under_load_restores_messages_and_checkpoints_of_one_moment() {
 fn subscribers_of_a_standalone_broker_continue_where_they_were() {
     let (server, directory) = (Postgres::start(), tempfile::tempdir().unwrap());
     let (old, new, consumer) = (Broker::start(), broker_on(&server), Consumer::start());
-    for broker in [&old, &new] {
-        broker.create("orders", 3);
-        broker.run(&["add_subscriber", "orders", "billing", "--address", &consumer.address()]).text();
-        broker.run(&["add_subscriber", "orders", "audit"]).text();
-    }
+    old.create("orders", 3);
+    old.run(&["add_subscriber", "orders", "billing", "--address", &consumer.address()]).text();
+    old.run(&["add_subscriber", "orders", "audit"]).text();
     old.put("orders", 0, &["a", "b"]);
     assert_eq!(poll(&old, "audit", "1"), ["a"]);
     old.put("orders", 1, &["c"]);
     old.wait_for_no_lag("orders", "billing");
-    for (broker, name) in [(&new, "billing"), (&new, "audit"), (&old, "billing"), (&old, "audit")] {
-        broker.run(&["pause", "orders", name]).text();
+    for name in ["billing", "audit"] {
+        old.run(&["pause", "orders", name]).text();
     }
     old.put("orders", 0, &["d"]);
 

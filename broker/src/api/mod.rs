@@ -22,10 +22,11 @@ use hqueue_protocol::stored::StoredSlice;
 
 pub use self::access::{AccessControl, Caller, RequestContext};
 use self::admin::alter::QueueAlter;
-use self::admin::backup::Backups;
 use self::admin::attempts::Attempts;
 pub use self::admin::attempts::ReadAttempts;
+use self::admin::backup::Backups;
 use self::admin::cluster::ClusterAdmin;
+use self::admin::definitions::Definitions;
 use self::admin::delayed::DelayedAdmin;
 pub use self::admin::delayed::ReadDelayed;
 pub use self::admin::leftovers::FindLeftover;
@@ -193,6 +194,10 @@ impl Api {
 
     pub fn alter(&self) -> &QueueAlter {
         &self.alter
+    }
+
+    pub fn definitions(&self) -> Definitions<'_> {
+        Definitions { queues: &self.queues, alter: &self.alter, subscriptions: &self.subscriptions }
     }
 
     pub fn leftovers(&self) -> &Leftovers {

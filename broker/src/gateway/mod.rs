@@ -138,8 +138,13 @@ fn routed_call(api: Arc<Api>, caller: Caller, method: &[u8], call: &Call) -> Rep
 
 /// Commands from clients.
 fn client_call(api: Arc<Api>, caller: Caller, method: &[u8], call: &Call) -> ReplyFuture {
+    if is::<rpc::ApplyDefinition>(method) {
+        let handler = move |args| async move { api.definitions().apply_json(&caller, args).await };
+        return codec::handle::<rpc::ApplyDefinition, _>(call, handler);
+    }
     dispatch! { api, as caller, method, call;
         CreateQueue => queues.create,
+        GetDefinition => definitions.get,
         ListQueues => queues.list,
         DescribeQueue => queues.describe,
         EnableQueue => queues.enable,

@@ -5,21 +5,22 @@ use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
 use std::ops::Range;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::task::Poll;
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
-use axum::http::{Method, Request};
+use axum::http::header::CONNECTION;
+use axum::http::{HeaderValue, Method, Request};
 use axum::response::Response;
-use futures_util::FutureExt;
+use futures_util::TryFutureExt;
 use hqueue_protocol::tls::{Stream, TlsAcceptor, starts_with_handshake};
 use http_body_util::BodyExt;
-use hyper::body::Incoming;
+use hyper::body::{Body as HttpBody, Bytes, Frame, Incoming, SizeHint};
 use hyper::server::conn::http1;
 use hyper::service::{Service, service_fn};
 use hyper_util::rt::TokioIo;
@@ -65,12 +66,14 @@ pub(super) struct Limits {
 }
 
 /// What the listener knows about a connection.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Activity {
     /// From when it has been waiting for its peer, until when it may. `None` while a request is being handled.
     idle: Mutex<Option<Range<Instant>>>,
     /// The request being handled changes nothing.
     is_reading: AtomicBool,
+    /// Part of the current request's body has not been read.
+    has_unread_body: AtomicBool,
     blocked: Blocked,
 }
 
@@ -78,6 +81,28 @@ impl Activity {
     fn is_expired(&self, now: Instant, is_contended: bool) -> bool {
         self.idle.lock().as_ref().is_some_and(|idle| idle.end <= now)
             || (is_contended && self.blocked.lock().is_some_and(|since| since + CONTENDED_STALL <= now))
+    }
+}
+
+/// A request body that records when it has been read to its end.
+struct TrackedBody(Incoming, Arc<Activity>);
+
+impl HttpBody for TrackedBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        let frame = ready!(Pin::new(&mut self.0).poll_frame(cx));
+        self.1.has_unread_body.store(frame.is_some() && !self.0.is_end_stream(), Relaxed);
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.0.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.0.size_hint()
     }
 }
 
@@ -114,7 +139,7 @@ pub(super) async fn serve(
             accepted = listener.accept() => match accepted {
                 Ok((socket, _)) if open.len() < limits.connections || evict(&mut open) => {
                     let idle = Mutex::new(idle_for(HEADER_TIMEOUT));
-                    let activity = Arc::new(Activity { idle, is_reading: false.into(), blocked: Blocked::default() });
+                    let activity = Arc::new(Activity { idle, ..Activity::default() });
                     let (routes, read_bytes) = (routes.clone(), Arc::clone(&read_bytes));
                     let task = tasks.spawn(connection(socket, routes, tls.clone(), Arc::clone(&activity), read_bytes, stop.clone()));
                     open.insert(task.id(), (task, activity));
@@ -160,10 +185,15 @@ async fn connection(
         *activity.idle.lock() = None;
         activity.is_reading.store(request.method() == Method::GET, Relaxed);
         request.extensions_mut().insert(peer);
-        routes.call(request).map(move |response| {
+        activity.has_unread_body.store(!request.body().is_end_stream(), Relaxed);
+        routes.call(request.map(|body| TrackedBody(body, Arc::clone(&activity)))).map_ok(move |mut response| {
             *activity.idle.lock() = idle_for(IDLE_TIMEOUT);
             activity.is_reading.store(false, Relaxed);
-            response.map(|response| renew_while_streaming(response, activity))
+            // hyper may close the connection instead of reading the rest, so the client must not send its next request there.
+            if activity.has_unread_body.load(Relaxed) {
+                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            }
+            renew_while_streaming(response, activity)
         })
     });
     let mut builder = http1::Builder::new();

@@ -1,6 +1,8 @@
 //! The start of a webhook's error response. It may quote a message, so it is kept out of the log and from callers who may not read
 //! messages.
 
+use std::collections::BTreeSet;
+
 use hqueue_protocol::text::{MAX_ERROR_BYTES, sanitized};
 
 /// Separates an error from the excerpt, which is always its last part. Errors travel between brokers as text.
@@ -8,15 +10,37 @@ const SEPARATOR: &str = "; response body: ";
 const MAX_CHARS: usize = 200;
 /// Masking shorter values, such as the `1` of `?v=1`, would garble the text.
 const MIN_SECRET_BYTES: usize = 4;
+/// A receiver may shorten or escape a secret, so every part of this length is masked too.
+const PART_BYTES: usize = 8;
+/// How much of a body is examined.
+const MAX_BYTES: usize = 2048;
 
 /// The text to append to an error: empty, or the start of the body without the `secrets` that the receiver may have echoed.
 pub fn excerpt(body: &[u8], secrets: &[String]) -> String {
-    let mut secrets: Vec<_> = secrets.iter().filter(|secret| secret.len() >= MIN_SECRET_BYTES).collect();
-    secrets.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
-    let text = secrets.into_iter().fold(String::from_utf8_lossy(body).into_owned(), |text, secret| text.replace(secret, "***"));
+    let body = body.trim_ascii_start();
+    let masked = mask(body.get(..MAX_BYTES).unwrap_or(body), secrets);
+    let text = String::from_utf8_lossy(&masked);
     let words = text.split_whitespace().flat_map(|word| word.chars().chain([' ']));
     let start: String = words.take(MAX_CHARS).collect();
     if start.is_empty() { start } else { format!("{SEPARATOR}{}", sanitized(start.trim_end(), MAX_ERROR_BYTES)) }
+}
+
+/// Replaces each run of bytes that also occurs in a secret, in any letter case.
+fn mask(body: &[u8], secrets: &[String]) -> Vec<u8> {
+    let secrets: Vec<_> =
+        secrets.iter().filter(|secret| secret.len() >= MIN_SECRET_BYTES).map(|s| s.to_ascii_lowercase()).collect();
+    let parts: BTreeSet<_> = secrets.iter().flat_map(|secret| secret.as_bytes().windows(secret.len().min(PART_BYTES))).collect();
+    let (lower, mut out, mut hidden_until) = (body.to_ascii_lowercase(), Vec::new(), 0);
+    for (at, byte) in body.iter().enumerate() {
+        let is_part = |end: &usize| lower.get(at..*end).is_some_and(|part| parts.contains(part));
+        hidden_until = (at + MIN_SECRET_BYTES..=at + PART_BYTES).rfind(is_part).unwrap_or(0).max(hidden_until);
+        if at >= hidden_until {
+            out.push(*byte);
+        } else if !out.ends_with(b"***") {
+            out.extend(b"***");
+        }
+    }
+    out
 }
 
 /// The error without its excerpt.
@@ -27,6 +51,12 @@ pub fn without_excerpt(error: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn shortened_and_escaped_secrets_are_masked() {
+        let shown = excerpt(br"no key C4A7E19B2... or c4a7e19b22\/0f31d877", &["c4a7e19b22/0f31d877".to_owned()]);
+        assert_eq!(shown, r"; response body: no key ***... or ***\***");
+    }
 
     #[test]
     fn an_excerpt_is_one_short_line_without_secrets() {

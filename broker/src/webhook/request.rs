@@ -83,11 +83,17 @@ impl Encoder {
     /// The credentials in every request, as they are sent and decoded.
     pub fn secrets(&self) -> Vec<String> {
         let is_public = |name: &HeaderName| [HOST, USER_AGENT].contains(name) || name.as_str().starts_with("hq-");
-        let values = self.common.iter().filter(|(name, _)| !is_public(name)).filter_map(|(_, value)| value.to_str().ok());
-        // The first word of `Basic ...` or `Bearer ...` is no secret.
-        let in_headers = values.filter_map(|value| value.rsplit(' ').next()).flat_map(|word| {
+        let values = self.common.iter().filter(|(name, _)| !is_public(name)).filter_map(|(name, value)| {
+            let value = value.to_str().ok()?;
+            // The first word of `Basic ...` or `Bearer ...` is no secret.
+            let is_scheme = |word: &str| name == AUTHORIZATION && word.bytes().all(|byte| byte.is_ascii_alphabetic());
+            Some(value.split_once(' ').filter(|(first, _)| is_scheme(first)).map_or(value, |(_, rest)| rest))
+        });
+        let in_headers = values.flat_map(|value| value.split([' ', ',', ';', '&']).chain([value])).flat_map(|word| {
             let pair = STANDARD.decode(word).ok().and_then(|pair| String::from_utf8(pair).ok()).unwrap_or_default();
-            pair.splitn(2, ':').chain([word]).map(str::to_owned).collect::<Vec<_>>()
+            let value = word.split_once('=').map_or(word, |(_, value)| value).trim_matches(['"', '\'']);
+            let decoded = percent_decode_str(value).decode_utf8_lossy();
+            pair.splitn(2, ':').chain([word, value, &*decoded]).map(str::to_owned).collect::<Vec<_>>()
         });
         let parameters = self.uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.splitn(2, '=').last());
         let in_query =

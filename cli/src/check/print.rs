@@ -1,6 +1,6 @@
 //! What was found, for people or as JSON.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use serde::Serialize;
 
@@ -10,6 +10,7 @@ use super::{Stranger, Subscriber};
 use crate::connection::Format;
 use crate::failure::Failure;
 use crate::output::{escaped, print_json};
+use crate::stdout::stdout;
 
 /// Whether it is a subscriber stands first in the object.
 #[derive(Serialize)]
@@ -30,7 +31,7 @@ pub(crate) fn print_subscriber(format: Format, found: &Subscriber) -> Result<(),
     if format == Format::Json {
         return print_json(&Verdict { subscriber: true, found });
     }
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     writeln!(out, "{} is a subscriber\n", found.address)?;
     writeln!(out, "speaks             {} {}", found.transport, found.protocol)?;
     let calls = &found.empty_calls;

@@ -1,6 +1,6 @@
 //! Checks a webhook by posting test messages with the broker's own transport.
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::time::{Duration, Instant};
 
 use hqueue_broker::WebhookForwarder;
@@ -11,6 +11,7 @@ use super::messages;
 use crate::connection::Format;
 use crate::failure::Failure;
 use crate::output::print_json;
+use crate::stdout::stdout;
 
 #[derive(Debug)]
 pub(crate) struct WebhookPlan {
@@ -47,7 +48,7 @@ impl WebhookPlan {
         if format == Format::Json {
             print_json(&Report { subscriber: error.is_none(), address, trials })?;
         } else if error.is_none() {
-            let mut out = io::stdout().lock();
+            let mut out = stdout();
             writeln!(out, "{address} accepts webhooks\n")?;
             for Trial { name, status, ms, error, .. } in trials {
                 let result = error.clone().unwrap_or_else(|| format!("answered {}", status.unwrap_or_default()));

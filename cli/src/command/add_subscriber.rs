@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use hqueue::{Position, SubscriberSpec};
-use hqueue_broker::SubscriptionConfig;
+use hqueue_metadata::{Ordering, SubscriptionConfig, is_webhook};
 
 use super::endpoints::Endpoints;
 use super::filter::FilterFlags;
@@ -12,6 +12,7 @@ use super::subscription_options::Options;
 use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
+use crate::stderr::warn;
 use crate::values;
 
 /// Add a subscriber to a queue.
@@ -40,18 +41,27 @@ pub(crate) struct AddSubscriber {
     connection: Connection,
 }
 
-/// Whether those that were given go together.
-fn check(given: &BTreeMap<String, String>) -> Result<(), Failure> {
+/// Rejects options that conflict, and warns about those that have no effect.
+fn check(given: &BTreeMap<String, String>, addresses: &[String]) -> Result<(), Failure> {
     let mut all = SubscriptionConfig::default();
-    given.iter().try_for_each(|(name, value)| all.set(name, value)).and_then(|()| all.check()).map_err(Failure::usage)
+    given.iter().try_for_each(|(name, value)| all.set(name, value)).and_then(|()| all.check()).map_err(Failure::usage)?;
+    let conditions = [
+        ("calls", all.ordering == Ordering::None, "--ordering none"),
+        ("max-span", all.ordering != Ordering::Partition, "--ordering key or none"),
+        ("webhook-format", addresses.iter().any(|address| is_webhook(address)), "an http:// or https:// --address"),
+    ];
+    for (name, _, needed) in conditions.into_iter().filter(|(name, applies, _)| !applies && given.contains_key(*name)) {
+        warn(format_args!("--{name} has no effect without {needed}"));
+    }
+    Ok(())
 }
 
 impl AddSubscriber {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let (topics, filter) = self.filter.read()?;
         let mut options = self.options.0;
-        check(&options)?;
-        options.extend(self.endpoints.headers().await?);
+        check(&options, &self.endpoints.addresses()?)?;
+        options.extend(self.endpoints.headers()?);
         let spec = SubscriberSpec {
             name: self.subscriber,
             addresses: self.endpoints.addresses()?,
@@ -60,7 +70,7 @@ impl AddSubscriber {
             start: Some(self.from),
             options,
         };
-        let secrets = self.endpoints.secrets().await?;
+        let secrets = self.endpoints.secrets()?;
         self.connection.open().await?.admin().add_filtered_subscriber(&self.queue, &spec, &filter, &secrets).await?;
         done(format_args!("added subscriber {} to queue {}", spec.name, self.queue));
         Ok(())

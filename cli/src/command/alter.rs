@@ -1,11 +1,10 @@
 //! `hqueue alter`
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::time::Duration;
 
 use clap::Args;
 use hqueue::{Compression, QueueChanges};
-use hqueue_protocol::text::is_keyword;
 use serde_json::json;
 
 use super::create::WhenFull;
@@ -13,7 +12,8 @@ use crate::confirm::{Confirm, done};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::print_json;
-use crate::values::{self, UNLIMITED};
+use crate::stdout::stdout;
+use crate::values;
 
 /// Change a queue's settings while it is in use.
 ///
@@ -30,13 +30,13 @@ pub(crate) struct Alter {
     #[arg(long, value_name = "DURATION", value_parser = values::ttl)]
     ttl: Option<i64>,
     /// Size limit over all partitions, such as 10GB, or "none" to remove it.
-    #[arg(long, value_name = "SIZE", value_parser = size_limit)]
+    #[arg(long, value_name = "SIZE", value_parser = values::size_limit)]
     max_bytes: Option<i64>,
     /// What a put does when the queue has reached its size limit.
     #[arg(long, value_name = "POLICY")]
     when_full: Option<WhenFull>,
     /// With drop_oldest: reject puts rather than drop messages that a subscriber has not consumed.
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", value_parser = values::boolean)]
     keep_unread: Option<bool>,
     /// How long idempotency keys are remembered.
     #[arg(long, value_name = "DURATION", value_parser = hqueue_protocol::duration::parse)]
@@ -85,13 +85,6 @@ impl Alter {
         if self.dry_run && consequences.is_empty() {
             consequences.push("No message would be lost, rejected or reordered.".to_owned());
         }
-        Ok(consequences.iter().try_for_each(|sentence| writeln!(io::stdout(), "{sentence}"))?)
+        Ok(consequences.iter().try_for_each(|sentence| writeln!(stdout(), "{sentence}"))?)
     }
-}
-
-fn size_limit(text: &str) -> Result<i64, String> {
-    if is_keyword(text, "none") || is_keyword(text, "unlimited") {
-        return Ok(0);
-    }
-    values::bytes(0, UNLIMITED)(text).map_err(|expected| format!("{expected}, or none"))
 }

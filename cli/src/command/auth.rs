@@ -1,6 +1,6 @@
 //! `hqueue auth`
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -12,6 +12,7 @@ use crate::connection::Format;
 use crate::failure::Failure;
 use crate::output::{Table, print_json};
 use crate::stderr::say;
+use crate::stdout::stdout;
 use crate::{paths, values};
 
 /// Create and manage the certificates, tokens and grants for --security.
@@ -155,7 +156,7 @@ impl Cert {
         let request = CertificateRequest::new(self.name, kind, self.hosts, self.lifetime.valid_for);
         let out = self.out.unwrap_or_else(|| self.dir.join("certs"));
         let written = Directory::open(&self.dir)?.issue(&request, &out, self.force)?;
-        written.iter().try_for_each(|path| writeln!(io::stdout(), "{}", path.display()))?;
+        written.iter().try_for_each(|path| writeln!(stdout(), "{}", path.display()))?;
         if kind == CertificateKind::Client {
             remind_to_reload();
         }
@@ -186,12 +187,12 @@ fn list(dir: &Path, format: Format) -> Result<(), Failure> {
         let grants: Vec<_> = record.grants.iter().map(Grant::to_string).collect();
         table.row(vec![name.into(), record.tokens.len().to_string(), record.certificates.len().to_string(), grants.join(" ")]);
     }
-    Ok(table.write(&mut io::stdout().lock())?)
+    Ok(table.write(&mut stdout())?)
 }
 
 /// A closed pipe is an error here, because the token cannot be shown again.
 fn print_token(token: &Token) -> Result<(), Failure> {
-    writeln!(io::stdout(), "{}", token.reveal())
+    writeln!(stdout(), "{}", token.reveal())
         .map_err(|error| Failure::failed(format_args!("cannot print the token ({error}); get another with `auth rotate`")))
 }
 

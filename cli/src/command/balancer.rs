@@ -1,6 +1,6 @@
 //! `hqueue balancer`
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use clap::{Args, ValueEnum};
 use hqueue_json::BalancerState;
@@ -9,6 +9,7 @@ use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::print_json;
+use crate::stdout::stdout;
 
 /// Turn the balancer on or off, or show its state (PostgreSQL or HBase only).
 ///
@@ -43,7 +44,7 @@ impl Balancer {
                 if self.connection.is_json() {
                     return print_json(&BalancerState::new(on));
                 }
-                Ok(writeln!(io::stdout(), "{}", if on { "on" } else { "off" })?)
+                Ok(writeln!(stdout(), "{}", if on { "on" } else { "off" })?)
             }
         }
     }

@@ -56,6 +56,9 @@ impl Broker {
             if paths::has_variable(&zookeeper.root) {
                 warn(format_args!("variables are not expanded, so the ZooKeeper root is {:?}", zookeeper.root));
             }
+            if self.zookeeper_auth.is_none() && std::env::var_os("HQUEUE_ZOOKEEPER_AUTH").is_some() {
+                crate::stderr::warn("HQUEUE_ZOOKEEPER_AUTH is empty, so the broker uses ZooKeeper without credentials");
+            }
             let auth = self.zookeeper_auth.map(UserAndPassword::into_pair);
             Coordination::ZooKeeper(ZooKeeperOptions { session_timeout: self.session_timeout, auth, ..zookeeper })
         });

@@ -79,9 +79,9 @@ impl Check {
 
     async fn webhook_plan(&self) -> Result<WebhookPlan, Failure> {
         let url = WebhookUrl::parse(&self.address).map_err(Failure::usage)?;
-        let secrets = secrets_in(self.secret_file.as_deref()).await?;
+        let secrets = secrets_in(self.secret_file.as_deref())?;
         let secrets = secrets.into_iter().map(SigningSecret::try_from).collect::<Result<_, _>>().map_err(Failure::failed)?;
-        let headers = headers_in(self.header_file.as_deref()).await?.unwrap_or_default();
+        let headers = headers_in(self.header_file.as_deref())?.unwrap_or_default();
         let mut options = SubscriptionConfig::default();
         options.base.call_timeout = self.call_timeout;
         self.webhook_format.iter().try_for_each(|format| options.set("webhook-format", format)).map_err(Failure::usage)?;

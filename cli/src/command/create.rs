@@ -11,7 +11,7 @@ use crate::confirm::done;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::progress;
-use crate::stderr::say;
+use crate::stderr::{note, say};
 use crate::values::{self, UNLIMITED};
 
 /// How often a queue that is still being created is polled.
@@ -111,7 +111,7 @@ impl Create {
             spec.partitions,
             duration::format(ttl)
         ));
-        notices.iter().for_each(|notice| say(format_args!("note: {notice}")));
+        notices.iter().for_each(note);
         Ok(())
     }
 }

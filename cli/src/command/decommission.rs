@@ -1,7 +1,7 @@
 //! `hqueue decommission`
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io::Write;
 
 use clap::Args;
 use hqueue_json::Decommissioned;
@@ -10,6 +10,7 @@ use crate::confirm::Confirm;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::print_json;
+use crate::stdout::stdout;
 
 /// Remove a broker that is permanently down, and reassign its partitions (log store only).
 ///
@@ -40,7 +41,7 @@ impl Decommission {
             return print_json(&Decommissioned { broker: self.broker, dry_run: self.dry_run, partitions: lost });
         }
         let verb = if self.dry_run { "would lose the messages in" } else { "reassigned" };
-        Ok(writeln!(io::stdout(), "{verb} {}", describe(&lost))?)
+        Ok(writeln!(stdout(), "{verb} {}", describe(&lost))?)
     }
 }
 

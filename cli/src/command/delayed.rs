@@ -29,7 +29,7 @@ pub(crate) struct Delayed {
     #[arg(value_parser = handle)]
     handles: Vec<String>,
     /// For list: print at most this many puts.
-    #[arg(long, value_name = "N", conflicts_with = "handles")]
+    #[arg(long, value_name = "N", conflicts_with = "handles", value_parser = values::number::<usize>(0, values::UNLIMITED, ""))]
     limit: Option<usize>,
     #[command(flatten)]
     connection: Connection,

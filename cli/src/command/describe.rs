@@ -6,7 +6,7 @@ use hqueue_protocol::rpc;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{print_description, print_json};
-use crate::stderr::say;
+use crate::stderr::note;
 use crate::values;
 
 /// Show a queue's settings and state.
@@ -22,7 +22,7 @@ impl Describe {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let admin = self.connection.open().await?.admin();
         let queue = admin.call::<rpc::DescribeQueue>(&rpc::DescribeQueueArgs { queue_name: self.queue.into() }).await?;
-        queue.notices.iter().flatten().for_each(|notice| say(format_args!("note: {notice}")));
+        queue.notices.iter().flatten().for_each(note);
         if self.connection.is_json() {
             return print_json(&hqueue_json::QueueDescription::from(queue));
         }

@@ -1,7 +1,6 @@
 //! The flags that say where a subscriber's messages go.
 
 use std::fmt;
-use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -9,10 +8,9 @@ use hqueue_metadata::{SigningSecret, WebhookUrl, is_webhook};
 use hqueue_protocol::text::trim;
 
 use crate::failure::Failure;
-use crate::input::{self, Mode};
-use crate::values;
+use crate::text_file::TextFile;
+use crate::{secrets, values};
 
-const MAX_LINE: usize = 4096;
 /// The subscriber option that carries fixed webhook headers.
 pub(super) const HEADERS_OPTION: &str = "webhook-headers";
 
@@ -45,33 +43,32 @@ impl Endpoints {
     }
 
     /// Empty without `--secret-file`.
-    pub(super) async fn secrets(&self) -> Result<Vec<String>, Failure> {
-        secrets_in(self.secret_file.as_deref()).await
+    pub(super) fn secrets(&self) -> Result<Vec<String>, Failure> {
+        secrets_in(self.secret_file.as_deref())
     }
 
     /// The option for `--header-file`, which the broker validates.
-    pub(super) async fn headers(&self) -> Result<Option<(String, String)>, Failure> {
-        Ok(headers_in(self.header_file.as_deref()).await?.map(|text| (HEADERS_OPTION.to_owned(), text)))
+    pub(super) fn headers(&self) -> Result<Option<(String, String)>, Failure> {
+        Ok(headers_in(self.header_file.as_deref())?.map(|text| (HEADERS_OPTION.to_owned(), text)))
     }
 }
 
 /// The headers in the file, one per line.
-pub(super) async fn headers_in(file: Option<&Path>) -> Result<Option<String>, Failure> {
+pub(super) fn headers_in(file: Option<&Path>) -> Result<Option<String>, Failure> {
     let Some(path) = file else { return Ok(None) };
     if path.to_string_lossy().contains(':') && !path.exists() {
         return Err(Failure::usage("--header-file takes the name of a file that contains the headers"));
     }
-    let text = read_headers(path).await.map_err(|error| Failure::failed(format!("{}: {error}", path.display())))?;
-    Ok(Some(text))
+    Ok(Some(secrets::headers(&TextFile::read(path, 1)?)?.join("\n")))
 }
 
 /// Empty without a file.
-pub(super) async fn secrets_in(file: Option<&Path>) -> Result<Vec<String>, Failure> {
+pub(super) fn secrets_in(file: Option<&Path>) -> Result<Vec<String>, Failure> {
     let Some(path) = file else { return Ok(Vec::new()) };
     if SigningSecret::try_from(path.to_string_lossy().into_owned()).is_ok() {
         return Err(Failure::usage("--secret-file takes the name of a file that contains the secret"));
     }
-    read_secrets(path).await.map_err(|error| Failure::failed(format!("{}: {error}", path.display())))
+    secrets::signing_secrets(&TextFile::read(path, 1)?)
 }
 
 impl fmt::Debug for Endpoints {
@@ -102,39 +99,6 @@ fn split_addresses(text: &str) -> Result<AddressList, String> {
         }
     }
     Ok(AddressList(addresses))
-}
-
-fn open(path: &Path) -> io::Result<Box<dyn Read + Send>> {
-    Ok(if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(crate::paths::open(path)?) })
-}
-
-/// Skips blank lines, and lines that start with `#`.
-async fn read_headers(path: &Path) -> io::Result<String> {
-    let (mut batches, _reader) = input::read_lines(open(path)?, Mode::Text, 2 * MAX_LINE);
-    let mut headers = Vec::new();
-    while let Some(lines) = batches.recv().await {
-        let lines = lines?.into_iter().map(|line| trim(&String::from_utf8_lossy(&line)).to_owned());
-        headers.extend(lines.filter(|line| !line.is_empty() && !line.starts_with('#')));
-    }
-    if headers.is_empty() { Err(io::Error::other("the file contains no header")) } else { Ok(headers.join("\n")) }
-}
-
-/// Skips blank lines and `#` comments.
-async fn read_secrets(path: &Path) -> io::Result<Vec<String>> {
-    let (mut batches, _reader) = input::read_lines(open(path)?, Mode::Text, MAX_LINE);
-    let (mut secrets, mut numbers) = (Vec::new(), 1..);
-    while let Some(lines) = batches.recv().await {
-        for (line, number) in lines?.iter().zip(&mut numbers) {
-            let line = String::from_utf8_lossy(line);
-            let text = trim(line.split('#').next().unwrap_or_default()).trim_matches(['"', '\'']);
-            if !text.is_empty() {
-                let secret =
-                    SigningSecret::try_from(text.to_owned()).map_err(|why| io::Error::other(format!("line {number}: {why}")))?;
-                secrets.push(secret.into());
-            }
-        }
-    }
-    if secrets.is_empty() { Err(io::Error::other("the file contains no secret")) } else { Ok(secrets) }
 }
 
 #[cfg(test)]

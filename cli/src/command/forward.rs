@@ -48,7 +48,7 @@ impl Forward {
         queue: &str,
         name: &str,
     ) -> Result<WebhookForwarder, Failure> {
-        let secrets = secrets_in(self.secret_file.as_deref()).await?;
+        let secrets = secrets_in(self.secret_file.as_deref())?;
         let secrets = secrets.into_iter().map(SigningSecret::try_from).collect::<Result<_, _>>().map_err(Failure::failed)?;
         let mut options = SubscriptionConfig::default();
         self.webhook_format.iter().try_for_each(|format| options.set("webhook-format", format)).map_err(Failure::usage)?;

@@ -1,6 +1,6 @@
 //! `hqueue locations`
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use clap::Args;
 use hqueue_json::OfflinePartition;
@@ -8,6 +8,7 @@ use hqueue_json::OfflinePartition;
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{print_json, whose};
+use crate::stdout::stdout;
 use crate::values;
 
 /// Show which broker owns each partition of a queue.
@@ -43,7 +44,7 @@ impl Locations {
         if self.connection.is_json() {
             return print_json(&hqueue_json::Locations { locations, offline, region_servers });
         }
-        let mut out = io::stdout().lock();
+        let mut out = stdout();
         for (partition, address) in numbered(&locations) {
             match offline.iter().find(|offline| offline.partition == partition) {
                 Some(offline) => write!(out, "{partition} offline, {}", whose(&offline.broker))?,

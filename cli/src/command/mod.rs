@@ -2,6 +2,7 @@
 
 mod add_subscriber;
 mod alter;
+mod apply;
 mod attempts;
 mod auth;
 mod backup;
@@ -11,6 +12,7 @@ mod check;
 mod completions;
 mod create;
 mod decommission;
+mod definitions;
 mod delayed;
 mod delete_subscriber;
 mod demo;
@@ -101,6 +103,8 @@ pub(crate) enum Command {
     List(list::List),
     Describe(describe::Describe),
     Alter(alter::Alter),
+    Definitions(definitions::Definitions),
+    Apply(apply::Apply),
     Disable(disable::Disable),
     Enable(enable::Enable),
     Drop(drop::Drop),
@@ -172,6 +176,8 @@ impl Command {
             Self::List(command) => command.run().await,
             Self::Describe(command) => command.run().await,
             Self::Alter(command) => command.run().await,
+            Self::Definitions(command) => command.run().await,
+            Self::Apply(command) => command.run().await,
             Self::Disable(command) => command.run().await,
             Self::Enable(command) => command.run().await,
             Self::Drop(command) => command.run().await,

@@ -10,7 +10,7 @@ use hqueue::{ErrorCode, Polled, Position, PullConsumer};
 use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{damage, partitions, write_message};
-use crate::stderr::{say, warn};
+use crate::stderr::{note, say, warn};
 use crate::values;
 
 /// More would be a mistake.
@@ -72,6 +72,9 @@ impl Poll {
             // The name is new.
             Err(error) if error.code() == Some(ErrorCode::NotFound) => {
                 consumer.begin(self.from).await?;
+                if self.from == Position::Latest {
+                    note(format_args!("subscriber {} is new, so it gets only messages that are put from now on", self.name));
+                }
                 Ok(consumer.poll_all(self.max, wait).await?)
             }
             polled => Ok(polled?),

@@ -16,6 +16,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::{damage, write_message};
 use crate::progress;
+use crate::stderr::warn;
 use crate::values::{self, UNLIMITED};
 
 /// Asked for at once.
@@ -80,7 +81,11 @@ impl Scan {
             left -= messages.len();
             bar.inc(messages.len() as u64);
         }
+        let is_empty = bar.position() == 0 && left > 0;
         bar.finish_and_clear();
+        if is_empty && !topics.is_empty() {
+            warn("no message matches; a topic must match exactly, including its letter case");
+        }
         out.flush()?;
         let damage = damage(scanner.damaged());
         scanner.close().await;
@@ -97,6 +102,9 @@ impl Scan {
             BTreeMap::new()
         };
         let now = now_ms();
+        if self.stop.is_some_and(|stop| hqueue_protocol::values::is_reversed(self.start, stop, now)) {
+            warn("--stop is before --start, so the range is empty");
+        }
         let partitions = if self.partitions.is_empty() {
             let count = hqueue.queue(&self.queue)?.partitions().await?;
             (0..i16::try_from(count).unwrap_or(i16::MAX)).collect()

@@ -1,6 +1,6 @@
 //! `hqueue seek`
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use clap::Args;
 use hqueue::{Admin, Position};
@@ -14,6 +14,7 @@ use crate::connection::Connection;
 use crate::failure::Failure;
 use crate::output::print_json;
 use crate::stderr::warn;
+use crate::stdout::stdout;
 use crate::values;
 
 /// Move a subscriber forward or back to the first message at or after a position.
@@ -78,6 +79,6 @@ impl Seek {
         }
         let (replayed, skipped) = (preview.replayed.unwrap_or_default(), preview.skipped.unwrap_or_default());
         let bound = if preview.exact == Some(true) { "" } else { "up to " };
-        Ok(writeln!(io::stdout(), "would replay {bound}{replayed} and skip {bound}{skipped} messages")?)
+        Ok(writeln!(stdout(), "would replay {bound}{replayed} and skip {bound}{skipped} messages")?)
     }
 }

@@ -53,12 +53,12 @@ impl SetSubscriber {
         let (topics, filter) = self.filter.read()?;
         let mut changes = SubscriberChanges::default();
         changes.addresses = replacement(self.endpoints.addresses()?, self.no_address);
-        changes.secrets = replacement(self.endpoints.secrets().await?, self.no_secret);
+        changes.secrets = replacement(self.endpoints.secrets()?, self.no_secret);
         changes.topic_prefixes = replacement(filter.topic_prefixes.into_iter().map(Into::into).collect(), false);
         changes.topics = replacement(topics, self.all_topics || changes.topic_prefixes.is_some());
         changes.match_headers = (self.no_match || !filter.headers.is_empty()).then_some(filter.headers);
         changes.options = self.options.0;
-        changes.options.extend(self.endpoints.headers().await?);
+        changes.options.extend(self.endpoints.headers()?);
         changes.options.extend(self.no_header.then(|| (HEADERS_OPTION.to_owned(), String::new())));
         if changes == SubscriberChanges::default() {
             return Err(Failure::usage("nothing to change: give at least one option, such as --batch-messages 10"));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use clap::builder::PossibleValuesParser;
+use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use hqueue_metadata::{OPTION_NAMES, OPTIONS, OptionSpec, SubscriptionConfig};
 
@@ -41,7 +41,8 @@ fn default(OptionSpec { values, .. }: &OptionSpec) -> String {
 fn flag(option @ OptionSpec { name, value_name, help, values }: &'static OptionSpec) -> Arg {
     let flag = Arg::new(name).long(name).value_name(value_name).help(format!("{help} [default: {}]", default(option)));
     if !values.keywords.is_empty() {
-        return flag.value_parser(PossibleValuesParser::new(values.keywords));
+        let keywords = values.keywords.iter().map(|word| PossibleValue::new(word).alias(word.replace('-', "_")));
+        return flag.value_parser(PossibleValuesParser::new(keywords));
     }
     flag.value_parser(|text: &str| match (values.set)(&mut SubscriptionConfig::default(), text) {
         Some(()) => Ok(text.to_owned()),

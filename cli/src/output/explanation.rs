@@ -7,10 +7,11 @@ use hqueue::{CallDetails, Explanation};
 use super::escaped;
 use super::table::Table;
 use crate::failure::Failure;
+use crate::stdout::stdout;
 
 /// `explain`.
 pub(crate) fn print_explanation(explanation: &Explanation) -> Result<(), Failure> {
-    Ok(write_text(&mut io::stdout().lock(), explanation)?)
+    Ok(write_text(&mut stdout(), explanation)?)
 }
 
 fn write_text(out: &mut impl Write, explanation: &Explanation) -> io::Result<()> {

@@ -10,6 +10,7 @@ use super::table::Table;
 use super::{escaped, trouble};
 use crate::failure::Failure;
 use crate::stderr::say;
+use crate::stdout::stdout;
 
 /// `list`.
 pub(crate) fn print_queues(queues: &[QueueDescription]) -> Result<(), Failure> {
@@ -17,7 +18,7 @@ pub(crate) fn print_queues(queues: &[QueueDescription]) -> Result<(), Failure> {
     for q in queues {
         table.row(vec![q.name.clone(), q.partitions.to_string(), q.ttl_seconds.to_string(), q.state.clone()]);
     }
-    Ok(table.write(&mut io::stdout().lock())?)
+    Ok(table.write(&mut stdout())?)
 }
 
 /// `describe`.
@@ -26,7 +27,7 @@ pub(crate) fn print_description(
     dedup_window_ms: Option<i64>,
     compression: Option<&str>,
 ) -> Result<(), Failure> {
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     writeln!(out, "name         {}", queue.name)?;
     writeln!(out, "partitions   {}", queue.partitions)?;
     writeln!(out, "ttl seconds  {}", queue.ttl_seconds)?;
@@ -54,7 +55,7 @@ pub(crate) type Subscribers = BTreeMap<String, Result<Vec<SubscriptionReport>, E
 /// `status` without a queue.
 pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &Subscribers) -> Result<(), Failure> {
     let status = &report.status;
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     if let Some(trouble) = &status.trouble {
         say(format_args!("hqueue: {}", escaped(trouble.as_bytes())));
     }
@@ -120,7 +121,7 @@ pub(crate) fn queue_problems(queue: &QueueReport, ttl_seconds: Option<i64>) -> V
 
 /// `status QUEUE`.
 pub(crate) fn print_queue_status(queue: &QueueReport, ttl_seconds: Option<i64>) -> Result<(), Failure> {
-    let mut out = io::stdout().lock();
+    let mut out = stdout();
     let delayed = match queue.delayed_messages {
         0 => String::new(),
         1 => format!(", 1 delayed message ({} bytes)", queue.delayed_bytes),
@@ -141,7 +142,7 @@ pub(crate) fn print_queue_status(queue: &QueueReport, ttl_seconds: Option<i64>) 
 
 /// `list_subscribers`.
 pub(crate) fn print_subscribers(subscribers: &[SubscriptionReport]) -> Result<(), Failure> {
-    Ok(write_subscriptions(&mut io::stdout().lock(), subscribers, &trouble::of_subscribers(subscribers, ""))?)
+    Ok(write_subscriptions(&mut stdout(), subscribers, &trouble::of_subscribers(subscribers, ""))?)
 }
 
 fn write_subscriptions(out: &mut impl Write, subscriptions: &[SubscriptionReport], problems: &[String]) -> io::Result<()> {

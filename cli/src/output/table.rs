@@ -2,6 +2,8 @@
 
 use std::io::{self, Write};
 
+use hqueue_protocol::text::printable;
+
 /// Rows under a line of titles. Columns of numbers lean to the right.
 #[derive(Debug)]
 pub(crate) struct Table {
@@ -17,7 +19,7 @@ impl Table {
     }
 
     pub(crate) fn row(&mut self, cells: Vec<String>) {
-        self.rows.push(cells);
+        self.rows.push(cells.iter().map(|cell| printable(cell).into_owned()).collect());
     }
 
     pub(crate) fn write(&self, out: &mut impl Write) -> io::Result<()> {

@@ -9,10 +9,11 @@ use super::table::Table;
 use super::{escaped, print_json};
 use crate::connection::Format;
 use crate::failure::Failure;
+use crate::stdout::stdout;
 
 pub(crate) fn print_verification(format: Format, report: &Report) -> Result<(), Failure> {
     match format {
-        Format::Text => Ok(write_text(&mut io::stdout().lock(), report)?),
+        Format::Text => Ok(write_text(&mut stdout(), report)?),
         Format::Json => print_json(&json!({
             "format_version": report.format_version,
             "queues": report.queues.iter().map(queue_json).collect::<Value>(),

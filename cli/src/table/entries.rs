@@ -72,6 +72,8 @@ pub(crate) const ENTRIES: &[Entry] = &[
         example: "alter q1 --ttl 7d --partitions 64",
         destroys: true,
     },
+    plain("definitions", Group::Queues, Scope::Everywhere, "definitions q1"),
+    Entry { destroys: true, ..plain("apply", Group::Queues, Scope::Everywhere, "apply queues.toml") },
     of_queue("disable", Group::Queues, "disable 'q1'", "disable q1"),
     of_queue("enable", Group::Queues, "enable 'q1'", "enable q1"),
     Entry { destroys: true, ..of_queue("drop", Group::Queues, "drop 'q1'", "drop q1") },

@@ -3,7 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::fmt::Write;
 
-use clap::{Command, CommandFactory};
+use clap::{Arg, Command, CommandFactory};
 
 use super::{ENTRIES, Entry, Group, Scope, find};
 use crate::command::Arguments;
@@ -12,8 +12,18 @@ use crate::command::Arguments;
 fn commands() -> Command {
     Arguments::command().mut_subcommands(crate::config::add_flag).mut_subcommands(|command| {
         let alias = command.get_name().contains('_').then(|| command.get_name().replace('_', "-"));
-        command.aliases(alias).mut_args(|arg| if arg.get_action().takes_values() { arg.ignore_case(true) } else { arg })
+        command
+            .aliases(alias)
+            .mut_args(without_empty_variable)
+            .mut_args(|arg| if arg.get_action().takes_values() { arg.ignore_case(true) } else { arg })
     })
+}
+
+/// An empty variable counts as unset, since templates produce them. `HQUEUE_CONNECT` is the exception, because its default would
+/// send the command to another broker.
+fn without_empty_variable(arg: Arg) -> Arg {
+    let is_empty = arg.get_env().and_then(std::env::var_os).is_some_and(|value| value.as_encoded_bytes().trim_ascii().is_empty());
+    if is_empty && arg.get_id() != "connect" { arg.env(None) } else { arg }
 }
 
 /// The command line.

@@ -132,6 +132,7 @@ fn with_port(host: &str) -> Result<String, ZooKeeperOptionsError> {
             }
             (address, rest)
         }
+        None if host.matches(':').count() > 1 => return Err(host_error(host, "an IPv6 address must be in brackets: [::1]:2181")),
         None => host.find(':').map_or((host, ""), |colon| host.split_at(colon)),
     };
     if name.is_empty() {
@@ -143,7 +144,6 @@ fn with_port(host: &str) -> Result<String, ZooKeeperOptionsError> {
     match rest.strip_prefix(':') {
         None if rest.is_empty() => Ok(format!("{host}:{DEFAULT_PORT}")),
         None => Err(host_error(host, "only a colon and a port may follow the bracket")),
-        Some(port) if port.contains(':') => Err(host_error(host, "an IPv6 address must be in brackets: [::1]:2181")),
         Some(port) => match port.parse::<u16>() {
             Ok(1..) if port.bytes().all(|byte| byte.is_ascii_digit()) => Ok(host.to_owned()),
             _ => Err(host_error(host, "the port must be a number from 1 to 65535")),
@@ -187,7 +187,8 @@ mod tests {
             ("h1:65536", "1 to 65535"),
             ("h1:+80", "1 to 65535"),
             ("h1:x", "1 to 65535"),
-            ("::1", "the name is empty"),
+            ("::1", "must be in brackets"),
+            ("::1:2181", "must be in brackets"),
             ("fe80::1", "must be in brackets"),
             ("[::1", "the bracket is not closed"),
             ("[h1]:2181", "IPv6 address"),

@@ -228,6 +228,9 @@ same_bytes! {
     AlterQueue alter_queue handle_alter_queue AlterQueueArgs(queue_name: Text, changes: TQueueChanges, dry_run: bool) -> Vec<String>;
     UpdateSubscriber update_subscriber handle_update_subscriber
         UpdateSubscriberArgs(queue_name: Text, subscriber: Text, changes: TSubscriberChanges) -> ();
+    GetDefinition get_definition handle_get_definition GetDefinitionArgs(queue_name: Text) -> String;
+    ApplyDefinition apply_definition handle_apply_definition
+        ApplyDefinitionArgs(queue_name: Text, definition: String, dry_run: bool, confirmed: bool) -> String;
     PreviewSeek preview_seek handle_preview_seek
         PreviewSeekArgs(queue_name: Text, subscriber: Text, position: String, partitions: Vec<i16>) -> TSeekPreview;
     ListAttempts list_attempts handle_list_attempts

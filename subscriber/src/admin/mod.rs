@@ -52,6 +52,12 @@ impl Admin {
         Ok(self.client.call::<M>(args).await?)
     }
 
+    /// Like [`call`](Self::call), for a method that can take longer.
+    #[doc(hidden)]
+    pub async fn call_within<M: rpc::Method>(&self, args: &M::Args, timeout: Duration) -> Result<M::Success, Error> {
+        Ok(self.client.with_call_timeout(timeout).call::<M>(args).await?)
+    }
+
     /// Creates a queue and waits until every partition has an owner. Returns notices about settings that have no effect.
     pub async fn create_queue(&self, spec: &QueueSpec) -> Result<Vec<String>, Error> {
         self.create_queue_with(spec, &CreateOptions::default()).await

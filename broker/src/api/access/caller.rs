@@ -10,9 +10,10 @@ use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 
 use super::RequestContext;
 use super::audit::{Audit, Event};
+use super::details::shown;
 use super::filter::Filter;
 use super::role::{Credential, Role};
-use super::rules::{Guarded, Rule, shown};
+use super::rules::{Guarded, Rule};
 use crate::memory::Tenant;
 use crate::peer::Origin;
 use crate::refusal::Refusal;

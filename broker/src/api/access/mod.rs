@@ -9,6 +9,7 @@
 mod audit;
 mod caller;
 mod control;
+mod details;
 mod filter;
 mod limiter;
 mod role;

@@ -7,10 +7,8 @@ use hqueue_security::Action::{self, Admin, Consume, Monitor, Produce};
 use hqueue_security::Principal;
 
 use self::Rule::{AnyGrant, Authenticated, Cluster, Queue, Subscriber};
+use super::details::{self, hosts, shown};
 use super::filter::Filter;
-
-/// Longer than any valid name. Arguments are cut to this length, because they are reported before they are validated.
-const MAX_SHOWN_BYTES: usize = 160;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Rule<'a> {
@@ -129,6 +127,10 @@ rules! {
     PreviewSeek(a: PreviewSeekArgs) => Queue(Monitor, &a.queue_name);
     IsBalancerOn(_: IsBalancerOnArgs) => Cluster(Monitor);
 
+    GetDefinition(a: GetDefinitionArgs) => Queue(Monitor, &a.queue_name);
+    // Each of its changes is audited as the command that makes it.
+    ApplyDefinition(a: ApplyDefinitionArgs) => Queue(Admin, &a.queue_name);
+
     CancelDelayed(a: CancelDelayedArgs) => Queue(Produce, &a.queue_name), audit shown(&a.handle);
 
     MessageScannerOpen(a: MessageScannerOpenArgs) => Queue(Consume, &a.queue_name);
@@ -138,7 +140,8 @@ rules! {
     };
     Commit(a: CommitArgs) => Subscriber(Consume, &a.queue_name, &a.subscriber);
     CommitFetched(a: CommitFetchedArgs) => Subscriber(Consume, &a.queue_name, &a.subscriber);
-    SeekSubscriber(a: SeekSubscriberArgs) => Subscriber(Consume, &a.queue_name, &a.subscriber), audit shown(&a.position);
+    SeekSubscriber(a: SeekSubscriberArgs) => Subscriber(Consume, &a.queue_name, &a.subscriber),
+        audit details::position(&a.position, &a.partitions);
     Subscribe(a: SubscribeArgs) => Subscriber(Consume, &a.queue_name, name(&a.registration.subscriber)),
         audit hosts(&a.registration.address);
     PrepareSubscriber(a: PrepareSubscriberArgs) => Subscriber(Consume, &a.queue_name, name(&a.registration.subscriber)), audit "";
@@ -147,18 +150,19 @@ rules! {
     AddSubscriber(a: AddSubscriberArgs) => {
         let action = if a.spec.addresses.as_ref().is_none_or(Vec::is_empty) { Consume } else { Admin };
         Subscriber(action, &a.queue_name, name(&a.spec.name))
-    }, audit hosts(a.spec.addresses.iter().flatten());
+    }, audit details::new_subscriber(&a.spec);
 
-    CreateQueue(a: CreateQueueArgs) => Queue(Admin, name(&a.spec.name)), audit "";
+    CreateQueue(a: CreateQueueArgs) => Queue(Admin, name(&a.spec.name)), audit details::new_queue(&a.spec);
     AlterQueue(a: AlterQueueArgs) => Queue(Admin, &a.queue_name),
-        audit format!("{}{}", queue_changes(&a.changes), dry_run(a.dry_run));
+        audit format!("{}{}", details::queue_changes(&a.changes), dry_run(a.dry_run));
     EnableQueue(a: EnableQueueArgs) => Queue(Admin, &a.queue_name), audit "";
     DisableQueue(a: DisableQueueArgs) => Queue(Admin, &a.queue_name), audit "";
     TruncateQueue(a: TruncateQueueArgs) => Queue(Admin, &a.queue_name), audit "";
     DropQueue(a: DropQueueArgs) => Queue(Admin, &a.queue_name), audit "";
-    SetSubscriber(a: SetSubscriberArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber), audit list(a.options.keys());
+    SetSubscriber(a: SetSubscriberArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber),
+        audit details::option_values(&a.options);
     UpdateSubscriber(a: UpdateSubscriberArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber),
-        audit hosts(a.changes.addresses.iter().flatten());
+        audit details::subscriber_changes(&a.changes);
     PauseSubscriber(a: PauseSubscriberArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
     ResumeSubscriber(a: ResumeSubscriberArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
     DeleteSubscriber(a: DeleteSubscriberArgs) => Subscriber(Admin, &a.queue_name, &a.subscriber), audit "";
@@ -185,50 +189,10 @@ fn name(field: &Option<Vec<u8>>) -> &[u8] {
     field.as_deref().unwrap_or_default()
 }
 
-pub(super) fn shown(text: impl AsRef<[u8]>) -> String {
-    let bytes = text.as_ref();
-    bytes.get(..MAX_SHOWN_BYTES).unwrap_or(bytes).escape_ascii().to_string()
-}
-
-fn list(items: impl Iterator<Item = impl AsRef<[u8]>>) -> String {
-    items.take(64).map(shown).collect::<Vec<_>>().join(",")
-}
-
-/// The `host:port` of each address. The rest of a URL may hold credentials.
-fn hosts<'a>(addresses: impl IntoIterator<Item = &'a String>) -> String {
-    let host = |address: &String| {
-        let uri = address.trim().parse::<http::Uri>().ok()?;
-        Some(format!("{}{}", uri.host()?, uri.port_u16().map(|port| format!(":{port}")).unwrap_or_default()))
-    };
-    list(addresses.into_iter().map(|address| host(address).unwrap_or_else(|| "?".to_owned())))
-}
-
-fn queue_changes(changes: &hqueue_protocol::generated::TQueueChanges) -> String {
-    let fields = [
-        changes.partitions.map(|value| format!("partitions={value}")),
-        changes.ttl_seconds.map(|value| format!("ttl={value}s")),
-        changes.max_bytes.map(|value| format!("max-bytes={value}")),
-        changes.when_full.as_ref().map(|value| format!("when-full={value}")),
-        changes.keep_unread.map(|value| format!("keep-unread={value}")),
-        changes.compression.as_ref().map(|value| format!("compression={value}")),
-        changes.dedup_window_ms.map(|value| format!("dedup-window={value}ms")),
-    ];
-    list(fields.into_iter().flatten())
-}
-
 const fn dry_run(is_dry: bool) -> &'static str {
     if is_dry { " (dry run)" } else { "" }
 }
 
 fn selection(ids: usize) -> String {
     if ids == 0 { "all".to_owned() } else { format!("{ids} selected") }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn addresses_are_audited_without_credentials() {
-        let addresses = ["a:1", "tls://[::1]:2", "https://user:secret@b/secret?secret", "secret text"].map(str::to_owned);
-        assert_eq!(super::hosts(&addresses), "a:1,[::1]:2,b,?");
-    }
 }

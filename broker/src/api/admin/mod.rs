@@ -1,10 +1,11 @@
 //! The operator's commands.
 
 pub mod alter;
-pub(super) mod backup;
 pub mod attempts;
+pub(super) mod backup;
 pub mod cluster;
 mod compression;
+pub mod definitions;
 pub mod delayed;
 pub mod leftovers;
 pub mod messages;

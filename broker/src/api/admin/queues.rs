@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use hqueue_coordination::{CoordinationError, Observed};
 use hqueue_metadata::{QueueRecord, QueueState, Record, Versioned, paths};
-use hqueue_protocol::generated::{TErrorCode, TQueueDescription};
+use hqueue_protocol::generated::{TErrorCode, TQueueDescription, TQueueSpec};
 use hqueue_protocol::names::QueueName;
 use hqueue_protocol::rpc;
 use hqueue_storage::admin::StoreAdmin;
@@ -46,16 +46,23 @@ impl QueueAdmin {
         Self { leftovers, broker }
     }
 
-    /// Creates a queue and returns notices about its configuration.
-    pub async fn create(&self, _: RequestContext, args: rpc::CreateQueueArgs) -> Result<Vec<String>, Refusal> {
-        let (name, mut record) = QueueRecord::from_spec(&args.spec, Moment::now().0).map_err(Refusal::invalid)?;
-        compression::select(&self.broker, &args.spec, &mut record).await?;
+    /// Validates a new queue's settings. Returns its name, its record, and notices about its configuration.
+    pub(super) async fn check(&self, spec: &TQueueSpec) -> Result<(QueueName, QueueRecord, Vec<String>), Refusal> {
+        let (name, mut record) = QueueRecord::from_spec(spec, Moment::now().0).map_err(Refusal::invalid)?;
+        compression::select(&self.broker, spec, &mut record).await?;
         check_size_limit(&*self.broker.store, &record)?;
         self.broker.store.check_settings(&record.configuration).map_err(Refusal::invalid)?;
-        let (name, mut notices) = (name.as_str(), compression::notices(&*self.broker.store, &record));
+        let notices = compression::notices(&*self.broker.store, &record);
         if record.dedup_window_ms.is_some() {
             self.broker.router.placement().require(&[Feature::DEDUP_WINDOW]).await?;
         }
+        Ok((name, record, notices))
+    }
+
+    /// Creates a queue and returns notices about its configuration.
+    pub async fn create(&self, _: RequestContext, args: rpc::CreateQueueArgs) -> Result<Vec<String>, Refusal> {
+        let (name, record, mut notices) = self.check(&args.spec).await?;
+        let name = name.as_str();
         if args.spec.adopt == Some(true) {
             self.broker.router.placement().require(&[Feature::ADOPT]).await?;
             notices.extend(self.adopt(name, record).await?);

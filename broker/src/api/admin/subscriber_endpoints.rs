@@ -12,7 +12,7 @@ use crate::api::subscribers::subscriber_records::SubscriberRecords;
 use crate::refusal::Refusal;
 use crate::webhook::{FixedHeaders, Secrets};
 
-/// Every method requires the subscriber's lock.
+/// The methods that write require the subscriber's lock.
 #[derive(Debug)]
 pub struct SubscriberEndpoints {
     metadata: MetadataStore,
@@ -38,15 +38,33 @@ impl SubscriberEndpoints {
             return Ok(());
         }
         let old = self.read(queue, name, record.secrets).await?;
-        let mut secrets = old.clone().unwrap_or_default();
+        let resolved = self.resolve(old.as_ref(), record, addresses, signing, headers)?;
+        let Some(secrets) = resolved.filter(|new| old.as_ref() != Some(new)) else { return Ok(()) };
+        record.secrets = (secrets != Secrets::default()).then(Uuid::new_v4);
+        if let Some(id) = record.secrets {
+            self.metadata.create(&paths::subscriber_secrets(queue, name, id), &secrets).await?;
+        }
+        Ok(())
+    }
+
+    /// Validates a change, sets the record's addresses and returns its secrets, without storing anything. Lost secrets are `None`.
+    pub(super) fn resolve(
+        &self,
+        old: Option<&Secrets>,
+        record: &mut SubscriptionRecord,
+        addresses: Option<Vec<String>>,
+        signing: Option<Vec<String>>,
+        headers: Option<FixedHeaders>,
+    ) -> Result<Option<Secrets>, Refusal> {
+        let mut secrets = old.cloned().unwrap_or_default();
         let (addresses, urls) = self.redact(addresses.as_ref().unwrap_or(&record.addresses), &secrets.record)?;
         let has_webhook = addresses.iter().any(|address| is_webhook(address));
         record.addresses = addresses;
         // Signing secrets outlive their addresses, so that a webhook which is added again is not sent unsigned requests.
-        let signing = match (signing, &old) {
+        let signing = match (signing, old) {
             (Some(texts), _) => parse_secrets(texts, has_webhook)?,
             (None, Some(old)) => old.record.signing.clone(),
-            (None, None) if !has_webhook => return Ok(()),
+            (None, None) if !has_webhook => return Ok(None),
             (None, None) => {
                 return Err(Refusal::invalid("the subscriber's signing secrets are lost: give them again, or remove them"));
             }
@@ -57,19 +75,13 @@ impl SubscriberEndpoints {
             secrets.set_headers(headers, &webhooks).map_err(Refusal::invalid)?;
         }
         webhooks.iter().try_for_each(|url| secrets.headers_for(url).map(drop)).map_err(Refusal::invalid)?;
-        if old.as_ref() == Some(&secrets) {
-            return Ok(());
-        }
-        record.secrets = (secrets != Secrets::default()).then(Uuid::new_v4);
-        let Some(id) = record.secrets else { return Ok(()) };
-        if !self.metadata.coordinator().is_private() {
+        if old != Some(&secrets) && secrets != Secrets::default() && !self.metadata.coordinator().is_private() {
             return Err(Refusal::invalid(
                 "signing secrets, webhook headers and URLs with credentials or a query would be readable by every ZooKeeper client: \
                  start the brokers with --zookeeper-auth, and without --allow-plaintext",
             ));
         }
-        self.metadata.create(&paths::subscriber_secrets(queue, name, id), &secrets).await?;
-        Ok(())
+        Ok(Some(secrets))
     }
 
     /// Deletes the secrets that the stored record does not name. After a failure, the next command does it.
@@ -90,7 +102,7 @@ impl SubscriberEndpoints {
     }
 
     /// `None` if they are lost.
-    async fn read(&self, queue: &str, name: &str, id: Option<Uuid>) -> Result<Option<Secrets>, MetadataError> {
+    pub(super) async fn read(&self, queue: &str, name: &str, id: Option<Uuid>) -> Result<Option<Secrets>, MetadataError> {
         let Some(id) = id else { return Ok(Some(Secrets::default())) };
         match self.metadata.get(&paths::subscriber_secrets(queue, name, id)).await {
             Err(MetadataError::Unreadable { .. }) => Ok(None),
@@ -99,7 +111,7 @@ impl SubscriberEndpoints {
     }
 
     /// Returns the addresses for the record, and the full URLs of those that were redacted.
-    fn redact(&self, given: &[String], known: &SecretsRecord) -> Result<(Vec<String>, Vec<String>), Refusal> {
+    pub(super) fn redact(&self, given: &[String], known: &SecretsRecord) -> Result<(Vec<String>, Vec<String>), Refusal> {
         let (mut addresses, mut urls) = (Vec::new(), Vec::new());
         for address in given {
             if is_webhook(address) {

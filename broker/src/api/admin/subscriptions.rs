@@ -36,9 +36,9 @@ const DELETE_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
 pub struct SubscriptionAdmin {
-    broker: Arc<Context>,
-    records: Arc<SubscriberRecords>,
-    endpoints: SubscriberEndpoints,
+    pub(super) broker: Arc<Context>,
+    pub(super) records: Arc<SubscriberRecords>,
+    pub(super) endpoints: SubscriberEndpoints,
     positions: Arc<Positions>,
     registrations: Arc<Registrations>,
 }
@@ -56,6 +56,10 @@ impl SubscriptionAdmin {
 
     /// Adds a subscriber. Checkpoints without a record, such as those of an interrupted attempt, are kept.
     pub async fn add(&self, _: RequestContext, args: rpc::AddSubscriberArgs) -> Result<(), Refusal> {
+        self.create(args, false).await
+    }
+
+    pub(super) async fn create(&self, args: rpc::AddSubscriberArgs, paused: bool) -> Result<(), Refusal> {
         let (queue, spec) = (self.broker.registry.find(&args.queue_name).await?, args.spec);
         let (name, from) = (check_name(&spec.name.unwrap_or_default())?, parse_position(spec.start_position.as_deref())?);
         limit::check_filter(spec.topics.as_deref())?;
@@ -63,6 +67,7 @@ impl SubscriptionAdmin {
             topics: check_topics(spec.topics.unwrap_or_default()).map_err(Refusal::invalid)?,
             partitions: check_partitions(&queue, spec.partitions)?,
             options: SubscriptionConfig::for_new_subscription(),
+            paused,
             ..Default::default()
         };
         record.options.filter = filters::of_subscriber(spec.filter)?;

@@ -111,6 +111,11 @@ pub(super) fn parse<T: FromStr<Err: Display>>(field: &str, text: &str) -> Result
     text.parse().map_err(|error| invalid_field(field, error))
 }
 
+/// A switch in a query, where clients write `true`, `True` or `1`.
+pub(super) fn boolean<'de, D: serde::Deserializer<'de>>(from: D) -> Result<bool, D::Error> {
+    hqueue_protocol::values::boolean(&String::deserialize(from)?).map_err(serde::de::Error::custom)
+}
+
 pub(super) fn invalid_field(field: &str, reason: impl Display) -> Problem {
     Problem::invalid(format_args!("`{field}`: {reason}"))
 }
@@ -149,7 +154,7 @@ pub(super) struct SubscriberPath {
 #[serde(deny_unknown_fields)]
 pub(super) struct DryRun {
     /// Report the consequences, and change nothing.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "boolean")]
     pub dry_run: bool,
 }
 

@@ -8,11 +8,14 @@ use hqueue_protocol::filter::Filter;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::position::Position;
 use hqueue_protocol::rpc;
+use hqueue_protocol::text::keyword;
+use hqueue_protocol::values::{is_odd_topic, is_reversed};
 use serde::{Deserialize, Serialize};
 
 use super::extract::{Client, NoQuery, Query, QueuePath, Result, call, invalid_field, page_size, parse, restore_offset};
 use crate::api::{BrowseQuery, Browsed};
 use crate::refusal::Refusal;
+use crate::time::Moment;
 use crate::wire::wire_id;
 
 routes! {
@@ -21,13 +24,20 @@ routes! {
     "/queues/{queue}/partitions/{partition}/messages/{id}/explain" => get(explain),
 }
 
-#[derive(Default, PartialEq, Deserialize)]
+#[derive(Clone, Copy, Default, PartialEq)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
-#[serde(rename_all = "lowercase")]
+#[cfg_attr(test, schema(rename_all = "lowercase"))]
 pub(super) enum Order {
     #[default]
     Oldest,
     Newest,
+}
+
+impl<'de> Deserialize<'de> for Order {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        keyword(&String::deserialize(from)?, &[("oldest", Self::Oldest), ("newest", Self::Newest)])
+            .ok_or_else(|| serde::de::Error::custom("expected `oldest` or `newest`"))
+    }
 }
 
 #[derive(Deserialize)]
@@ -103,9 +113,20 @@ async fn browse_messages(client: Client, Path(path): Path<QueuePath>, Query(quer
         limit: page_size(query.limit)?.into(),
         cursor: query.cursor,
     };
-    let Browsed { messages, cursor, more, tail_cursor, warnings } = browse(&client, query).await?;
+    let mistake = likely_mistake(&query);
+    let Browsed { messages, cursor, more, tail_cursor, mut warnings } = browse(&client, query).await?;
+    warnings.extend(mistake.filter(|_| messages.is_empty()).map(str::to_owned));
     Ok(Json(MessagePage { messages: messages.iter().map(Message::from).collect(), cursor, more, tail_cursor, warnings })
         .into_response())
+}
+
+/// Why a query may find nothing.
+fn likely_mistake(query: &BrowseQuery) -> Option<&'static str> {
+    if query.from.zip(query.to).is_some_and(|(from, to)| is_reversed(from, to, Moment::now().0)) {
+        return Some("`to` is before `from`, so the range is empty");
+    }
+    let is_odd = query.topics.iter().any(|topic| is_odd_topic(&String::from_utf8_lossy(topic)));
+    is_odd.then_some("`topic` is one exact topic: repeat it to select several, or omit it to select all")
 }
 
 /// Needs the same grant as a scan.

@@ -15,10 +15,11 @@ macro_rules! routes {
     };
 }
 
-mod backup;
 mod attempts;
+mod backup;
 mod cluster;
 mod dead_letters;
+mod definitions;
 mod delayed;
 mod erased;
 mod extract;
@@ -56,6 +57,7 @@ pub(super) fn routes(backend: Backend) -> Router {
         cluster::routes(),
         backup::routes(),
         queues::routes(),
+        definitions::routes(),
         publish::routes(),
         publish_many::routes(),
         publish_raw::routes(),

@@ -37,6 +37,7 @@ fn the_committed_document_describes_the_routes() {
         super::cluster::Document::openapi(),
         super::backup::Document::openapi(),
         super::queues::Document::openapi(),
+        super::definitions::Document::openapi(),
         super::publish::Document::openapi(),
         super::publish_many::Document::openapi(),
         super::publish_raw::Document::openapi(),

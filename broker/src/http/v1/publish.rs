@@ -7,18 +7,18 @@ use axum::body::Body;
 use axum::extract::Path;
 use axum::http::HeaderMap;
 use hqueue_json::{NewMessage, Published};
-use hqueue_protocol::duration;
 use hqueue_protocol::limits::{MAX_REQUEST_BYTES, MAX_STORED_MESSAGE_BYTES};
 use hqueue_protocol::stored::{PublishOptions, PutBatch, PutError, PutRequest};
+use hqueue_protocol::values;
 use serde::de::{DeserializeSeed, Error, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
+use serde_json::value::RawValue;
 
 use super::extract::{Client, NoQuery, QueuePath, Result, invalid_field};
 use super::invalid_body::{Example, invalid_body, json_text};
 use super::trace_context::TraceContext;
 use crate::http::problem::Problem;
 use crate::refusal::Refusal;
-use crate::wire::to_i64;
 
 /// The batch must fit in a Thrift request, in case it is forwarded.
 const MAX_BATCH_BYTES: usize = MAX_REQUEST_BYTES - (64 << 10);
@@ -68,11 +68,11 @@ pub(super) struct PublishRequest<'t> {
     pub messages: BatchBuilder<'t>,
     /// The default is chosen by `key`, then by the idempotency key, and otherwise at random.
     pub partition: Option<i16>,
-    /// Selects the partition, and is stored in each message's `hq-key` header.
+    /// Selects the partition, and is stored in each message's `hq-key` header. A number is taken as its text.
     pub key: Option<String>,
     /// Hold the messages for this long, such as `30m`.
     pub delay: Option<String>,
-    /// Hold the messages until this RFC 3339 time.
+    /// Hold the messages until this RFC 3339 time, or these milliseconds since 1970.
     pub deliver_at: Option<String>,
     /// Deduplicates retries, like the `Idempotency-Key` header.
     idempotency_key: Option<String>,
@@ -151,14 +151,10 @@ impl<'t> PublishRequest<'t> {
             return Err(Problem::invalid("`idempotency_key` and the Idempotency-Key header cannot be combined"));
         }
         // Between brokers, 0 means that the field is absent.
-        let delay = self.delay.as_deref().map(duration::parse).transpose().map_err(|error| invalid_field("delay", error))?;
-        options.delay_ms = delay.map(|delay| to_i64(delay.as_millis()).max(1));
+        let delay = self.delay.as_deref().map(values::millis).transpose().map_err(|error| invalid_field("delay", error))?;
         let time =
-            self.deliver_at.as_deref().map(|time| time.trim().parse::<jiff::Timestamp>()).transpose().map_err(|_| {
-                invalid_field("deliver_at", "expected an RFC 3339 time with an offset, such as 2030-01-01T09:00:00Z")
-            })?;
-        options.deliver_at_ms =
-            time.map(|time| (time.as_millisecond() + i64::from(time.subsec_nanosecond() % 1_000_000 > 0)).max(1));
+            self.deliver_at.as_deref().map(values::due_time).transpose().map_err(|error| invalid_field("deliver_at", error))?;
+        [options.delay_ms, options.deliver_at_ms] = [delay, time].map(|ms| ms.map(|ms| ms.max(1)));
         Ok(options)
     }
 }
@@ -177,15 +173,24 @@ impl<'de> Visitor<'de> for &mut PublishRequest<'_> {
                 _ if seen.contains(&field) => return Err(Error::custom(format_args!("duplicate field `{}`", field.name()))),
                 Field::Messages => map.next_value_seed(&mut self.messages)?,
                 Field::Partition => self.partition = map.next_value()?,
-                Field::Key => self.key = map.next_value()?,
-                Field::Delay => self.delay = map.next_value()?,
-                Field::DeliverAt => self.deliver_at = map.next_value()?,
-                Field::IdempotencyKey => self.idempotency_key = map.next_value()?,
+                Field::Key => self.key = text_or_number(&mut map)?,
+                Field::Delay => self.delay = text_or_number(&mut map)?,
+                Field::DeliverAt => self.deliver_at = text_or_number(&mut map)?,
+                Field::IdempotencyKey => self.idempotency_key = text_or_number(&mut map)?,
             }
             seen.push(field);
         }
         if seen.contains(&Field::Messages) { Ok(()) } else { Err(Error::missing_field("messages")) }
     }
+}
+
+/// A number stands for its digits as they are written, so `42` and `"42"` are the same key, however long it is.
+fn text_or_number<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Option<String>, A::Error> {
+    let json = map.next_value::<&RawValue>()?.get();
+    if json.starts_with(|c: char| c.is_ascii_digit() || c == '-') {
+        return Ok(Some(json.to_owned()));
+    }
+    serde_json::from_str(json).map_err(|_| Error::custom("expected a string or a number"))
 }
 
 #[derive(Default)]

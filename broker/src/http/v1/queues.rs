@@ -8,6 +8,7 @@ use hqueue_protocol::rpc;
 use serde::Serialize;
 
 use super::extract::{Client, DryRun, JsonBody, NoBody, NoQuery, Query, QueuePath, Result, call};
+use crate::http::problem::Problem;
 
 routes! {
     "/queues" => get(list_queues).post(create_queue),
@@ -35,6 +36,7 @@ async fn list_queues(client: Client, _: NoQuery) -> Result<Json<QueueList>> {
 /// Create a queue
 #[cfg_attr(test, utoipa::path(post, path = "/queues", request_body = NewQueue, responses((status = 201, body = Notices))))]
 async fn create_queue(client: Client, _: NoQuery, JsonBody(body): JsonBody<NewQueue>) -> Result<(StatusCode, Json<Notices>)> {
+    body.check().map_err(Problem::invalid)?;
     let notices = call!(client.queues.create(rpc::CreateQueueArgs { spec: body.into() }))?;
     Ok((StatusCode::CREATED, Json(Notices { notices })))
 }
@@ -60,8 +62,12 @@ async fn alter_queue(
     Query(query): Query<DryRun>,
     JsonBody(body): JsonBody<QueueChanges>,
 ) -> Result<Json<Notices>> {
+    body.check().map_err(Problem::invalid)?;
+    let is_empty = body == QueueChanges::default();
     let args = rpc::AlterQueueArgs { queue_name: path.queue.into(), changes: body.into(), dry_run: query.dry_run };
-    Ok(Json(Notices { notices: call!(client.alter.alter(args))? }))
+    let mut notices = call!(client.alter.alter(args))?;
+    notices.extend(is_empty.then(|| "No setting was given, so nothing changes.".to_owned()));
+    Ok(Json(Notices { notices }))
 }
 
 /// Delete a disabled queue with its messages and subscribers

@@ -24,6 +24,7 @@ use crate::input::{Mode, read_lines};
 use crate::output::escaped;
 use crate::signals::Signals;
 use crate::stderr::say;
+use crate::stdout::stdout;
 
 const QUEUE: &str = "demo";
 /// Lines that are put and not pushed yet.
@@ -147,7 +148,7 @@ impl Stage {
         self.times.add(line.took);
         let ms = line.took.as_secs_f64() * 1000.0;
         let hqueue::Placed { partition, id } = line.placed;
-        writeln!(io::stdout().lock(), "partition {partition}  {id}  {ms:6.2} ms  {}", escaped(&line.value))?;
+        writeln!(stdout(), "partition {partition}  {id}  {ms:6.2} ms  {}", escaped(&line.value))?;
         Ok(())
     }
 }

@@ -1,5 +1,6 @@
 //! `hqueue put`
 
+mod arguments;
 mod lines;
 mod publish;
 
@@ -21,7 +22,6 @@ use tokio_util::sync::CancellationToken;
 
 use self::lines::{LineCheck, check_values};
 use self::publish::PublishFlags;
-use super::key_value;
 use crate::connection::{Connection, Format};
 use crate::failure::Failure;
 use crate::input::{Mode, read_lines};
@@ -54,8 +54,8 @@ pub(crate) struct Put {
     /// Choose the partition by this key, so messages with the same key stay in order.
     #[arg(long, value_name = "K", conflicts_with = "partition")]
     key: Option<OsString>,
-    /// Add a header to every message. Can be repeated.
-    #[arg(long = "header", value_name = "K=V", value_parser = key_value)]
+    /// Add a header to every message, as K=V or 'K: V'. Can be repeated.
+    #[arg(long = "header", value_name = "K=V", value_parser = arguments::header)]
     headers: Vec<(String, String)>,
     /// Put each line of this file, or of standard input if F is -.
     #[arg(long, value_name = "F", conflicts_with_all = ["values", "literal"])]
@@ -90,6 +90,8 @@ enum Source {
 
 impl Put {
     pub(crate) async fn run(mut self) -> Result<(), Failure> {
+        arguments::check_split_duration("--delay", self.publish.delay, &self.values)?;
+        arguments::check_split_duration("--retry-for", self.retry_for, &self.values)?;
         let source = self.source()?;
         let blank = self.blank()?;
         let queue = self.connection.open().await?.queue(&self.queue)?;
@@ -150,6 +152,8 @@ impl Put {
             }
             if name.trim() != name {
                 warn(format_args!("the whitespace in {name:?} is part of the header name"));
+            } else if arguments::is_split_late(&name, &value) {
+                warn("a header's name ends at its first =; to end it at the colon, write a space after the colon");
             } else if name != KEY_HEADER && is_keyword(&name, KEY_HEADER) {
                 warn(format_args!("the header {name} is not the key; write {KEY_HEADER}, or use --key"));
             }
@@ -174,6 +178,9 @@ impl Put {
         }
         if self.whole {
             return Err(Failure::Usage("--whole requires --file or -".to_owned()));
+        }
+        if self.raw {
+            warn("--raw has no effect without --file or -");
         }
         if self.values.iter().any(|value| value == "-") {
             return Err(Failure::Usage(

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use clap::Args;
 use hqueue::{NewMessage, PublishOptions, Published, Queue, Target};
 use hqueue_protocol::limits::{MAX_IDEMPOTENCY_KEY_BYTES, MAX_REQUEST_BYTES};
-use hqueue_protocol::position::{BadPosition, Position};
+use hqueue_protocol::values::due_time;
 use serde_json::json;
 use tokio::time::{Instant, timeout_at};
 
@@ -30,7 +30,7 @@ pub(super) struct PublishFlags {
     idempotency_key: Option<String>,
     /// Hold the messages for this long, such as 30m, up to a year. Prints a handle for `delayed cancel` instead of ids.
     #[arg(long, value_name = "DURATION", value_parser = hqueue_protocol::duration::parse)]
-    delay: Option<Duration>,
+    pub(super) delay: Option<Duration>,
     /// Hold the messages until this time, such as 2027-01-31T09:00:00Z.
     #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "delay")]
     deliver_at: Option<SystemTime>,
@@ -41,6 +41,9 @@ impl PublishFlags {
     pub(super) fn publisher(&self, queue: &Queue, target: &Target, blank: &NewMessage, is_json: bool) -> Option<Publisher> {
         if self.idempotency_key.as_ref().is_some_and(|key| key.trim() != key) {
             warn("the whitespace around the idempotency key is part of it");
+        }
+        if self.deliver_at.is_some_and(|time| time < SystemTime::now()) {
+            warn("--deliver-at is in the past, so the messages are due at once");
         }
         let options = self.idempotency_key.clone().into_iter().fold(PublishOptions::new(), PublishOptions::idempotency_key);
         let options = match (self.delay, self.deliver_at) {
@@ -69,13 +72,13 @@ fn idempotency_key(text: &str) -> Result<String, String> {
 }
 
 fn time(text: &str) -> Result<SystemTime, String> {
-    match text.parse() {
-        Ok(Position::Time(ms)) => Ok(SystemTime::UNIX_EPOCH + Duration::from_millis(ms.max(0).unsigned_abs())),
-        Ok(_) | Err(BadPosition::Unknown(_)) => {
-            Err("expected a time such as 2027-01-31T09:00:00Z, or milliseconds since 1970; use --delay for a duration".to_owned())
-        }
-        Err(error) => Err(error.to_string()),
-    }
+    let hint = if hqueue_protocol::duration::parse(text.trim_start_matches(['+', '-'])).is_ok() {
+        "; use --delay for a duration"
+    } else {
+        ""
+    };
+    let ms = due_time(text).map_err(|expected| expected + hint)?;
+    Ok(SystemTime::UNIX_EPOCH + Duration::from_millis(ms.max(0).unsigned_abs()))
 }
 
 pub(super) struct Publisher {

@@ -64,6 +64,12 @@ pub(super) async fn of_messages(queue: &Queue, new: &QueueRecord, place: &str) -
     if is_shorter && expiring > 0 {
         sentences.push(format!("Messages of {name}{place} that expire immediately: about {expiring}."));
     }
+    if new.partitions > old.partitions && (!queue.delayed.wait_until_loaded().await || queue.delayed.summary().messages > 0) {
+        sentences.push(format!(
+            "Pending delayed messages of {name}{place} keep their partitions, so they lose their order with new messages of the same \
+             key, even if the lag is zero now."
+        ));
+    }
     if share.is_some_and(|share| u128::from(bytes) > share) {
         sentences.push(format!("Queue {name} holds {bytes} bytes{place}, which is already over the limit."));
     }

@@ -1,0 +1,242 @@
+//! Exports a queue's definition, and applies one.
+//!
+//! A definition is validated and compared as a whole before anything changes. The changes are then made by the ordinary commands, which
+//! authorize and audit them. No command here deletes or seeks.
+
+mod queue;
+mod settings;
+mod subscriber;
+
+use std::collections::BTreeMap;
+
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use hqueue_json::definition::{Applied, Change, Definition, Settings};
+use hqueue_metadata::{QueueRecord, QueueState, SubscriberRecord, paths};
+use hqueue_protocol::generated::TErrorCode;
+use hqueue_protocol::names::QueueName;
+use hqueue_protocol::rpc;
+use serde_json::Value;
+use serde_json::value::to_raw_value;
+
+use self::queue::QueuePlan;
+use self::settings::PlanError;
+use self::subscriber::{Subscriber, SubscriberPlan};
+use super::alter::QueueAlter;
+use super::queues::QueueAdmin;
+use super::subscriptions::SubscriptionAdmin;
+use crate::api::subscribers::positions::check_name;
+use crate::api::{CONCURRENT_REQUESTS, Caller, RequestContext};
+use crate::catalog::Queue;
+use crate::memory::limit;
+use crate::refusal::Refusal;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Definitions<'a> {
+    pub queues: &'a QueueAdmin,
+    pub alter: &'a QueueAlter,
+    pub subscriptions: &'a SubscriptionAdmin,
+}
+
+struct Plan {
+    queue: QueuePlan,
+    subscribers: Vec<(String, SubscriberPlan)>,
+}
+
+impl Definitions<'_> {
+    /// Returns a [`Definition`] as JSON. Each subscriber is encoded as soon as it is read, because the text is much smaller.
+    pub async fn get(self, _: RequestContext, args: rpc::GetDefinitionArgs) -> Result<String, Refusal> {
+        let name = &queue_name(&args.queue_name)?;
+        let record = self.queue(name).await?.ok_or_else(|| Refusal::no_queue(name))?;
+        let mut names =
+            self.subscriptions.broker.metadata.coordinator().children(&paths::subscribers(name)).await?.unwrap_or_default();
+        names.retain(|child| paths::is_subscriber(child));
+        let read = |subscriber: String| async move {
+            let settings = self.subscriber(name, &subscriber).await?.map(|found| to_raw_value(&exported(found.settings())));
+            Ok::<_, Refusal>(settings.transpose().map_err(Refusal::failed)?.map(|settings| (subscriber, settings)))
+        };
+        let found: Vec<_> = stream::iter(names).map(read).buffered(CONCURRENT_REQUESTS).try_collect().await?;
+        let subscribers = to_raw_value(&BTreeMap::from_iter(found.into_iter().flatten())).map_err(Refusal::failed)?;
+        Ok(format!(r#"{{"settings":{},"subscribers":{subscribers}}}"#, Value::from_iter(exported(queue::settings_of(&record)))))
+    }
+
+    /// [`apply`](Self::apply), with the result as JSON.
+    pub async fn apply_json(self, caller: &Caller, args: rpc::ApplyDefinitionArgs) -> Result<String, Refusal> {
+        serde_json::to_string(&self.apply(caller, args).await?).map_err(Refusal::failed)
+    }
+
+    pub async fn apply(self, caller: &Caller, args: rpc::ApplyDefinitionArgs) -> Result<Applied, Refusal> {
+        let handler = |context, args: rpc::ApplyDefinitionArgs| async move {
+            let (plan, report) = match self.plan(context, &args).await {
+                Ok(planned) => planned,
+                Err(PlanError::Invalid(invalid)) => return Ok(Applied { invalid: Some(invalid), ..Applied::default() }),
+                Err(PlanError::Refused(refusal)) => return Err(refusal),
+            };
+            let consequence = report.changes.iter().find_map(|change| change.consequences.first());
+            match consequence.filter(|_| !args.confirmed) {
+                _ if args.dry_run => {}
+                Some(sentence) => {
+                    return Err(Refusal::new(TErrorCode::WRONG_STATE, format!("the change must be confirmed: {sentence}")));
+                }
+                None => self.execute(caller, &args.queue_name, plan).await?,
+            }
+            Ok(report)
+        };
+        caller.run(args, handler).await
+    }
+
+    async fn plan(self, context: RequestContext, args: &rpc::ApplyDefinitionArgs) -> Result<(Plan, Applied), PlanError> {
+        let (name, mut report) = (queue_name(&args.queue_name)?, Applied::default());
+        // The parser's errors may quote a secret.
+        let definition: Definition = serde_json::from_str(&args.definition).map_err(|error| {
+            Refusal::invalid(format!("invalid definition at line {}, column {}", error.line(), error.column()))
+        })?;
+        limit::check_subscribers(definition.subscribers.len())?;
+        let mut queue = QueuePlan::new(&name, self.queue(&name).await?, definition.settings)?;
+        let (mut open, mut consequences) = (None, Vec::new());
+        match &queue.create {
+            Some(spec) => report.notices = self.queues.check(spec).await?.2,
+            None => open = Some(self.subscriptions.broker.registry.find(&args.queue_name).await?),
+        }
+        if let Some(changes) = queue.alter.clone() {
+            consequences = self
+                .alter
+                .alter(context, rpc::AlterQueueArgs { queue_name: name.clone().into(), changes, dry_run: true })
+                .await?;
+        }
+        if queue.disable == Some(true) && open.is_some() {
+            consequences.push("Puts are rejected while the queue is disabled.".to_owned());
+        }
+        if open.is_none() || queue.alter.is_some() || queue.disable.is_some() {
+            let settings = std::mem::take(&mut queue.differences);
+            report.changes.push(Change { queue: name.clone(), subscriber: None, new: open.is_none(), settings, consequences });
+        }
+        let mut subscribers = Vec::new();
+        for (subscriber, settings) in definition.subscribers {
+            let planned = self.plan_subscriber(open.as_deref(), queue.record.partitions, &subscriber, settings).await;
+            let plan = planned.map_err(|error| error.in_subscriber(&subscriber))?;
+            if plan.yields_to_consumers {
+                report
+                    .notices
+                    .push(format!("subscriber {subscriber} keeps the topics and partitions that its consumers have chosen"));
+            }
+            let (new, settings, consequences) = (plan.is_new, plan.differences(), plan.consequences());
+            if new || !settings.is_empty() {
+                report.changes.push(Change {
+                    queue: name.clone(),
+                    subscriber: Some(subscriber.clone()),
+                    new,
+                    settings,
+                    consequences,
+                });
+                subscribers.push((subscriber, plan));
+            }
+        }
+        Ok((Plan { queue, subscribers }, report))
+    }
+
+    /// `queue` is `None` if it does not exist yet.
+    async fn plan_subscriber(
+        self,
+        queue: Option<&Queue>,
+        partitions: i16,
+        name: &str,
+        settings: Settings,
+    ) -> Result<SubscriberPlan, PlanError> {
+        let SubscriptionAdmin { broker, records, endpoints, .. } = self.subscriptions;
+        check_name(name.as_bytes())?;
+        let mut stored = None;
+        if let Some(queue) = queue {
+            stored = self.subscriber(queue.name.as_str(), name).await?;
+            // A subscriber that was registered by writing znodes has a backlog, but no record.
+            if stored.is_none() && records.is_registered(queue, name).await? {
+                let implied = records.find(queue, name).await?.map(SubscriberRecord::from_consumer);
+                stored = implied.map(|record| Subscriber::new(record, Some(Default::default())));
+            }
+        }
+        let plan = SubscriberPlan::new(stored, settings, partitions, endpoints)?;
+        broker.router.placement().require(&plan.features()).await?;
+        if let Some(queue) = queue.filter(|_| plan.overrides_members())
+            && records.is_registered(queue, name).await?
+        {
+            return Err(
+                Refusal::invalid("its registered processes choose their own addresses and topics: stop them first").into()
+            );
+        }
+        Ok(plan)
+    }
+
+    /// Disables and pauses first, and enables and resumes last, so that nothing is delivered under settings that are half applied.
+    async fn execute(self, caller: &Caller, name: &[u8], Plan { queue, subscribers }: Plan) -> Result<(), Refusal> {
+        if let Some(spec) = queue.create {
+            caller.run(rpc::CreateQueueArgs { spec }, |context, args| self.queues.create(context, args)).await?;
+        }
+        if queue.disable == Some(true) {
+            caller
+                .run(rpc::DisableQueueArgs { queue_name: name.into() }, |context, args| self.queues.disable(context, args))
+                .await?;
+        }
+        if let Some(changes) = queue.alter {
+            let args = rpc::AlterQueueArgs { queue_name: name.into(), changes, dry_run: false };
+            caller.run(args, |context, args| self.alter.alter(context, args)).await?;
+        }
+        for (subscriber, plan) in subscribers {
+            self.execute_subscriber(caller, name, &subscriber, &plan).await?;
+        }
+        if queue.disable == Some(false) {
+            caller
+                .run(rpc::EnableQueueArgs { queue_name: name.into() }, |context, args| self.queues.enable(context, args))
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn execute_subscriber(self, caller: &Caller, queue: &[u8], name: &str, plan: &SubscriberPlan) -> Result<(), Refusal> {
+        let (admin, pause) = (self.subscriptions, plan.pause());
+        if plan.is_new {
+            let args = rpc::AddSubscriberArgs { queue_name: queue.into(), spec: plan.spec(name) };
+            return caller.run(args, |_, args| admin.create(args, pause == Some(true))).await;
+        }
+        if pause == Some(true) {
+            let args = rpc::PauseSubscriberArgs { queue_name: queue.into(), subscriber: name.into() };
+            caller.run(args, |context, args| admin.pause(context, args)).await?;
+        }
+        if plan.differences().len() > usize::from(pause.is_some()) {
+            let args = rpc::UpdateSubscriberArgs { queue_name: queue.into(), subscriber: name.into(), changes: plan.changes() };
+            caller.run(args, |context, args| admin.update(context, args)).await?;
+        }
+        if pause == Some(false) {
+            let args = rpc::ResumeSubscriberArgs { queue_name: queue.into(), subscriber: name.into() };
+            caller.run(args, |context, args| admin.resume(context, args)).await?;
+        }
+        Ok(())
+    }
+
+    async fn queue(self, name: &str) -> Result<Option<QueueRecord>, Refusal> {
+        let stored = self.subscriptions.broker.metadata.queue(name).await?;
+        Ok(stored.map(|stored| stored.record).filter(|record| record.state != QueueState::Dropping))
+    }
+
+    async fn subscriber(self, queue: &str, name: &str) -> Result<Option<Subscriber>, Refusal> {
+        let SubscriptionAdmin { broker, endpoints, .. } = self.subscriptions;
+        let Some(stored) = broker.metadata.get::<SubscriberRecord>(&paths::subscriber(queue, name)).await? else {
+            return Ok(None);
+        };
+        let secrets = endpoints.read(queue, name, stored.record.secrets).await?;
+        Ok(Some(Subscriber::new(stored.record, secrets)))
+    }
+}
+
+/// A dead-letter queue has no definition of its own.
+fn queue_name(name: &[u8]) -> Result<String, Refusal> {
+    QueueName::parse_new(&String::from_utf8_lossy(name)).map(|name| name.as_str().to_owned()).map_err(Refusal::invalid)
+}
+
+/// Leaves out what would, when applied later, end an operator's pause or remove a secret that was added since.
+fn exported(mut settings: Settings) -> Settings {
+    settings.retain(|name, value| match name.as_str() {
+        "paused" | "disabled" => value.as_bool() == Some(true),
+        "secrets" | "headers" => value.is_string(),
+        _ => true,
+    });
+    settings
+}

@@ -1,0 +1,189 @@
+//! `hqueue apply`
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use futures_util::stream::{self, StreamExt, TryStreamExt};
+use hqueue::Admin;
+use hqueue_json::definition::{Applied, Change, Definition, Difference, Settings};
+use hqueue_protocol::rpc;
+use parking_lot::Mutex;
+use serde_json::json;
+
+use crate::confirm::{Confirm, done};
+use crate::connection::Connection;
+use crate::definitions::{self, QueueEntry, inline};
+use crate::failure::Failure;
+use crate::output::print_json;
+use crate::progress;
+use crate::stderr::{note, warn};
+use crate::stdout::stdout;
+use crate::text_file::TextFile;
+
+const MAX_FILE_MIB: u64 = 256;
+/// A broker runs the commands of one connection in order, so each queue in progress needs its own.
+const CONCURRENT_QUEUES: usize = 8;
+/// A queue's subscribers are sent in parts of about this size, because a broker limits the size of a command.
+const PART_BYTES: usize = 32 << 10;
+/// One call can create thousands of partitions. The broker has a shorter timeout for each of its steps.
+const CALL_TIMEOUT: Duration = Duration::from_secs(1800);
+
+/// Create and change queues and subscribers to match a definitions file.
+///
+/// It validates the whole file, prints the differences, and then makes them. What the file leaves out stays as it is, and no position
+/// moves, so the command can be repeated. If messages can be lost, skipped, rejected or reordered, it asks for confirmation.
+#[derive(Args, Debug)]
+pub(crate) struct Apply {
+    /// A TOML file as printed by `hqueue definitions`, or - for standard input.
+    file: PathBuf,
+    /// Print the differences, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    confirm: Confirm,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+impl Apply {
+    pub(crate) async fn run(self) -> Result<(), Failure> {
+        let file = TextFile::read(&self.file, MAX_FILE_MIB)?;
+        let queues = definitions::read(&file, self.file.parent().unwrap_or(&self.file))?;
+        if queues.is_empty() {
+            warn(format_args!("{} defines no queue", file.name));
+        }
+        let admin = self.connection.open().await?.admin();
+        let existing = admin.list_queues().await?;
+        warn_about_case(existing.iter().map(|queue| &queue.name), queues.keys());
+        let applier = Applier { file: &file, connection: &self.connection, idle: Mutex::new(vec![admin]) };
+
+        let plans = stream::iter(&queues).map(|(name, queue)| applier.call(name, queue, None));
+        let plans: Vec<Applied> = plans.buffered(CONCURRENT_QUEUES).try_collect().await?;
+        for (name, plan) in queues.keys().zip(&plans) {
+            plan.notices.iter().for_each(|notice| note(format_args!("queue {name}: {notice}")));
+        }
+        let changes: Vec<&Change> = plans.iter().flat_map(|plan| &plan.changes).collect();
+        if !self.connection.is_json() {
+            // With `| head`, the command must not end here as a success.
+            print_changes(&changes)
+                .or_else(|error| if error.kind() == io::ErrorKind::BrokenPipe { Ok(()) } else { Err(error) })?;
+        }
+        if !self.dry_run && !changes.is_empty() {
+            let risky: Vec<_> = changes.iter().filter(|change| !change.consequences.is_empty()).collect();
+            if let Some((first, rest)) = risky.split_first() {
+                let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
+                self.confirm.ask(&format!("can lose, skip, reject or reorder messages of {}{more}", subject(first)))?;
+            }
+            applier.execute(&queues, &plans).await?;
+            done(format_args!("applied {}", file.name));
+        }
+        if self.connection.is_json() { print_json(&json!({"dry_run": self.dry_run, "changes": changes})) } else { Ok(()) }
+    }
+}
+
+struct Applier<'a> {
+    file: &'a TextFile,
+    connection: &'a Connection,
+    idle: Mutex<Vec<Admin>>,
+}
+
+impl Applier<'_> {
+    /// After a failure, the queues in progress are finished and no other is started.
+    async fn execute(&self, queues: &BTreeMap<String, QueueEntry>, plans: &[Applied]) -> Result<(), Failure> {
+        let changed: Vec<_> = queues.iter().zip(plans).filter(|(_, plan)| !plan.changes.is_empty()).collect();
+        let total = changed.len();
+        let (bar, failure) = (&progress::messages(Some(total as u64), "queues"), &Mutex::new(None));
+        stream::iter(changed.into_iter().take_while(|_| failure.lock().is_none()))
+            .for_each_concurrent(CONCURRENT_QUEUES, |((name, queue), plan)| async move {
+                match self.call(name, queue, Some(plan)).await {
+                    Ok(_) => bar.inc(1),
+                    Err(error) => _ = failure.lock().get_or_insert(error),
+                }
+            })
+            .await;
+        let applied = bar.position();
+        bar.finish_and_clear();
+        let Some(failure) = failure.lock().take() else { return Ok(()) };
+        Err(Failure::failed(format!("{failure}\n{applied} of {total} queues are done; repeat the command to apply the rest")))
+    }
+
+    /// Without an `accepted` plan, this is a dry run.
+    async fn call(&self, name: &str, queue: &QueueEntry, accepted: Option<&Applied>) -> Result<Applied, Failure> {
+        let idle = self.idle.lock().pop();
+        let admin = match idle {
+            Some(admin) => admin,
+            None => self.connection.make().await?.admin(),
+        };
+        let confirmed = accepted.is_some_and(|plan| plan.changes.iter().any(|change| !change.consequences.is_empty()));
+        let mut all = Applied::default();
+        for (index, subscribers) in parts(&queue.definition).into_iter().enumerate() {
+            let definition = serde_json::to_string(&Definition { settings: queue.definition.settings.clone(), subscribers })?;
+            let args = rpc::ApplyDefinitionArgs { queue_name: name.into(), definition, dry_run: accepted.is_none(), confirmed };
+            let json = match accepted {
+                Some(_) => admin.call_within::<rpc::ApplyDefinition>(&args, CALL_TIMEOUT).await,
+                None => admin.call::<rpc::ApplyDefinition>(&args).await,
+            };
+            let json = json.map_err(|error| Failure::failed(format!("queue {name}: {}", Failure::from(error))))?;
+            let Applied { changes, mut notices, invalid } = serde_json::from_str(&json)?;
+            if let Some(invalid) = invalid {
+                return Err(Failure::Usage(self.file.at(queue.offset_of(&invalid), &invalid.reason)));
+            }
+            // Every part repeats the queue's own settings.
+            all.changes.extend(changes.into_iter().filter(|change| index == 0 || change.subscriber.is_some()));
+            notices.retain(|notice| !all.notices.contains(notice));
+            all.notices.extend(notices);
+        }
+        self.idle.lock().push(admin);
+        Ok(all)
+    }
+}
+
+/// Splits the subscribers into at least one part.
+fn parts(definition: &Definition) -> Vec<BTreeMap<String, Settings>> {
+    let (mut parts, mut part, mut bytes) = (Vec::new(), BTreeMap::new(), 0);
+    for (name, settings) in &definition.subscribers {
+        if bytes >= PART_BYTES {
+            parts.push(std::mem::take(&mut part));
+            bytes = 0;
+        }
+        bytes += json!(settings).to_string().len().max(PART_BYTES / 100);
+        part.insert(name.clone(), settings.clone());
+    }
+    parts.push(part);
+    parts
+}
+
+/// Settings ignore letter case, but names do not.
+fn warn_about_case<'a>(existing: impl Iterator<Item = &'a String>, defined: impl Iterator<Item = &'a String>) {
+    let mut known: BTreeMap<_, _> = existing.map(|name| (name.to_lowercase(), name)).collect();
+    for name in defined {
+        if let Some(other) = known.insert(name.to_lowercase(), name).filter(|other| *other != name) {
+            warn(format_args!("{name} and {other} are different queues, because names are case-sensitive"));
+        }
+    }
+}
+
+fn subject(Change { queue, subscriber, .. }: &Change) -> String {
+    subscriber.as_ref().map_or_else(|| format!("queue {queue}"), |name| format!("subscriber {queue}/{name}"))
+}
+
+fn print_changes(changes: &[&Change]) -> io::Result<()> {
+    let mut out = stdout();
+    for change in changes {
+        writeln!(out, "{} {}", if change.new { "create" } else { "change" }, subject(change))?;
+        for (name, Difference { old, new }) in &change.settings {
+            if change.new || old.is_null() {
+                writeln!(out, "  {name} = {}", inline(new))?;
+            } else if old == new {
+                writeln!(out, "  {name}: the secret changes")?;
+            } else {
+                writeln!(out, "  {name}: {} -> {}", inline(old), inline(new))?;
+            }
+        }
+        change.consequences.iter().try_for_each(|sentence| writeln!(out, "  ! {sentence}"))?;
+    }
+    if changes.is_empty() { writeln!(out, "no changes") } else { Ok(()) }
+}

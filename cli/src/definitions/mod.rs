@@ -1,0 +1,8 @@
+//! Definitions as TOML files. The broker knows the settings; this module knows the file's layout, its lines and its references to secrets.
+
+mod read;
+mod references;
+mod write;
+
+pub(crate) use self::read::{QueueEntry, read};
+pub(crate) use self::write::{inline, write_queue};
