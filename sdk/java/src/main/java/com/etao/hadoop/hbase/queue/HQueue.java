@@ -83,6 +83,11 @@ public final class HQueue implements Queue {
   }
 
   @Override
+  public Fetcher createFetcher(Scan scan) {
+    return new Fetcher(this, scan);
+  }
+
+  @Override
   public QueueScanner getQueueScanner(Scan scan) throws HQueueException {
     Map<Short, Scan> scans = new TreeMap<>();
     for (int partition = getPartitionCount() - 1; partition >= 0; partition--) {

@@ -16,6 +16,7 @@ final class Outbox {
   final Callbacks callbacks = new Callbacks(this::wake);
   final Drops drops;
   final Routes routes;
+  volatile boolean stopsAtFailure;
   private final HQueue queue;
   private final ExecutorService threads = Executors.newCachedThreadPool(Threads.named("producer"));
   private final Publisher publisher;
@@ -97,6 +98,7 @@ final class Outbox {
 
   private void failed(int messages, HQueueException error) {
     unreported = unreported == null ? error : unreported;
+    closed |= stopsAtFailure;
     drops.add(messages, error);
   }
 

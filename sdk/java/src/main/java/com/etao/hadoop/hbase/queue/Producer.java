@@ -34,6 +34,15 @@ public final class Producer implements AutoCloseable {
   }
 
   /**
+   * Makes the first failure final: the rest of its partition and all further sends fail too, so no message overtakes it. This suits an
+   * application that recovers by sending everything again from a known point. The producer must still be closed.
+   */
+  public Producer stopAtFirstFailure() {
+    outbox.stopsAtFailure = true;
+    return this;
+  }
+
+  /**
    * Queues a message for the partition of its key, or for any partition. Blocks while the buffer is full, and after a pause for the
    * partition count. The future completes when the message is durable, or fails with an {@link HQueueException}. Cancelling it does not
    * cancel the put.

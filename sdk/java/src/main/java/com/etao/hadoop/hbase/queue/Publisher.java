@@ -183,12 +183,13 @@ final class Publisher {
     return true;
   }
 
-  /** Settles the first batch of a lane, and fails those whose time ran out while they waited for it. */
+  /** Settles the first batch of a lane, and fails those that must not overtake it or whose time ran out while they waited for it. */
   private void settle(Lane lane, HQueueException error) {
     lane.failures = 0;
     lane.isFull = error != null && error.getCode() == Code.NO_SPACE && lane.batches.size() > 1;
     settleFirst(lane, error);
-    while (error != null && error.isTransient() && !lane.batches.isEmpty() && lane.batches.getFirst().deadlineMs <= Threads.nowMs()) {
+    while (error != null && !lane.batches.isEmpty()
+        && (outbox.stopsAtFailure || (error.isTransient() && lane.batches.getFirst().deadlineMs <= Threads.nowMs()))) {
       settleFirst(lane, new HQueueException(Code.UNREACHABLE, "not sent, because an earlier batch failed: " + error.getMessage(), error));
     }
     makeReady(lane);

@@ -54,6 +54,11 @@ public interface Queue extends Closeable {
   /** Creates a consumer that fetches messages itself. */
   PullConsumer createPullConsumer(Subscription subscription) throws HQueueException;
 
+  /** Creates a reader for an application that stores its own positions. It applies the filters of the scan, which must have no range. */
+  default Fetcher createFetcher(Scan scan) {
+    throw new UnsupportedOperationException("createFetcher");
+  }
+
   QueueScanner getQueueScanner(Scan scan) throws HQueueException;
 
   PartitionScanner getPartitionScanner(short partition, Scan scan) throws HQueueException;

@@ -1,0 +1,196 @@
+package com.etao.hadoop.hbase.queue;
+
+import com.etao.hadoop.hbase.queue.HQueueException.Code;
+import java.time.Duration;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.Collections;
+import java.util.Comparator;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.stream.Collectors;
+import java.util.stream.IntStream;
+
+/**
+ * Reads from positions that the application stores itself, for example in the same transaction as its results. Only one thread at a time
+ * may {@link #fetch}. The other methods are thread-safe. A fetcher has no resources of its own.
+ */
+public final class Fetcher {
+  private static final Log LOG = new Log(Fetcher.class);
+  private static final long MAX_WAIT_MS = 30_000;
+  /** The longest wait if one round cannot cover all partitions. */
+  private static final long SHORT_WAIT_MS = 50;
+  private static final long RETRY_MS = 1000;
+  private static final int PEEK_BYTES = 64 << 10;
+
+  private final HQueue queue;
+  private final Scan scan;
+  /** When to ask again for each partition whose last fetch failed. */
+  private final Map<Short, Long> retryAtMs = new HashMap<>();
+  /** Rounds start after this partition, so that all get their turn. */
+  private int lastPartition = -1;
+  /** How many partitions have been asked since one had messages. */
+  private long emptyReplies;
+  private int knownPartitions = Integer.MAX_VALUE;
+  private boolean hasWarned;
+
+  Fetcher(HQueue queue, Scan scan) {
+    if (scan.start != null || scan.stop != null) {
+      throw new IllegalArgumentException("a fetcher reads from bookmarks, so its scan cannot have a range");
+    }
+    this.queue = queue;
+    this.scan = scan.copy();
+  }
+
+  /** Returns a bookmark for each partition, in order, before the first message that it ever had. Use these for added partitions. */
+  public List<Bookmark> origins() throws HQueueException {
+    long createdMs = createdMs();
+    return IntStream.range(0, queue.getPartitionCount()).mapToObj(partition -> Bookmark.origin(createdMs, partition)).collect(Collectors.toList());
+  }
+
+  /** Returns a bookmark for each partition, in order, at {@code earliest}, {@code latest}, {@code -10m}, an RFC 3339 time or an id. */
+  public List<Bookmark> locate(String position) throws HQueueException {
+    List<Bookmark> bookmarks = new ArrayList<>();
+    for (Bookmark origin : origins()) {
+      Fetched first = peek(origin, position, null);
+      // The oldest message may be about to expire, which is not a loss to a reader that has not started.
+      bookmarks.add(first.getMessages().isEmpty() ? first.getNext() : origin.moveTo(first.getNext(0).getId(), Bookmark.UNKNOWN));
+    }
+    return bookmarks;
+  }
+
+  /** Returns a bookmark for each partition, in order, at a pull subscriber's committed position. Creates the subscriber if it is missing. */
+  public List<Bookmark> locate(Subscription subscription) throws HQueueException {
+    create(subscription);
+    List<Bookmark> bookmarks = new ArrayList<>();
+    for (Bookmark origin : origins()) {
+      Fetched first = peek(origin, null, subscription.name);
+      MessageID id = first.committed == null ? first.getNext(0).getId() : first.committed;
+      // Expecting a message at this position makes the first fetch report the subscriber's gap.
+      bookmarks.add(origin.moveTo(id, first.hasGap() ? Bookmark.STORED : Bookmark.UNKNOWN));
+    }
+    return bookmarks;
+  }
+
+  /**
+   * Reads from these bookmarks, at most one per partition, and waits up to {@code wait} for a first message. The result may come earlier and
+   * leave out partitions, which later calls cover. Offline partitions are logged and tried again later.
+   */
+  public List<Fetched> fetch(Collection<Bookmark> from, Duration wait) throws HQueueException {
+    if (from.stream().map(Bookmark::getPartition).distinct().count() < from.size()) {
+      throw new IllegalArgumentException("two bookmarks have the same partition");
+    }
+    long nowMs = Threads.nowMs();
+    List<Bookmark> group = from.stream().filter(bookmark -> retryAtMs.getOrDefault(bookmark.getPartition(), nowMs) <= nowMs)
+        .sorted(Comparator.comparingInt(bookmark -> Math.floorMod(bookmark.getPartition() - lastPartition - 1, Short.MAX_VALUE)))
+        .limit(FetchRound.MAX_PARTITIONS).collect(Collectors.toList());
+    long waitMs = Math.min(Threads.millis(wait), group.size() == from.size() ? MAX_WAIT_MS : RETRY_MS);
+    if (group.isEmpty()) {
+      Threads.sleep(waitMs);
+      return Collections.emptyList();
+    }
+    boolean isPartial = group.size() == FetchRound.MAX_PARTITIONS && group.size() < from.size();
+    if (isPartial) {
+      waitMs = emptyReplies < from.size() ? 0 : Math.min(waitMs, SHORT_WAIT_MS);
+    }
+    List<Fetched> results = fetchGroup(group, waitMs);
+    // A broker that is short of memory serves the first calls of a round, so complete rounds rotate too.
+    lastPartition = group.get(isPartial || results.size() < group.size() ? results.size() - 1 : 0).getPartition();
+    return results;
+  }
+
+  /**
+   * Moves a pull subscriber forward to these bookmarks, and creates it if it is missing. Bookmarks of another queue are ignored. If a
+   * partition is offline, the others are committed before this fails.
+   */
+  public void commit(Subscription subscription, Collection<Bookmark> bookmarks) throws HQueueException {
+    List<Bookmark> origins = origins();
+    HQueueException offline = null;
+    for (Bookmark bookmark : bookmarks) {
+      try {
+        if (bookmark.getPartition() < origins.size() && bookmark.queueCreatedMs == origins.get(0).queueCreatedMs) {
+          commitPartition(subscription, bookmark);
+        }
+      } catch (HQueueException error) {
+        if (error.getCode() != Code.OFFLINE) {
+          throw error;
+        }
+        offline = error;
+      }
+    }
+    if (offline != null) {
+      throw offline;
+    }
+  }
+
+  private void commitPartition(Subscription subscription, Bookmark bookmark) throws HQueueException {
+    Encoder.Fields arguments = out -> out.string(1, queue.name).string(2, subscription.name).i16(3, bookmark.getPartition()).id(4, bookmark.getId());
+    try {
+      queue.brokers.callAny("commit", arguments, null);
+    } catch (HQueueException error) {
+      if (error.getCode() != Code.NOT_FOUND) {
+        throw error;
+      }
+      create(subscription.fromEarliest());
+      queue.brokers.callAny("commit", arguments, null);
+    }
+  }
+
+  private List<Fetched> fetchGroup(List<Bookmark> group, long waitMs) throws HQueueException {
+    FetchRound round = queue.brokers.askAny(connection -> new FetchRound(queue, scan).run(connection, group, waitMs));
+    int partitions = round.partitions > 0 ? round.partitions : queue.getPartitionCount();
+    // Asking after the fetches ensures that no message of a newer queue is taken for one of the bookmarks' queue.
+    long createdMs = createdMs();
+    List<Fetched> results = new ArrayList<>();
+    for (Bookmark from : group.subList(0, round.replies.size() + round.errors.size())) {
+      short partition = from.getPartition();
+      Fetched fetched = round.replies.get(partition);
+      if (from.queueCreatedMs != createdMs) {
+        fetched = Fetched.empty(Bookmark.origin(createdMs, partition), true);
+      } else if (fetched == null) {
+        postpone(partition, round.errors.get(partition), partition < Math.min(partitions, knownPartitions));
+        fetched = Fetched.empty(from, false);
+      } else {
+        retryAtMs.remove(partition);
+      }
+      emptyReplies = fetched.getMessages().isEmpty() ? emptyReplies + 1 : 0;
+      fetched.partitionCount = partitions;
+      results.add(fetched);
+    }
+    knownPartitions = partitions;
+    if (!hasWarned && round.replies.values().stream().anyMatch(fetched -> !fetched.hasMark)) {
+      hasWarned = true;
+      LOG.warn("a broker of queue {} is too old to report expired messages and the end of a partition", queue.name);
+    }
+    return results;
+  }
+
+  /** A queue that was created again may lack a partition until it grows. */
+  private void postpone(short partition, HQueueException error, boolean exists) throws HQueueException {
+    if (exists && !error.isTransient()) {
+      throw error;
+    }
+    if (retryAtMs.put(partition, Threads.nowMs() + RETRY_MS) == null) {
+      LOG.warn("cannot fetch from partition {} of {}: {}", partition, queue.name, error.getMessage());
+    }
+  }
+
+  private Fetched peek(Bookmark origin, String position, String subscriber) throws HQueueException {
+    Encoder.Fields what = out -> out.string(1, position).string(2, subscriber).i32(3, 1).i64(4, 0).i64(8, Bookmark.UNKNOWN).i32(9, PEEK_BYTES);
+    return queue.brokers.callAny("fetch", out -> out.string(1, queue.name).i16(2, origin.getPartition()).struct(3, what), in -> Fetched.read(in, origin));
+  }
+
+  private void create(Subscription subscription) throws HQueueException {
+    queue.brokers.askAny(connection -> {
+      subscription.create(connection, queue.name);
+      return null;
+    });
+  }
+
+  private long createdMs() throws HQueueException {
+    Long known = queue.brokers.askAny(connection -> Identity.of(connection, queue.name)).createdMs;
+    // This call says why the queue is unknown.
+    return known != null ? known : queue.brokers.callAny("describeQueue", out -> out.string(1, queue.name), in -> in.only(6, Decoder::i64));
+  }
+}
