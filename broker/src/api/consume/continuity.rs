@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use hqueue_protocol::filter::Filter;
 use hqueue_protocol::id::MessageId;
 use hqueue_protocol::stored::StoredSlice;
 use hqueue_storage::store::{Committed, StoreError};
@@ -114,7 +115,7 @@ impl<'a> GapCheck<'a> {
 
     /// Reads without a filter, because the consumer may have changed its own.
     async fn is_still_stored(&self) -> Result<bool, StoreError> {
-        let (store, all) = (Arc::clone(&self.queue.store), self.queue.filter(Vec::new(), Default::default()));
+        let (store, all) = (Arc::clone(&self.queue.store), self.queue.filter(Vec::new(), Filter::default()));
         let mut scanner = MessageScanner::new(store, self.partition, all, self.from, self.from.successor());
         scanner.fill_cold(1, 1).await?;
         Ok(self.starts_at_position(&scanner.take(1, usize::MAX)?))

@@ -1,0 +1,208 @@
+package com.etao.hadoop.hbase.queue.flink;
+
+import com.etao.hadoop.hbase.queue.Bookmark;
+import com.etao.hadoop.hbase.queue.Fetched;
+import com.etao.hadoop.hbase.queue.Fetcher;
+import com.etao.hadoop.hbase.queue.HQueueException;
+import com.etao.hadoop.hbase.queue.Message;
+import com.etao.hadoop.hbase.queue.Queue;
+import java.io.IOException;
+import java.util.ArrayDeque;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.Deque;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.stream.Collectors;
+import java.util.stream.Stream;
+import org.apache.flink.api.connector.source.ReaderOutput;
+import org.apache.flink.api.connector.source.SourceEvent;
+import org.apache.flink.api.connector.source.SourceReader;
+import org.apache.flink.api.connector.source.SourceReaderContext;
+import org.apache.flink.core.io.InputStatus;
+import org.apache.flink.metrics.Counter;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+
+/** One subtask of the source. All methods run on the task's thread. */
+final class QueueReader<T> implements SourceReader<T, PartitionSplit> {
+  private static final Logger LOG = LoggerFactory.getLogger(QueueReader.class);
+
+  private final SourceSettings settings;
+  private final MessageDeserializer<T> deserializer;
+  private final Queue queue;
+  private final Prefetcher prefetcher;
+  private final Committer committer;
+  private final Counter records;
+  private final Counter bytes;
+  private final Counter losses;
+  private final AtomicLong pendingRecords = new AtomicLong();
+  private final Map<Short, SplitEmitter<T>> splits = new HashMap<>();
+  /** The ends of the finished splits, which later checkpoints still commit. */
+  private final List<Bookmark> finished = new ArrayList<>();
+  private final Deque<Fetched> replies = new ArrayDeque<>();
+  /** The split whose reply is being emitted, or null. */
+  private SplitEmitter<T> current;
+  private int assignedPartitions;
+  private boolean hasNewSplits;
+  private boolean hasAllSplits;
+
+  QueueReader(SourceSettings settings, MessageDeserializer<T> deserializer, SourceReaderContext context) throws HQueueException {
+    this.settings = settings;
+    this.deserializer = deserializer;
+    queue = settings.endpoint.client(context.getIndexOfSubtask()).build();
+    Fetcher fetcher = queue.createFetcher(settings.scan());
+    prefetcher = new Prefetcher(settings, fetcher);
+    committer = new Committer(settings, fetcher, context.metricGroup());
+    records = context.metricGroup().getIOMetricGroup().getNumRecordsInCounter();
+    bytes = context.metricGroup().getIOMetricGroup().getNumBytesInCounter();
+    losses = context.metricGroup().counter("dataLosses");
+    context.metricGroup().setPendingRecordsGauge(pendingRecords::get);
+  }
+
+  @Override
+  public void start() {
+    prefetcher.start();
+  }
+
+  @Override
+  public InputStatus pollNext(ReaderOutput<T> output) throws IOException {
+    if (hasNewSplits) {
+      createOutputs(output);
+    }
+    if (current == null) {
+      return beginReply(output);
+    }
+    Message message = current.next();
+    if (message == null) {
+      endReply(output);
+      return InputStatus.MORE_AVAILABLE;
+    }
+    records.inc();
+    bytes.inc(message.getValue().length);
+    try {
+      deserializer.deserialize(message, current);
+    } catch (IOException error) {
+      throw new IOException("cannot deserialize message " + message.getId() + " in partition " + message.getPartition() + " of queue "
+          + settings.endpoint.queue, error);
+    }
+    return InputStatus.MORE_AVAILABLE;
+  }
+
+  /** A split holds the watermark back only once it has an output. */
+  private void createOutputs(ReaderOutput<T> output) {
+    for (SplitEmitter<T> split : splits.values()) {
+      if (split.output == null) {
+        split.output = output.createOutputForSplit(split.snapshot().splitId());
+      }
+    }
+    hasNewSplits = false;
+  }
+
+  private InputStatus beginReply(ReaderOutput<T> output) throws IOException {
+    if (replies.isEmpty()) {
+      replies.addAll(prefetcher.take());
+    }
+    Fetched reply = replies.poll();
+    if (reply != null) {
+      current = splits.get(reply.getNext().getPartition());
+      checkForLoss(reply, current.snapshot());
+      current.begin(reply);
+      return InputStatus.MORE_AVAILABLE;
+    }
+    if (splits.isEmpty() && assignedPartitions > 0) {
+      output.markIdle();
+    }
+    return splits.isEmpty() && hasAllSplits ? InputStatus.END_OF_INPUT : InputStatus.NOTHING_AVAILABLE;
+  }
+
+  private void endReply(ReaderOutput<T> output) {
+    Fetched reply = current.end();
+    PartitionSplit split = current.snapshot();
+    boolean ends = split.endsWith(reply);
+    if (ends || reply.getRemaining() >= 0) {
+      pendingRecords.addAndGet(current.setRemaining(ends ? 0 : reply.getRemaining()));
+    }
+    if (ends) {
+      splits.remove(split.next.getPartition());
+      finished.add(split.next);
+      output.releaseOutputForSplit(split.splitId());
+    } else if (split.next.getPartition() >= reply.getPartitionCount()) {
+      current.output.markIdle();
+    } else if (settings.watermarkDelay != null && (hasAllSplits || reply.getPartitionCount() <= assignedPartitions)) {
+      current.emitWatermark(reply, settings.watermarkDelay);
+    }
+    current = null;
+  }
+
+  private void checkForLoss(Fetched reply, PartitionSplit split) throws IOException {
+    if (!reply.isRecreated() && !reply.hasGap()) {
+      return;
+    }
+    String loss = reply.isRecreated()
+        ? "queue " + settings.endpoint.queue + " was created again, or is not the queue that this job was reading (" + split + ")"
+        : "unread messages of queue " + settings.endpoint.queue + " have expired, were removed or are damaged (" + split + ")";
+    if (settings.failsOnDataLoss) {
+      throw new IOException(loss + ". To continue with what is stored, set failOnDataLoss(false) or 'scan.fail-on-data-loss' = 'false'");
+    }
+    losses.inc();
+    LOG.warn("{}; continuing with what is stored", loss);
+  }
+
+  @Override
+  public CompletableFuture<Void> isAvailable() {
+    return prefetcher.available();
+  }
+
+  @Override
+  public void addSplits(List<PartitionSplit> added) {
+    for (PartitionSplit split : added) {
+      if (split.stop.equals(PartitionSplit.UNBOUNDED) != (settings.stop == null)) {
+        throw new IllegalStateException("a restored source cannot change between bounded and unbounded: start it without its state");
+      }
+      splits.put(split.next.getPartition(), new SplitEmitter<>(split));
+      hasNewSplits = true;
+    }
+    prefetcher.add(added);
+    prefetcher.wakeReader();
+  }
+
+  @Override
+  public void notifyNoMoreSplits() {
+    hasAllSplits = true;
+    prefetcher.wakeReader();
+  }
+
+  @Override
+  public void handleSourceEvents(SourceEvent event) {
+    assignedPartitions = ((PartitionsAssigned) event).count;
+    prefetcher.wakeReader();
+  }
+
+  @Override
+  public void pauseOrResumeSplits(Collection<String> toPause, Collection<String> toResume) {
+    prefetcher.pauseOrResume(toPause, toResume);
+  }
+
+  @Override
+  public List<PartitionSplit> snapshotState(long checkpoint) {
+    List<PartitionSplit> state = splits.values().stream().map(SplitEmitter::snapshot).collect(Collectors.toList());
+    committer.snapshot(checkpoint, Stream.concat(finished.stream(), state.stream().map(split -> split.next)).collect(Collectors.toList()));
+    return state;
+  }
+
+  @Override
+  public void notifyCheckpointComplete(long checkpoint) {
+    committer.complete(checkpoint);
+  }
+
+  @Override
+  public void close() throws Exception {
+    try (queue; committer) {
+      prefetcher.close();
+    }
+  }
+}
