@@ -55,7 +55,6 @@ mod positions;
 mod publish;
 mod publish_many;
 mod pull;
-mod pull_marks;
 mod push_complete_and_in_order;
 mod queues_come_and_go;
 mod rates;

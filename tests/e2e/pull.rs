@@ -488,3 +488,10 @@ fn a_seek_back_wakes_a_waiting_fetch_and_voids_an_earlier_one() {
         assert_eq!((result.unwrap(), broker.subscription("q", "s").lag()), (is_applied, lag));
     }
 }
+
+#[test]
+fn a_fetch_with_a_mark_reports_gaps() {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    hqueue_tests::marks::check_gaps(&broker);
+}

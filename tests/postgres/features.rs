@@ -53,6 +53,14 @@ fn any_broker_puts_pushes_truncates_and_drops() {
 }
 
 #[test]
+fn any_broker_reports_the_gaps_of_a_fetch() {
+    let brokers = two(SESSION);
+    brokers[0].create("q", 2);
+    wait_until_even(&brokers, "q");
+    brokers.iter().for_each(hqueue_tests::marks::check_gaps);
+}
+
+#[test]
 fn partitions_are_added_under_load() {
     let brokers = two(SESSION);
     grow_under_load(&brokers);

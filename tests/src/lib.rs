@@ -27,6 +27,7 @@ mod healthy;
 pub mod http;
 pub mod letters;
 pub mod load;
+pub mod marks;
 pub mod matrix;
 pub mod message;
 mod metrics;
