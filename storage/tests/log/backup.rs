@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use hqueue_storage::backup::{Destination, Part, Snapshot};
 use hqueue_storage::data_format;
-use hqueue_storage::delayed::{Change, Value};
+use hqueue_storage::delayed::Change;
 use hqueue_storage::disk::{Disk, PowerCut, SimulatedDisk};
 use hqueue_storage::log::verify;
 use hqueue_storage::store::{SizeLimit, WhenFull};
@@ -72,10 +72,7 @@ fn compacting_and_clearing_delayed_messages_do_not_change_it() {
         let opened = lab.open(disk.clone()).await;
         let (table, mut pinned) = (opened.queue.store.delay_table().unwrap(), None);
         for key in 1..=100 {
-            table
-                .write(0, vec![Change { key: vec![key].into(), value: Value::Present(vec![key; 20_000].into()) }])
-                .await
-                .unwrap();
+            table.write(0, vec![Change::put(vec![key].into(), vec![key; 20_000])]).await.unwrap();
             if key == 30 {
                 pinned = Some(snapshot(&disk, &opened).await);
             }
