@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use tokio::task::JoinSet;
+use tokio::sync::oneshot;
 use tokio::time::sleep;
 
 use super::case::{Case, FLOOD_MESSAGES, FLOOD_RATE, QUIET_KEYS, QUIET_RATE, SECOND_NS};
@@ -49,8 +49,14 @@ pub(super) async fn measure(
     wait_for(handler, |starts| starts.quiet.len() == usize::from(QUIET_KEYS)).await?;
 
     let schedule = Schedule { start_ns: clock.now_ns() + GAP.as_nanos() as u64, per_second: QUIET_RATE, messages: u64::MAX };
-    let mut background = JoinSet::new();
-    background.spawn(async move { quiet.put(clock, schedule).await });
+    let (stop, stopped) = oneshot::channel::<()>();
+    let background = tokio::spawn(async move {
+        tokio::select! {
+            outcome = quiet.put(clock, schedule) => outcome?,
+            _ = stopped => {}
+        }
+        quiet.sender.flush().await
+    });
     sleep(warm_up).await;
     let warm_ns = clock.now_ns();
     sleep(baseline).await;
@@ -63,10 +69,9 @@ pub(super) async fn measure(
     let during = start_ns..clock.now_ns().max(start_ns + SECOND_NS / QUIET_RATE);
     let used = Busy::now(running)?.since(busy);
     sleep(GRACE).await;
-    if let Some(ended) = background.try_join_next() {
-        ended.map_err(|error| Failure::Side(error.to_string()))??;
-    }
     let figures = delivery_figures(handler, schedule, &before, &during);
+    drop(stop);
+    background.await.map_err(|error| Failure::Side(error.to_string()))??;
 
     // Only a smoke test drains the backlog, so that it can count every message.
     if bench.puts.is_some() {

@@ -58,7 +58,7 @@ impl Schedule {
 }
 
 pub(super) struct Traffic<S> {
-    sender: S,
+    pub(super) sender: S,
     keys: Vec<Key>,
     sent: usize,
 }
