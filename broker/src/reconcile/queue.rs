@@ -163,8 +163,8 @@ impl<'a> QueueReconciler<'a> {
 
     /// Applies a changed record. Requests see added partitions only once everything is ready for them.
     async fn update(&self, queue: &Queue, record: QueueRecord, version: i32) -> Result<(), Refusal> {
-        let old = queue.record().0;
-        if (store_spec(&self.name, &old), old.former_ttl) != (store_spec(&self.name, &record), record.former_ttl) {
+        let settings = |record: &QueueRecord| (store_spec(&self.name, record), record.former_ttl, record.compression());
+        if settings(&queue.record().0) != settings(&record) {
             configure(&*queue.store, &self.name, &record).await?;
         }
         queue.waiters.grow(record.partitions);
