@@ -117,6 +117,19 @@ fn an_edited_dead_letter_is_imported_with_its_key() {
 }
 
 #[test]
+fn scan_finds_messages_by_key_and_text() {
+    let broker = Broker::start();
+    broker.create("q", 2);
+    for key in ["anna", "ann"] {
+        broker.run(&["put", "q", "--topic", "t", "--key", key, "12 EUR", "30 USD"]).text();
+    }
+    let scan = |flags: &[&str]| values(&broker.run(&[&["scan", "q", "--format", "json"], flags].concat()).json_lines());
+    assert_eq!(scan(&["--key", "ann"]), ["12 EUR", "30 USD"]);
+    assert_eq!(scan(&["--contains", "EUR"]), ["12 EUR", "12 EUR"]);
+    assert_eq!(scan(&["--key", "ann", "--contains", "USD", "--limit", "1"]), ["30 USD"]);
+}
+
+#[test]
 fn only_a_finished_message_is_sent_again_and_only_once() {
     let incident = Incident::with_letters(&[]);
     let broker = &incident.broker;
