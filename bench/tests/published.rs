@@ -83,7 +83,7 @@ fn floods_measures_quiet_keys_on_both_builds() {
         assert_eq!(scenario.sides(), ["hqueue-sdk", "other"]);
         for (side, figures) in scenario.rounds.iter().flat_map(|round| &round.sides) {
             assert_eq!(figures.get("messages"), Some(600.0), "{side} in {}", scenario.name);
-            assert!(figures.get("p99 during/before") > Some(0.0), "{side} in {}", scenario.name);
+            assert!(figures.get("p99 slowdown") > Some(0.0), "{side} in {}", scenario.name);
         }
         let goals: Vec<_> = scenario.ratios.iter().map(|ratio| ratio.goal.as_str()).collect();
         assert_eq!(goals, ["at most 2", "at least 0.9"]);

@@ -28,7 +28,7 @@ const P99_BEFORE: &str = "p99 before ms";
 const P50_BEFORE: &str = "p50 before ms";
 const WAITING: &str = "still waiting";
 pub(super) const THROUGHPUT: &str = "msgs/s";
-pub(super) const SLOWDOWN: &str = "p99 during/before";
+pub(super) const SLOWDOWN: &str = "p99 slowdown";
 /// The figures that are published beside Kafka's.
 pub(super) const COMPARED: [&str; 6] = [P50_BEFORE, P99_BEFORE, P50, P99, WAITING, THROUGHPUT];
 
