@@ -10,7 +10,7 @@ use serde_json::json;
 
 const FILTER: &str = "--topic refund --topic-prefix order. --match region=eu";
 const WANTED: [&str; 2] = ["order.paid/eu", "refund/eu"];
-const SUBSCRIBER: &str = "/queues/q/subscribers/s";
+const SUBSCRIBER: &str = "queues/q/subscribers/s";
 
 fn run(broker: &Broker, line: &str) -> String {
     broker.run(&line.split(' ').collect::<Vec<_>>()).text().to_string()
@@ -54,7 +54,7 @@ fn every_way_to_read_selects_the_same_messages() {
         assert_eq!(consumer.values(), WANTED, "{name}");
     }
     let api = Http::new(&broker);
-    assert_eq!(values(&api.get("/queues/q/messages?topic=refund&topic_prefix=order.&match=region%3Deu")), WANTED);
+    assert_eq!(values(&api.get("queues/q/messages?topic=refund&topic_prefix=order.&match=region%3Deu")), WANTED);
     assert_eq!(values(&api.get(&format!("{SUBSCRIBER}/messages"))), WANTED);
     assert_eq!(printed(&broker, &format!("scan q {FILTER}")), WANTED);
     assert_eq!(printed(&broker, "poll q --name s"), WANTED);
@@ -68,7 +68,7 @@ fn lag_previews_and_explanations_count_only_matching_messages() {
     assert_eq!(api.get(&format!("{SUBSCRIBER}/seek?position=latest")), json!({"replayed": 0, "skipped": 2, "exact": true}));
     let all = api.browse("q", "");
     let explain =
-        |index: usize| api.get(&format!("/queues/q/partitions/0/messages/{}/explain", text(&all[index]["id"]))).to_string();
+        |index: usize| api.get(&format!("queues/q/partitions/0/messages/{}/explain", text(&all[index]["id"]))).to_string();
     assert!(explain(0).contains("excluded") && explain(4).contains(r#""ahead":1"#), "{} {}", explain(0), explain(4));
     assert_eq!(broker.subscription("q", "s").lag(), 2);
 
@@ -103,7 +103,7 @@ fn topics_and_headers_are_changed_separately() {
     let api = Http::new(&broker);
     let shown = || json!(["topics", "topic_prefixes", "match"].map(|field| api.get(SUBSCRIBER)[field].clone()));
     api.send("PATCH", SUBSCRIBER, json!({"topic_prefixes": [""]})).problem(400, "topic prefix");
-    api.send("GET", "/queues/q/messages?match=a%3D1&match=a%3D2", "").problem(400, "two values");
+    api.send("GET", "queues/q/messages?match=a%3D1&match=a%3D2", "").problem(400, "two values");
     api.send("PATCH", SUBSCRIBER, json!({"match": {"a": "b"}})).ok();
     for (flags, expected) in [
         ("--max-attempts 3", json!([["refund"], ["order."], {"a": "b"}])),
@@ -121,7 +121,7 @@ fn topics_and_headers_are_changed_separately() {
 #[test]
 fn a_subscriber_that_is_not_woken_neither_holds_nor_loses_messages() {
     let (broker, consumer) = (start(), Consumer::start());
-    run(&broker, "alter q --max-bytes 100000 --when-full drop_oldest --keep-unread");
+    run(&broker, "alter q --max-bytes 100000 --when-full drop_oldest --keep-unread --yes");
     run(&broker, &format!("set_subscriber q s --address {}", consumer.address()));
     for _ in 0..30 {
         let put = || broker.gateway().put_message("q".into(), to_put("other", vec![0; 10_000])).is_ok();
