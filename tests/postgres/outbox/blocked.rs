@@ -97,7 +97,7 @@ fn the_grants_of_the_principal_limit_the_queues() {
         put_numbers(&server, queue, 1);
     }
     let status = |principal| security.run(&broker, principal, &["status", "--format", "json"]).text().to_owned();
-    wait("the status names the grant", PATIENCE, || status("admin").contains("shop needs produce"));
+    wait("the status names the grant", PATIENCE, || status("admin").contains("produce:payroll"));
     server.wait_until("SELECT queue FROM hqueue_outbox.messages", "payroll");
     assert!(!status("watcher").contains("payroll"));
 }
