@@ -45,8 +45,10 @@ final class Prefetcher implements AutoCloseable {
     thread.setDaemon(true);
   }
 
-  void start() {
-    thread.start();
+  synchronized void start() {
+    if (thread.getState() == Thread.State.NEW) {
+      thread.start();
+    }
   }
 
   synchronized void add(List<PartitionSplit> added) {

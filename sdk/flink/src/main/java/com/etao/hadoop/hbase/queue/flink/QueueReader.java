@@ -65,7 +65,7 @@ final class QueueReader<T> implements SourceReader<T, PartitionSplit> {
 
   @Override
   public void start() {
-    prefetcher.start();
+    // Fetching starts with the enumerator's answer. If the task failed before that, Flink would report the lost event instead of the cause.
   }
 
   @Override
@@ -173,12 +173,14 @@ final class QueueReader<T> implements SourceReader<T, PartitionSplit> {
   @Override
   public void notifyNoMoreSplits() {
     hasAllSplits = true;
+    prefetcher.start();
     prefetcher.wakeReader();
   }
 
   @Override
   public void handleSourceEvents(SourceEvent event) {
     assignedPartitions = ((PartitionsAssigned) event).count;
+    prefetcher.start();
     prefetcher.wakeReader();
   }
 
