@@ -1,6 +1,7 @@
 //! `definitions` and `apply`.
 
 use std::fs;
+use std::process::Command;
 
 use hqueue_protocol::generated::TSubscriberSpec;
 use hqueue_protocol::rpc;
@@ -82,6 +83,9 @@ fn a_bad_file_changes_nothing_and_names_the_line() {
         let done = apply(&broker, format!("[queues.a]\n[queues.q{table}]\n{line}\n"), &["--yes"]);
         done.refused(2, &["line 3", cause]);
         assert!(!done.err.contains("hunter2"), "{done}");
+    }
+    for file in ["[queues.Q]", "[queues.q.subscribers.S]"] {
+        assert!(apply(&broker, file, &["--dry-run"]).err.contains("case-sensitive"), "{file}");
     }
     apply(&broker, "# nothing\n", &[]).refused(2, &["is empty"]);
     apply(&broker, b"[queues.q.subscribers.s]\ntopics = '#pay\xe9'", &[]).refused(1, &["line 2", "UTF-8"]);
@@ -190,7 +194,12 @@ fn a_thousand_queues_are_applied() {
     let broker = Broker::start();
     let queues = (0..1000).map(|n| format!("[queues.q{n}]\npartitions = 1\n"));
     let file: String = queues.chain((0..120).map(|n| format!("[queues.q0.subscribers.s{n}]\n"))).collect();
-    assert_eq!(apply(&broker, file, &[]).text().matches("create ").count(), 1120);
+    let saved = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&saved, file).unwrap();
+    // On a loaded machine, this can take longer than `Broker::run` waits.
+    let output = Command::new(hqueue_tests::hqueue()).args(broker.words(&["apply"])).arg(saved.path()).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert_eq!(String::from_utf8_lossy(&output.stdout).matches("create ").count(), 1120);
     let printed = definitions(&broker);
     assert_eq!(printed.matches("[queues.").count(), 1120);
     assert_eq!(apply(&broker, printed, &[]).text(), "no changes\n");

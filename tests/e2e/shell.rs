@@ -220,7 +220,10 @@ fn bash_completes_commands_and_flags() {
         let call =
             format!("COMP_WORDS=({line}); COMP_CWORD={at}; _hqueue hqueue '{last}' '{before}'; echo \"${{COMPREPLY[*]}}\"");
         let program = format!("{}\n{call}", completions.text());
-        let output = Command::new("bash").arg("-c").arg(program).output().unwrap();
+        // The script is longer than an argument can be.
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, program).unwrap();
+        let output = Command::new("bash").arg(file.path()).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         String::from_utf8(output.stdout).unwrap().trim().to_owned()
     };

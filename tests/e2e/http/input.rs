@@ -33,7 +33,7 @@ fn errors_name_the_field_and_repeat_no_secret() {
     let (_broker, http) = start(1);
     let good = json!([{"topic": "t", "value": "v"}]);
     for (path, body, field) in [
-        (MESSAGES, json!({"key": 42, "messages": good}), "`key`"),
+        (MESSAGES, json!({"key": [42], "messages": good}), "`key`"),
         (MESSAGES, json!({"delay": "soon", "messages": good}), "`delay`"),
         (MESSAGES, json!({"deliver_at": "2027-01-01 09:00", "messages": good}), "`deliver_at`"),
         (MESSAGES, json!({"messages": [good[0], {"topic": 1}]}), "`messages[1].topic`"),

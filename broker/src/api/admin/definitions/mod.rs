@@ -47,9 +47,7 @@ impl Definitions<'_> {
     pub async fn get(self, _: RequestContext, args: rpc::GetDefinitionArgs) -> Result<String, Refusal> {
         let name = &queue_name(&args.queue_name)?;
         let record = self.queue(name).await?.ok_or_else(|| Refusal::no_queue(name))?;
-        let mut names =
-            self.subscriptions.broker.metadata.coordinator().children(&paths::subscribers(name)).await?.unwrap_or_default();
-        names.retain(|child| paths::is_subscriber(child));
+        let names = self.subscriber_names(name).await?;
         let read = |subscriber: String| async move {
             let settings = self.subscriber(name, &subscriber).await?.map(|found| to_raw_value(&exported(found.settings())));
             Ok::<_, Refusal>(settings.transpose().map_err(Refusal::failed)?.map(|settings| (subscriber, settings)))
@@ -110,10 +108,15 @@ impl Definitions<'_> {
             let settings = std::mem::take(&mut queue.differences);
             report.changes.push(Change { queue: name.clone(), subscriber: None, new: open.is_none(), settings, consequences });
         }
-        let mut subscribers = Vec::new();
+        let (existing, mut subscribers) = (self.subscriber_names(&name).await?, Vec::new());
         for (subscriber, settings) in definition.subscribers {
             let planned = self.plan_subscriber(open.as_deref(), queue.record.partitions, &subscriber, settings).await;
             let plan = planned.map_err(|error| error.in_subscriber(&subscriber))?;
+            if plan.is_new
+                && let Some(other) = existing.iter().find(|other| other.eq_ignore_ascii_case(&subscriber))
+            {
+                report.notices.push(format!("{subscriber} and {other} are different subscribers: names are case-sensitive"));
+            }
             if plan.yields_to_consumers {
                 report
                     .notices
@@ -214,6 +217,11 @@ impl Definitions<'_> {
     async fn queue(self, name: &str) -> Result<Option<QueueRecord>, Refusal> {
         let stored = self.subscriptions.broker.metadata.queue(name).await?;
         Ok(stored.map(|stored| stored.record).filter(|record| record.state != QueueState::Dropping))
+    }
+
+    async fn subscriber_names(self, queue: &str) -> Result<Vec<String>, Refusal> {
+        let children = self.subscriptions.broker.metadata.coordinator().children(&paths::subscribers(queue)).await?;
+        Ok(children.into_iter().flatten().filter(|child| paths::is_subscriber(child)).collect())
     }
 
     async fn subscriber(self, queue: &str, name: &str) -> Result<Option<Subscriber>, Refusal> {
