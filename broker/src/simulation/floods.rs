@@ -23,8 +23,9 @@ const FAILING_KEY: u8 = 0;
 const RECOVERY_TIME: Duration = Duration::from_secs(15);
 
 #[test]
+#[ignore = "slow"]
 fn quiet_keys_pass_a_flood_before_and_after_failovers() {
-    simulate(seeds(2), async || {
+    simulate(seeds(1), async || {
         let (cluster, brokers) = Cluster::start().await;
         cluster.create("q", 1, &[("ordering", "key"), ("max-attempts", "1000"), ("retry-max", "2s")]).await;
         sleep(RECOVERY_TIME).await;

@@ -92,7 +92,7 @@ pub struct Run {
     /// In the first run of a key: all unfinished messages of that key that have been read.
     pub backlog: u64,
     pub is_parked: bool,
-    /// The key itself, kept by some first runs for when their body is gone.
+    /// The key itself, kept by first runs for when their body is gone.
     pub key_name: Option<Box<[u8]>>,
     pub body: Option<Bytes>,
     pub state: MessageState,
@@ -134,15 +134,16 @@ impl Run {
         first_message(&self.slice()?).map(|message| key_name(&message).iter().take(MAX_KEY_NAME).copied().collect())
     }
 
-    pub fn remember_name(&mut self) {
-        self.key_name = self.key_name.take().or_else(|| self.name());
+    /// The first run of a key keeps the name, for `status`.
+    pub fn take_body(&mut self) -> Option<Bytes> {
+        if self.is_first_of_key && self.key_name.is_none() {
+            self.key_name = self.name();
+        }
+        self.body.take()
     }
 
     pub fn evict(&mut self) {
-        if self.is_first_of_key {
-            self.remember_name();
-        }
-        self.body = None;
+        self.take_body();
     }
 
     /// Whether it is sent when its time and its turn have come.

@@ -76,8 +76,7 @@ impl Selector {
                 && self.is_due(run, now)
                 && (taken.is_empty() || *taken.entry(run.key).and_modify(|sum| *sum += run.count).or_insert(run.count) <= per_key)
         });
-        let run = pending.runs_mut().get_mut(head)?;
-        run.remember_name();
+        let run = pending.runs().get(head)?;
         self.retry.on_call(run, call);
         self.turns.on_call(overtakes);
         self.pacer.iter_mut().for_each(|pacer| pacer.begin_call(call, run.key, now));
@@ -88,7 +87,7 @@ impl Selector {
             if let Some(previous) = request.slices.last().filter(|_| run.offset != next_offset) {
                 request.gaps.push(previous.last.successor()..=run.start.id);
             }
-            request.slices.push(StoredSlice { bytes: run.body.take()?, count: run.count, first: run.first, last: run.last });
+            request.slices.push(StoredSlice { bytes: run.take_body()?, count: run.count, first: run.first, last: run.last });
             (run.state, next_offset) = (MessageState::InFlight(call), run.offset + u64::from(run.count));
         }
         Some(request)

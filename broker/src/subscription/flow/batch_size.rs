@@ -30,8 +30,8 @@ pub struct BatchSizer {
     floor: Duration,
     /// The duration of the shortest call. Unlike `floor`, it rises only slowly.
     fastest: Duration,
-    /// Moving averages of the size and the duration of the calls with several messages.
-    usual: Option<(f64, f64)>,
+    /// The same per message, among the calls with several.
+    fastest_per_message: Duration,
     /// The most messages that a worker is expected to start before it gives back the rest.
     unsplit: u32,
     max_bytes: usize,
@@ -47,7 +47,7 @@ impl BatchSizer {
             ceiling: u32::MAX,
             floor: Duration::ZERO,
             fastest: Duration::MAX,
-            usual: None,
+            fastest_per_message: Duration::MAX,
             unsplit: u32::MAX,
             max_bytes: usize::MAX,
             calls_since_raise: 0,
@@ -63,14 +63,13 @@ impl BatchSizer {
     }
 
     /// The size of the shortest call that is still efficient. `has_fixed_cost` is false if batching saves the consumer nothing.
-    #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
     pub fn brief_size(&self, calls: u32, has_fixed_cost: bool) -> u32 {
-        let Some((messages, seconds)) = self.usual else { return INITIAL };
-        let per_message = seconds / messages;
-        let fixed_cost = if has_fixed_cost { self.fastest.as_secs_f64() - per_message } else { 0.0 };
-        let target = BRIEF_CALL.max(BRIEF_CALL_SPACING * calls).as_secs_f64().max(fixed_cost * f64::from(BRIEF_CALL_EFFICIENCY));
-        // Single messages would not show how much of the time is the fixed cost.
-        ((target / per_message) as u32).max(2)
+        let Some(per_message) = Some(self.fastest_per_message).filter(|time| *time < Duration::MAX) else { return INITIAL };
+        let fixed_cost = if has_fixed_cost { self.fastest.saturating_sub(per_message) } else { Duration::ZERO };
+        let target = BRIEF_CALL.max(BRIEF_CALL_SPACING * calls).max(fixed_cost * BRIEF_CALL_EFFICIENCY);
+        // Single messages would not show how much of the time is the fixed cost. In case noise hides it, a rare call is much larger.
+        let size = u32::try_from(target.as_nanos() / per_message.as_nanos().max(1)).unwrap_or(u32::MAX).max(2);
+        size.saturating_mul(if has_fixed_cost && self.calls_since_raise == INITIAL { MAX_GROWTH } else { 1 })
     }
 
     pub fn on_success(&mut self, messages: u32, took: Duration) {
@@ -79,13 +78,9 @@ impl BatchSizer {
             self.max_bytes = self.max_bytes.saturating_add(self.max_bytes / 8 + 1);
         }
         self.floor = if messages == 1 { took } else { self.floor.min(took) };
-        let fastest = if messages == 1 { self.fastest.saturating_add(self.fastest / 8) } else { self.fastest };
-        self.fastest = fastest.min(took);
-        if messages > 1 {
-            let (size, seconds) = (f64::from(messages), took.as_secs_f64());
-            self.usual =
-                Some(self.usual.map_or((size, seconds), |old| ((old.0 * 3.0 + size) / 4.0, (old.1 * 3.0 + seconds) / 4.0)));
-        }
+        let estimate = if messages > 1 { &mut self.fastest_per_message } else { &mut self.fastest };
+        *estimate = estimate.saturating_add(*estimate / 8 + Duration::from_nanos(1)).min(took / messages.max(1));
+        self.fastest = self.fastest.min(took);
         // A handler with a high fixed cost per call needs a target above that cost, or it would be stuck with single messages.
         let target = (self.timeout / TIMEOUT_DIVISOR).max((self.floor * 3).min((self.floor + self.timeout) / 2));
         let fitting = |time: Duration| {
@@ -162,6 +157,14 @@ mod tests {
             }
             assert!(sizes.contains(&size), "{size} is not in {sizes:?}");
         }
+    }
+
+    #[test]
+    fn one_lucky_call_does_not_keep_the_brief_calls_small() {
+        let mut sizer = BatchSizer::new(Duration::from_secs(30));
+        sizer.on_success(1, Duration::from_millis(4));
+        (0..30).for_each(|_| sizer.on_success(sizer.brief_size(4, true).min(1000), Duration::from_millis(50)));
+        assert!(sizer.brief_size(4, true) >= 1000);
     }
 
     #[test]
