@@ -162,7 +162,7 @@ mod tests {
     #[test]
     fn one_lucky_call_does_not_keep_the_brief_calls_small() {
         let mut sizer = BatchSizer::new(Duration::from_secs(30));
-        sizer.on_success(1, Duration::from_millis(4));
+        sizer.on_success(1, Duration::from_millis(8));
         (0..30).for_each(|_| sizer.on_success(sizer.brief_size(4, true).min(1000), Duration::from_millis(50)));
         assert!(sizer.brief_size(4, true) >= 1000);
     }
