@@ -25,7 +25,7 @@ consoleTest("messages are paged and filtered, and a search is a link", async ({ 
   assert.equal(await page.getByLabel("Order").inputValue(), "oldest");
   await page.goBack();
   await ui.seesMessages(["r2", "r1"]);
-  assert.equal(await page.getByLabel("Topic").inputValue(), "refund");
+  assert.equal(await page.getByLabel("Topic", { exact: true }).inputValue(), "refund");
 
   await search({ Topic: "", Contains: "m1" }, values.slice(10, 20).reverse());
   await search({ Contains: "b&c " }, []);

@@ -8,7 +8,7 @@ consoleTest("a queue is created, and altered only after a preview", async ({ bro
   };
   await ui.open("/");
   await ui.click("Create queue");
-  await ui.attempt("Create", { Name: "my orders", TTL: "soon" }, /ttl.*soon/i);
+  await ui.attempt("Create", { Name: "my orders", TTL: "soon" }, /^Invalid ttl: expected .* 7d$/);
   await ui.attempt("Create", { TTL: "1h30m", "Size limit": "1GiB", "When full": "Drop the oldest, if consumed" }, "my orders");
   await ui.submit("Create", { Name: "orders", Partitions: "2", "Deduplication window": "5m" });
   await ui.follow("Settings");

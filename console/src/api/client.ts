@@ -26,6 +26,9 @@ export const token = {
   clear: () => sessionStorage.removeItem(TOKEN_KEY),
 };
 
+/** Someone who has filled in a form has no use for a position in the JSON body, or for an example of one. */
+const forForm = (detail: string) => detail.replace(/^invalid body: `(.+?)`(: .*) at line \d+ column \d+.*/, "Invalid $1$2");
+
 async function request<T>(path: string, init: RequestInit): Promise<T> {
   const headers = new Headers(init.headers);
   const bearer = token.get();
@@ -42,7 +45,7 @@ async function request<T>(path: string, init: RequestInit): Promise<T> {
   if (response.status === 401 && bearer === token.get()) dispatchEvent(new Event(UNAUTHENTICATED));
   const isProblem = response.headers.get("Content-Type")?.startsWith("application/problem+json");
   throw new ApiError(
-    isProblem ? (JSON.parse(text) as { detail: string }).detail : `HTTP status ${response.status}`,
+    isProblem ? forForm((JSON.parse(text) as { detail: string }).detail) : `HTTP status ${response.status}`,
     response.status,
   );
 }
