@@ -173,10 +173,10 @@ impl<'de> Visitor<'de> for &mut PublishRequest<'_> {
                 _ if seen.contains(&field) => return Err(Error::custom(format_args!("duplicate field `{}`", field.name()))),
                 Field::Messages => map.next_value_seed(&mut self.messages)?,
                 Field::Partition => self.partition = map.next_value()?,
-                Field::Key => self.key = text_or_number(&mut map)?,
-                Field::Delay => self.delay = text_or_number(&mut map)?,
-                Field::DeliverAt => self.deliver_at = text_or_number(&mut map)?,
-                Field::IdempotencyKey => self.idempotency_key = text_or_number(&mut map)?,
+                Field::Key => self.key = map.next_value::<TextOrNumber>()?.0,
+                Field::Delay => self.delay = map.next_value::<TextOrNumber>()?.0,
+                Field::DeliverAt => self.deliver_at = map.next_value::<TextOrNumber>()?.0,
+                Field::IdempotencyKey => self.idempotency_key = map.next_value::<TextOrNumber>()?.0,
             }
             seen.push(field);
         }
@@ -185,12 +185,16 @@ impl<'de> Visitor<'de> for &mut PublishRequest<'_> {
 }
 
 /// A number stands for its digits as they are written, so `42` and `"42"` are the same key, however long it is.
-fn text_or_number<'de, A: MapAccess<'de>>(map: &mut A) -> Result<Option<String>, A::Error> {
-    let json = map.next_value::<&RawValue>()?.get();
-    if json.starts_with(|c: char| c.is_ascii_digit() || c == '-') {
-        return Ok(Some(json.to_owned()));
+struct TextOrNumber(Option<String>);
+
+impl<'de> Deserialize<'de> for TextOrNumber {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let json = <&RawValue>::deserialize(deserializer)?.get();
+        if json.starts_with(|c: char| c.is_ascii_digit() || c == '-') {
+            return Ok(Self(Some(json.to_owned())));
+        }
+        serde_json::from_str(json).map(Self).map_err(|_| Error::custom("expected a string or a number"))
     }
-    serde_json::from_str(json).map_err(|_| Error::custom("expected a string or a number"))
 }
 
 #[derive(Default)]
