@@ -65,7 +65,7 @@ pub(super) async fn run(bench: &Bench, url: Option<&str>) -> Outcome<Vec<Scenari
     let goal = |side, figure, over: Option<&'static str>, bound| Goal { side, figure, over: over.zip(Some(figure)), bound };
     let goals = [
         goal(RELAYED, "rows/s", None, Bound::AtLeast(50_000.0)),
-        goal(RELAYED, "to listener p50 us", None, Bound::AtMost(20_000.0)),
+        goal(RELAYED, "listener p50 us", None, Bound::AtMost(20_000.0)),
         goal(RELAYED, "commits/s", Some(PLAIN), Bound::AtLeast(0.9)),
         goal(UNRELAYED, "commits/s", Some(PLAIN), Bound::AtLeast(0.9)),
         goal(DUMPED, "rows/s", Some(RELAYED), Bound::AtLeast(0.9)),
@@ -89,9 +89,9 @@ async fn with_relay(bench: &Bench, url: &str) -> Outcome<Figures> {
     Ok(Figures::default()
         .with("commits/s", commits)
         .with("rows/s", rows)
-        .maybe("to listener p50 us", latencies.percentile_us(50.0))
-        .maybe("to listener p99 us", latencies.percentile_us(99.0))
-        .maybe("idle server CPU %", idle_cpu(bench, &client).await.ok()))
+        .maybe("listener p50 us", latencies.percentile_us(50.0))
+        .maybe("listener p99 us", latencies.percentile_us(99.0))
+        .maybe("idle CPU %", idle_cpu(bench, &client).await.ok()))
 }
 
 /// Each transaction has only this statement, which is the worst case for `put`.
