@@ -171,7 +171,7 @@ impl Scheduler {
         let source = self.ready.pop()?;
         self.serving += 1;
         let (messages, bytes) = self.tuning.batch(self.health.is_serial(now));
-        let brief_messages = self.tuning.brief_batch(self.serving);
+        let brief_messages = self.tuning.brief_batch(self.serving, allowed.saturating_sub(self.ready.count()));
         Some(Task::Serve { source, capacity: Capacity { messages, brief_messages, bytes, connections } })
     }
 

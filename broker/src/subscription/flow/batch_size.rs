@@ -11,7 +11,9 @@ const SHORT_CALL: Duration = Duration::from_millis(100);
 /// A brief call takes at least this long, and at least the second time per call in flight, which bounds the calls per second.
 const BRIEF_CALL: Duration = Duration::from_millis(5);
 const BRIEF_CALL_SPACING: Duration = Duration::from_micros(500);
-/// It also takes this many times the fixed cost of a call.
+/// While connections are free, other keys do not wait for a brief call, and longer ones cost less.
+const UNCONTENDED_CALL: Duration = Duration::from_millis(25);
+/// A brief call also takes this many times the fixed cost of a call.
 const BRIEF_CALL_EFFICIENCY: u32 = 20;
 const NOISY_CALL: Duration = Duration::from_millis(500);
 /// A learned byte limit rises by an eighth after this many successful calls, in case it was too low or the server has changed.
@@ -63,10 +65,11 @@ impl BatchSizer {
     }
 
     /// The size of the shortest call that is still efficient. `has_fixed_cost` is false if batching saves the consumer nothing.
-    pub fn brief_size(&self, calls: u32, has_fixed_cost: bool) -> u32 {
+    pub fn brief_size(&self, calls: u32, is_contended: bool, has_fixed_cost: bool) -> u32 {
         let Some(per_message) = Some(self.fastest_per_message).filter(|time| *time < Duration::MAX) else { return INITIAL };
         let fixed_cost = if has_fixed_cost { self.fastest.saturating_sub(per_message) } else { Duration::ZERO };
-        let target = BRIEF_CALL.max(BRIEF_CALL_SPACING * calls).max(fixed_cost * BRIEF_CALL_EFFICIENCY);
+        let shortest = if is_contended { BRIEF_CALL } else { UNCONTENDED_CALL };
+        let target = shortest.max(BRIEF_CALL_SPACING * calls).max(fixed_cost * BRIEF_CALL_EFFICIENCY);
         // Single messages would not show how much of the time is the fixed cost. In case noise hides it, a rare call is much larger.
         let size = u32::try_from(target.as_nanos() / per_message.as_nanos().max(1)).unwrap_or(u32::MAX).max(2);
         size.saturating_mul(if has_fixed_cost && self.calls_since_raise == INITIAL { MAX_GROWTH } else { 1 })
@@ -153,7 +156,7 @@ mod tests {
             let (mut sizer, mut size) = (BatchSizer::new(Duration::from_secs(30)), 1);
             for _ in 0..30 {
                 sizer.on_success(size, Duration::from_micros(per_call_us + per_message_us * u64::from(size)));
-                size = sizer.brief_size(4, true).min(1000);
+                size = sizer.brief_size(4, true, true).min(1000);
             }
             assert!(sizes.contains(&size), "{size} is not in {sizes:?}");
         }
@@ -163,8 +166,8 @@ mod tests {
     fn one_lucky_call_does_not_keep_the_brief_calls_small() {
         let mut sizer = BatchSizer::new(Duration::from_secs(30));
         sizer.on_success(1, Duration::from_millis(8));
-        (0..30).for_each(|_| sizer.on_success(sizer.brief_size(4, true).min(1000), Duration::from_millis(50)));
-        assert!(sizer.brief_size(4, true) >= 1000);
+        (0..30).for_each(|_| sizer.on_success(sizer.brief_size(4, true, true).min(1000), Duration::from_millis(50)));
+        assert!(sizer.brief_size(4, true, true) >= 1000);
     }
 
     #[test]

@@ -85,9 +85,9 @@ impl Tuning {
         (self.sizer.size(keep_short), self.sizer.max_bytes())
     }
 
-    /// The size of the shortest call that is still efficient, with this many calls in flight.
-    pub fn brief_batch(&self, calls: u32) -> u32 {
-        self.sizer.brief_size(calls, self.multiplexing != Multiplexing::Sequential)
+    /// The size of the shortest call that is still efficient, while `calls` of the `allowed` ones are in flight.
+    pub fn brief_batch(&self, calls: u32, allowed: u32) -> u32 {
+        self.sizer.brief_size(calls, 4 * calls > 3 * allowed, self.multiplexing != Multiplexing::Sequential)
     }
 
     /// Under `auto`, a call that hangs does not count against the limit, so that other partitions and keys continue.
