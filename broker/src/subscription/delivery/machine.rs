@@ -13,6 +13,7 @@ use super::ordering::OrderingPolicy;
 use super::pending::Pending;
 use super::poison::{Letter, Poison};
 use super::probe::Probe;
+use super::replies::Replies;
 use super::rereads::Rereads;
 use super::restored::Restored;
 use super::retry::RetryState;
@@ -86,7 +87,7 @@ impl Delivery {
             Event::Completed { call, reply, ids, error } => effect = self.complete(call, reply, ids, error, now),
             Event::Acknowledged { call, count, ids } => {
                 self.selector.on_seen(call, self.pending.runs(), count, now);
-                self.finish_first(call, count, ids);
+                self.replies().finish_first(call, count, ids);
             }
             Event::DeadLettered(id) => {
                 self.poison.letters.retain(|letter| letter.id != id);
@@ -385,84 +386,12 @@ impl Delivery {
             self.untracked_calls -= 1;
             return None;
         };
-        let mut effect = None;
-        if matches!(reply, Reply::Busy { .. } | Reply::Deferred(_) | Reply::Failed(_)) {
-            self.probe.on_failure(|n| now + self.selector.retry.outage_delay(n));
-        }
-        // What becomes of the messages that are still in flight after the reply has been applied.
-        let (state, history) = match reply {
-            Reply::All => {
-                self.selector.retry.on_success(history);
-                self.probe.on_success();
-                self.pending.finish(in_call);
-                return None;
-            }
-            Reply::First(count) => {
-                self.finish_first(call, count, ids);
-                (MessageState::Ready, History::Clean)
-            }
-            Reply::Busy { has_evidence } => self.defer(ids, has_evidence, now).unwrap_or((MessageState::Ready, History::Clean)),
-            Reply::Deferred(Duration::ZERO) if ids.len() > 1 => {
-                self.selector.retry.search_again();
-                (MessageState::Ready, History::Suspect)
-            }
-            Reply::Deferred(wait) => {
-                self.pending.isolate_first(ids).into_iter().for_each(|run| run.postpone(wait, now));
-                (MessageState::Ready, History::Clean)
-            }
-            Reply::Rejected | Reply::Failed(_) => {
-                effect = self.fail_first(reply, ids, error, now);
-                (MessageState::Ready, if reply == Reply::Rejected { History::Clean } else { History::Suspect })
-            }
-            Reply::Inconclusive => (MessageState::Ready, History::Clean),
-        };
-        for run in self.pending.runs_mut() {
-            if in_call(run) {
-                (run.state, run.history) = (state, run.history.max(history));
-            }
-            if run.trouble.as_ref().is_some_and(|trouble| trouble.must_skip) {
-                self.poison.skip(run);
-            }
-        }
-        effect
+        self.replies().apply(call, history, reply, ids, error, now)
     }
 
-    fn finish_first(&mut self, call: CallId, count: u32, ids: &[MessageId]) {
-        let in_call = |run: &Run| run.state == MessageState::InFlight(call);
-        if self.pending.runs().iter().any(in_call) {
-            self.selector.retry.reset();
-            self.probe.on_success();
-            self.pending.split_call(ids, count);
-            self.pending.finish(|run| in_call(run) && ids.get(count as usize).is_some_and(|next| run.last < *next));
-        }
-    }
-
-    /// Applies a busy reply. It may be about one message, so a batch that keeps getting it is split if the others could overtake.
-    fn defer(&mut self, ids: &[MessageId], has_evidence: bool, now: Instant) -> Option<(MessageState, History)> {
-        let run = self.pending.isolate_first(ids)?;
-        let trouble = run.trouble.get_or_insert_default();
-        let backoff = self.selector.retry.on_busy(trouble, has_evidence, now);
-        if !self.policy.allows_overtaking() || (trouble.deferrals == 1 && run.history != History::Suspect) {
-            return Some((backoff, History::Deferred));
-        }
-        self.selector.retry.isolate(trouble);
-        Some((backoff, History::Suspect))
-    }
-
-    /// Applies a failure to the first message of a call. Unless rejected, a message is only poison once it has failed alone.
-    fn fail_first(&mut self, reply: Reply, ids: &[MessageId], error: &str, now: Instant) -> Option<Effect> {
-        let run = self.pending.isolate_first(ids)?;
-        run.history = History::Suspect;
-        let trouble = run.trouble.get_or_insert_default();
-        if let Reply::Failed(failure) = reply {
-            run.state = self.selector.retry.on_failure(trouble, failure, now);
-            if !failure.is_attempt || ids.len() > 1 || trouble.attempts < self.poison.max_attempts {
-                return None;
-            }
-        } else {
-            trouble.attempts = trouble.attempts.saturating_add(1);
-        }
-        self.poison.give_up(run, reply == Reply::Rejected, error)
+    const fn replies(&mut self) -> Replies<'_> {
+        let Self { policy, pending, selector, probe, poison, .. } = self;
+        Replies { policy: *policy, pending, retry: &mut selector.retry, probe, poison }
     }
 
     fn restart(&mut self, to: Checkpoint, progress: Progress) {

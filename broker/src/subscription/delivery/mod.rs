@@ -14,6 +14,7 @@ mod pending;
 mod poison;
 mod probe;
 mod redeliveries;
+mod replies;
 mod rereads;
 mod restored;
 mod retry;
