@@ -29,7 +29,7 @@ use crate::values;
 #[derive(Args, Debug)]
 pub(crate) struct Check {
     /// A Thrift server's HOST:PORT, or a webhook's URL. With tls:// or https://, --tls-ca, --tls-cert and --tls-key apply.
-    #[arg(value_name = "ADDRESS", value_parser = address)]
+    #[arg(value_name = "HOST:PORT|URL", value_parser = address)]
     address: String,
     /// Also send N small test messages in one call (topic hq-check, header hq-check, partition 0). The consumer processes them
     /// like any other message.
