@@ -19,5 +19,6 @@ mod secrets;
 mod sessions;
 mod sharing;
 mod snapshots;
+mod status;
 mod store;
 mod tls;

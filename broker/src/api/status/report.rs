@@ -16,6 +16,7 @@ use super::subscription_status::{in_detail, lag, omits_partitions, or_default_if
 use super::summary;
 use crate::api::RequestContext;
 use crate::api::context::{BrokerIdentity, Context};
+use crate::catalog::letter_format::dead_letter_queue;
 use crate::catalog::{Queue, Unavailable};
 use crate::cluster::{Feature, hex};
 use crate::peer::{Access, Route};
@@ -133,6 +134,7 @@ impl Status {
                         .push(in_detail(&subscription, &probe.read(lag(&queue, &subscription)).await.unwrap_or_default()));
                 }
                 warnings.extend(self.open_queue_warnings(&queue).await);
+                warnings.extend(self.dead_letter_warning(&queue));
                 queue.record().0.state
             }
             Err(refusal) => {
@@ -177,8 +179,11 @@ impl Status {
         status.warnings.get_or_insert_default().extend(down);
         for (broker, report) in reports {
             let theirs: BTreeMap<_, _> = report.iter().flat_map(|r| r.queues.iter().flatten()).map(|q| (&q.name, q)).collect();
+            let known = report.iter().flat_map(|r| r.brokers.iter().flatten());
+            let live: Vec<&str> =
+                known.filter(|b| b.state.as_deref() == Some("online")).filter_map(|b| b.name.as_deref()).collect();
             for summary in status.queues.iter_mut().flatten() {
-                self.merge_summary(summary, &broker, theirs.get(&summary.name).copied());
+                self.merge_summary(summary, &broker, theirs.get(&summary.name).copied(), &live);
             }
             let Ok(report) = report.map_err(|refusal| status.trouble = status.trouble.take().or(Some(refusal.message))) else {
                 continue;
@@ -273,6 +278,15 @@ impl Status {
         [warnings, self.broker.store.warnings(queue.name.as_str())].concat()
     }
 
+    /// Only the owner of the dead-letter queue counts the letters. Without one, a missing count must not be read as zero.
+    fn dead_letter_warning(&self, queue: &Queue) -> Option<String> {
+        let name = dead_letter_queue(queue.name.as_str());
+        let Some(letters) = self.broker.registry.get(name.as_bytes()) else {
+            return self.broker.registry.unavailable().iter().find(|other| other.name == name).map(|other| self.warning(other));
+        };
+        (self.unrouted(&letters) > 0).then(|| format!("dead letters are not counted, because queue {name} is offline"))
+    }
+
     fn session_warning(&self) -> Option<String> {
         let consequence = "it accepts no puts, and its view of other brokers may be stale";
         (!self.broker.router.has_session()).then(|| format!("{}: {consequence}", self.broker.router.lease().cut_off()))
@@ -307,16 +321,18 @@ impl Status {
         to_i32((0..queue.partitions()).filter_map(|p| self.broker.router.route(queue, p, Access::Write).offline_reason()).count())
     }
 
-    /// Adds a peer's figures. Without a report, all of its partitions count as offline.
-    fn merge_summary(&self, ours: &mut TQueueSummary, broker: &str, theirs: Option<&TQueueSummary>) {
+    /// Adds a peer's figures. Without a report, all of its partitions count as offline. `live` are the brokers that it sees.
+    fn merge_summary(&self, ours: &mut TQueueSummary, broker: &str, theirs: Option<&TQueueSummary>, live: &[&str]) {
         if let Some(theirs) = theirs {
             merge_summaries(ours, theirs);
         }
         let Some(queue) = ours.name.as_ref().and_then(|name| self.broker.registry.get(name)) else { return };
-        let assigned = to_i32(queue.assignment().unwrap_or_default().partitions_of(broker).count());
-        let failed = theirs
-            .and_then(|theirs| theirs.offline)
-            .map_or(assigned, |n| n.saturating_sub(self.unrouted(&queue)).clamp(0, assigned));
+        let assignment = queue.assignment().unwrap_or_default();
+        let assigned = to_i32(assignment.partitions_of(broker).count());
+        // Besides its own offline partitions, the peer has counted those without a live broker.
+        let others: usize = live.iter().filter(|name| **name != broker).map(|name| assignment.partitions_of(name).count()).sum();
+        let orphaned = (i32::from(queue.partitions()) - assigned - to_i32(others)).max(0);
+        let failed = theirs.and_then(|theirs| theirs.offline).map_or(assigned, |n| n.saturating_sub(orphaned).clamp(0, assigned));
         ours.offline = ours.offline.map(|offline| offline + failed).min(ours.partitions);
     }
 
