@@ -315,9 +315,10 @@ impl Delivery {
     }
 
     fn park_if_crowded(&mut self, has_new_bodies: bool, now: Instant) {
-        if self.policy.is_crowded(&self.pending, has_new_bodies.then_some(self.call_bytes)) {
-            self.pending
-                .park(self.policy.pool(), |run| run.trouble.is_some() || self.selector.paced_until(run.key, now).is_some());
+        if let Some(min_backlog) = self.policy.backlog_to_park(&self.pending, has_new_bodies.then_some(self.call_bytes)) {
+            self.pending.park(min_backlog, self.policy.pool(), |run| {
+                run.trouble.is_some() || self.selector.paced_until(run.key, now).is_some()
+            });
         }
     }
 

@@ -20,6 +20,8 @@ use super::run::{History, MessageState, Run};
 const MAX_WAITING: u32 = 2000;
 /// Under key ordering, this `--max-span`, which is the default and the largest, sets no limit.
 const UNLIMITED_SPAN: u32 = 1_000_000;
+/// A key that makes progress is worth parking once it has this many messages in the lookahead.
+const PARKED_BACKLOG: u64 = 4;
 /// Key ordering looks ahead by up to this many full batches to find independent keys.
 const KEY_LOOKAHEAD: usize = 4;
 
@@ -108,15 +110,24 @@ impl OrderingPolicy {
         self.heads(runs).any(|(_, run)| run.trouble.is_none() && !matches!(run.state, MessageState::InFlight(_)))
     }
 
-    /// Whether the lookahead is so full that `wanted` stops reading. `call_bytes` is the latest capacity, if the bodies are to be checked.
-    pub fn is_crowded(self, pending: &Pending, call_bytes: Option<usize>) -> bool {
-        let lookahead = self.lookahead(pending);
-        let bytes = || pending.runs().iter().filter(|run| !run.is_parked).map(Run::loaded_bytes).sum::<usize>();
+    /// If the lookahead is so full that `wanted` stops reading, returns how many of its messages make a key worth parking.
+    ///
+    /// `call_bytes` is the latest capacity, if the bodies are to be checked.
+    pub fn backlog_to_park(self, pending: &Pending, call_bytes: Option<usize>) -> Option<u64> {
+        let (lookahead, messages) = (self.lookahead(pending), pending.unparked_messages());
         // With a span that is no larger than the lookahead, parking would gain nothing.
-        self.is_keyed()
-            && self.max_span > lookahead.into()
-            && (left(lookahead, pending.unparked_messages() + pending.aside().len() as u64) <= lookahead / 8
-                || call_bytes.is_some_and(|call| bytes() >= call * KEY_LOOKAHEAD))
+        if !self.is_keyed() || self.max_span <= u64::from(lookahead) {
+            return None;
+        } else if left(lookahead, messages + pending.aside().len() as u64) <= lookahead / 8 {
+            return Some(PARKED_BACKLOG);
+        }
+        let bodies = pending.runs().iter().filter(|run| !run.is_parked).map(Run::loaded_bytes);
+        // A few large messages do not show which keys have backlogs, so all their keys are parked.
+        (call_bytes? * KEY_LOOKAHEAD <= bodies.sum::<usize>()).then_some(if messages < u64::from(lookahead / 4) {
+            1
+        } else {
+            PARKED_BACKLOG
+        })
     }
 
     /// Splits slices wherever the key changes. Each piece comes with the hash of its key, or 0 if keys do not matter.

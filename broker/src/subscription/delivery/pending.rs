@@ -15,8 +15,6 @@ use super::run::{MessageState, Run, pop_before};
 
 /// From this many runs on, a failing key takes less space in a checkpoint than the gaps around its messages.
 const SCATTERED_RUNS: u32 = 4;
-/// A key that makes progress is worth parking once it has this many messages in the lookahead.
-const PARKED_BACKLOG: u64 = 4;
 
 /// The unfinished messages up to `end`. All others up to there are finished.
 #[derive(Debug)]
@@ -269,9 +267,9 @@ impl Pending {
     }
 
     /// Parks the keys with a backlog if they hold half of the lookahead. `is_held` tells whether a key's first run has to wait.
-    pub fn park(&mut self, pool: Pool, is_held: impl Fn(&Run) -> bool) {
+    pub fn park(&mut self, min_backlog: u64, pool: Pool, is_held: impl Fn(&Run) -> bool) {
         let vacancies = self.parked.vacancies(pool);
-        let has_backlog = |run: &Run| run.backlog >= PARKED_BACKLOG || (run.backlog > 1 && is_held(run));
+        let has_backlog = |run: &Run| run.backlog >= min_backlog || (run.backlog > 1 && is_held(run));
         let firsts = self.runs.iter().enumerate().filter(|(_, run)| run.is_first_of_key && !run.is_parked && has_backlog(run));
         let backlogs = firsts.map(|(index, run)| (run.backlog, index));
         if vacancies == 0 || 2 * backlogs.clone().map(|(backlog, _)| backlog).sum::<u64>() < self.unparked_messages().max(1) {

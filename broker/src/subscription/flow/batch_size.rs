@@ -66,7 +66,12 @@ impl BatchSizer {
 
     /// The size of the shortest call that is still efficient. `has_fixed_cost` is false if batching saves the consumer nothing.
     pub fn brief_size(&self, calls: u32, is_contended: bool, has_fixed_cost: bool) -> u32 {
-        let Some(per_message) = Some(self.fastest_per_message).filter(|time| *time < Duration::MAX) else { return INITIAL };
+        // The first two calls measure a single message and a batch.
+        let per_message = match (self.fastest, self.fastest_per_message) {
+            (Duration::MAX, _) => return 1,
+            (_, Duration::MAX) => return INITIAL,
+            (_, time) => time,
+        };
         let fixed_cost = if has_fixed_cost { self.fastest.saturating_sub(per_message) } else { Duration::ZERO };
         let shortest = if is_contended { BRIEF_CALL } else { UNCONTENDED_CALL };
         let target = shortest.max(BRIEF_CALL_SPACING * calls).max(fixed_cost * BRIEF_CALL_EFFICIENCY);

@@ -61,6 +61,15 @@ fn a_restart_reaches_new_messages_without_reading_the_backlogs() {
 }
 
 #[test]
+fn a_flood_is_passed_even_if_the_lookahead_holds_fewer_bodies_than_it_has_keys() {
+    let mut model = Model::new(1);
+    model.call_bytes = 300;
+    model.put((0..1000).map(|n| n % 50).chain([*QUIET.start()]));
+    model.drain();
+    assert!(model.longest_wait(QUIET) < 20 && model.reads < 3000, "{} ms, {} reads", model.longest_wait(QUIET), model.reads);
+}
+
+#[test]
 fn nothing_is_read_again_for_a_key_that_keeps_failing() {
     let mut model = Model::new(4);
     model.declined.insert(0, DEFERRED);

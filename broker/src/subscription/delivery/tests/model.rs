@@ -23,6 +23,7 @@ pub(super) struct Model {
     pub(super) live: usize,
     pub(super) now: Instant,
     pub(super) connections: u32,
+    pub(super) call_bytes: usize,
     pub(super) max_runs: u32,
     pub(super) interval: Option<Duration>,
     /// How the consumer declines the messages of these keys.
@@ -56,6 +57,7 @@ impl Model {
             live: 1,
             now,
             connections,
+            call_bytes: 1 << 17,
             max_runs: u32::MAX,
             interval: None,
             declined: BTreeMap::new(),
@@ -133,7 +135,8 @@ impl Model {
 
     fn start_call(&mut self) -> bool {
         let brief_messages = self.connections.max(40);
-        let capacity = Capacity { messages: 1000, brief_messages, bytes: 1 << 17, connections: self.connections };
+        let capacity = Capacity { messages: 1000, brief_messages, bytes: self.call_bytes, connections: self.connections };
+        let size = Self::slices(&self.log[..1], 0)[0].bytes.len();
         for _ in 0..1_000_000 {
             self.delivery.limit_runs(self.max_runs, self.now);
             let next = number(self.delivery.read_position().id) + 1;
@@ -142,9 +145,11 @@ impl Model {
             assert_eq!(action.is_some(), has_work);
             let event = match action {
                 None => return false,
-                Some(Action::Read(count)) => Event::Read(self.chunk(next, self.log.len() - 1, count as usize)),
+                Some(Action::Read(count)) => {
+                    Event::Read(self.chunk(next, self.log.len() - 1, (count as usize).min(self.call_bytes / size)))
+                }
                 Some(Action::Reload(ids, bytes)) => {
-                    let (from, size) = (*ids.start(), Self::slices(&self.log[..1], 0)[0].bytes.len());
+                    let from = *ids.start();
                     let chunk = self.chunk(number(from.predecessor()) + 1, number(*ids.end()), (bytes / size).max(1));
                     Event::Reloaded { from, chunk }
                 }
