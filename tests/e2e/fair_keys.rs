@@ -70,6 +70,26 @@ fn a_deferred_message_holds_back_only_its_key() {
 }
 
 #[test]
+fn counts_behind_a_held_key_leave_out_finished_and_filtered_messages() {
+    let (broker, receiver) = (broker_with_queue(), Receiver::start(|_, _| status("200")));
+    put(&broker, &["held", "held", "b", "c"]);
+    // This is more than one request may inspect.
+    let unwanted = TMessage::new(None, None, b"other".to_vec(), b"x".to_vec(), None);
+    for _ in 0..15 {
+        gateway::put_for_ids(&mut broker.gateway(), "q", 0, vec![unwanted.clone(); 10_000]).unwrap();
+    }
+    let ids = put(&broker, &["held", "last"]);
+    let options = "--from earliest --topic-prefix t --ordering key --rate-per-key 1/h";
+    let command = format!("add_subscriber q s --address {} {options}", receiver.url());
+    broker.run(&command.split(' ').collect::<Vec<_>>()).text();
+    receiver.wait_for(4);
+    let lag = broker.subscription("q", "s").lag();
+    assert!((2..=6).contains(&lag), "only 6 messages match, but the lag is {lag}");
+    wait("only the held key is left", PATIENCE, || broker.subscription("q", "s").lag() == 2);
+    assert_eq!(wait_until(&broker, "q", 0, ids[0], "s", "waiting rate_limit")["ahead"], 1);
+}
+
+#[test]
 fn a_subscriber_can_get_less_than_one_message_per_second() {
     let (broker, receiver) = (broker_with_queue(), Receiver::start(|_, _| status("200")));
     put(&broker, &["a", "b"]);

@@ -207,7 +207,14 @@ async fn before(queue: &Queue, worker: &SubscriptionWorker, id: MessageId) -> Re
     let mut scanner = MessageScanner::new(store, worker.partition(), filter.clone(), from, id.successor());
     scanner.fill_cold(1, 1).await?;
     let first = scanner.take(1, usize::MAX)?.first().map(|slice| slice.first);
-    Ok((first, count_between(&*queue.store, worker.partition(), &filter, from..id, LOOK_AT_MOST).await?.messages))
+    let stored = count_between(&*queue.store, worker.partition(), &filter, from..id, LOOK_AT_MOST).await?.messages;
+    if worker.finished_out_of_order() == 0 {
+        return Ok((first, stored));
+    }
+    // The store also counts finished messages, which the lag leaves out.
+    let backlog = queue.backlog(worker, 0).await?;
+    let lag = worker.lag(backlog.count.messages, backlog.oldest).await?;
+    Ok((first, stored.min(lag.saturating_sub(1))))
 }
 
 #[cfg(test)]

@@ -22,9 +22,22 @@ impl SubscriptionWorker {
         let key = first_number.filter(|_| !filter.hides_messages()).map(|number| (from, number, filter.fingerprint()));
         let earlier = self.tally.lock().as_deref().copied().filter(|(earlier, _)| Some(*earlier) == key);
         let mut tally = earlier.map_or(Tally::starting_at(from), |(_, tally)| tally);
-        let backlog = tally.extend(&*self.context.store, self.partition(), &filter, MessageId::MAX, max_inspected).await?;
+        let mut backlog = tally.extend(&*self.context.store, self.partition(), &filter, MessageId::MAX, max_inspected).await?;
         *self.tally.lock() = key.map(|key| Box::new((key, tally)));
+        // A key with a backlog keeps the checkpoint far behind, but delivery has already counted what it has read since.
+        if !backlog.count.exact
+            && let Some((read, end)) = self.read_since_checkpoint()
+        {
+            backlog.count.messages = backlog.count.messages.min(read + self.count_after(end).await?);
+        }
         Ok(backlog)
+    }
+
+    /// How many messages delivery has read after the checkpoint, and up to which id. `None` while it is repeating earlier reads.
+    fn read_since_checkpoint(&self) -> Option<(u64, MessageId)> {
+        let state = self.state.lock();
+        let (view, end) = (state.delivery.view(), state.delivery.read_position().id);
+        (view.unfinished() > 0 && view.end() == end).then_some((view.finished() + view.unfinished(), end))
     }
 
     /// The lag, given how many messages the store has after the checkpoint, and the oldest of them if it is known.
