@@ -131,7 +131,10 @@ fn the_shapes_of_the_json_objects() {
     let listed = json!({"queues": [{"name": "q", "partitions": 2, "ttl_seconds": 60, "state": "enabled"}]});
     assert_eq!(broker.run(&["list", "--format", "json"]).json(), listed);
     let described = broker.run(&["describe", "q", "--format", "json"]).json();
-    has_fields(&described, &["name", "partitions", "ttl_seconds", "state", "configuration", "created", "dedup_window_ms"]);
+    has_fields(
+        &described,
+        &["name", "partitions", "ttl_seconds", "state", "configuration", "created", "dedup_window_ms", "compression"],
+    );
     assert_eq!(described["configuration"], json!({"hbase.hqueue.partitionsPerRegion": "4"}));
     assert!(described["created"].as_str().is_some_and(|c| c.ends_with('Z')), "RFC 3339: {described}");
     let locations = broker.run(&["locations", "q", "--format", "json"]).json();
