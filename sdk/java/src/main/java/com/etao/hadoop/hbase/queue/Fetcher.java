@@ -19,13 +19,14 @@ import java.util.stream.IntStream;
 public final class Fetcher {
   private static final Log LOG = new Log(Fetcher.class);
   private static final long MAX_WAIT_MS = 30_000;
-  /** The longest wait if one round cannot cover all partitions. */
-  private static final long SHORT_WAIT_MS = 50;
+  /** The longest wait for each partition of a round that cannot cover them all. */
+  private static final long SHORT_WAIT_MS = 1;
   private static final long RETRY_MS = 1000;
   private static final int PEEK_BYTES = 64 << 10;
 
   private final HQueue queue;
   private final Scan scan;
+  private final RoundWidth width = new RoundWidth();
   /** When to ask again for each partition whose last fetch failed. */
   private final Map<Short, Long> retryAtMs = new HashMap<>();
   /** Rounds start after this partition, so that all get their turn. */
@@ -82,17 +83,18 @@ public final class Fetcher {
       throw new IllegalArgumentException("two bookmarks have the same partition");
     }
     long nowMs = Threads.nowMs();
+    int maxPartitions = width.of(from);
     List<Bookmark> group = from.stream().filter(bookmark -> retryAtMs.getOrDefault(bookmark.getPartition(), nowMs) <= nowMs)
         .sorted(Comparator.comparingInt(bookmark -> Math.floorMod(bookmark.getPartition() - lastPartition - 1, Short.MAX_VALUE)))
-        .limit(FetchRound.MAX_PARTITIONS).collect(Collectors.toList());
+        .limit(maxPartitions).collect(Collectors.toList());
     long waitMs = Math.min(Threads.millis(wait), group.size() == from.size() ? MAX_WAIT_MS : RETRY_MS);
     if (group.isEmpty()) {
       Threads.sleep(waitMs);
       return Collections.emptyList();
     }
-    boolean isPartial = group.size() == FetchRound.MAX_PARTITIONS && group.size() < from.size();
+    boolean isPartial = group.size() == maxPartitions && group.size() < from.size();
     if (isPartial) {
-      waitMs = emptyReplies < from.size() ? 0 : Math.min(waitMs, SHORT_WAIT_MS);
+      waitMs = emptyReplies < from.size() ? 0 : Math.min(waitMs, SHORT_WAIT_MS * maxPartitions);
     }
     List<Fetched> results = fetchGroup(group, waitMs);
     // A broker that is short of memory serves the first calls of a round, so complete rounds rotate too.
@@ -146,14 +148,16 @@ public final class Fetcher {
     for (Bookmark from : group.subList(0, round.replies.size() + round.errors.size())) {
       short partition = from.getPartition();
       Fetched fetched = round.replies.get(partition);
+      HQueueException error = round.errors.get(partition);
       if (from.queueCreatedMs != createdMs) {
         fetched = Fetched.empty(Bookmark.origin(createdMs, partition), true);
       } else if (fetched == null) {
-        postpone(partition, round.errors.get(partition), partition < Math.min(partitions, knownPartitions));
+        postpone(partition, error, partition < Math.min(partitions, knownPartitions));
         fetched = Fetched.empty(from, false);
       } else {
         retryAtMs.remove(partition);
       }
+      width.record(partition, error != null && error.getCode() == Code.BUSY, !fetched.getMessages().isEmpty() && fetched.getCaughtUpMs() < 0);
       emptyReplies = fetched.getMessages().isEmpty() ? emptyReplies + 1 : 0;
       fetched.partitionCount = partitions;
       results.add(fetched);

@@ -61,6 +61,22 @@ class FetcherTest {
   }
 
   @Test
+  void afterABusyReplyRoundsAreNarrowUntilTheBacklogIsRead() {
+    List<Bookmark> both = List.of(Bookmark.origin(1, 0), Bookmark.origin(1, 1));
+    RoundWidth width = new RoundWidth();
+    width.record((short) 0, false, true);
+    assertEquals(FetchRound.MAX_PARTITIONS, width.of(both));
+    width.record((short) 0, true, false);
+    width.record((short) 1, false, true);
+    width.record((short) 0, false, false);
+    assertEquals(1, width.of(both));
+    width.record((short) 1, false, false);
+    assertEquals(FetchRound.MAX_PARTITIONS, width.of(both));
+    width.record((short) 1, true, false);
+    assertEquals(FetchRound.MAX_PARTITIONS, width.of(both.subList(0, 1)));
+  }
+
+  @Test
   void aCommitCreatesItsSubscriberAndIgnoresTheBookmarksOfAnotherQueue() throws Exception {
     Queue queue = broker.createQueue("q", 1);
     queue.put(List.of(new Message("t", "1"), new Message("t", "2")));
