@@ -23,6 +23,7 @@ import org.slf4j.LoggerFactory;
 final class Committer implements AutoCloseable {
   private static final Logger LOG = LoggerFactory.getLogger(Committer.class);
   private static final int MAX_PENDING_CHECKPOINTS = 100;
+  private static final int FAILURES_PER_WARNING = 60;
   private static final long CLOSE_SECONDS = 10;
 
   private final SourceSettings settings;
@@ -32,8 +33,9 @@ final class Committer implements AutoCloseable {
   /** A newer commit replaces one that is still waiting. */
   private final ExecutorService thread = new ThreadPoolExecutor(0, 1, 1, TimeUnit.MINUTES, new ArrayBlockingQueue<>(1),
       new ExecutorThreadFactory("hqueue-commit"), new ThreadPoolExecutor.DiscardOldestPolicy());
-  /** Only that thread uses it. */
+  /** Only that thread uses these. */
   private Set<Bookmark> committed = Set.of();
+  private int consecutiveFailures;
 
   Committer(SourceSettings settings, Fetcher fetcher, MetricGroup metrics) {
     this.settings = settings;
@@ -66,9 +68,12 @@ final class Committer implements AutoCloseable {
         fetcher.commit(settings.subscription(), changed);
       }
       committed = new HashSet<>(positions);
+      consecutiveFailures = 0;
     } catch (HQueueException | RuntimeException error) {
       failures.inc();
-      LOG.warn("cannot commit to subscriber {} of queue {}: {}", settings.subscriber, settings.endpoint.queue, error.getMessage());
+      if (consecutiveFailures++ % FAILURES_PER_WARNING == 0) {
+        LOG.warn("cannot commit to subscriber {} of queue {}: {}", settings.subscriber, settings.endpoint.queue, error.getMessage());
+      }
     }
   }
 
