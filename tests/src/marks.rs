@@ -30,6 +30,8 @@ fn put(broker: &Broker, topics: &[&str]) {
 }
 
 fn check_removal(broker: &Broker, remove: impl Fn()) {
+    let mut before_restore = TFetch { mark: Some(1_000_000), ..start("latest", 1, &[]) };
+    advance(broker, &mut before_restore);
     put(broker, &["a", "b", "a", "b"]);
     let mut readers = [
         (start("earliest", 1, &[]), true),
@@ -44,7 +46,9 @@ fn check_removal(broker: &Broker, remove: impl Fn()) {
     }
     remove();
     for _ in 0..2 {
-        for (mut what, has_unread) in readers.iter().cloned().chain([(start("earliest", 1, &[]), false)]) {
+        for (mut what, has_unread) in
+            readers.iter().cloned().chain([(start("earliest", 1, &[]), false), (before_restore.clone(), true)])
+        {
             assert_eq!(advance(broker, &mut what).gaps.is_some(), has_unread, "{what:?}");
             assert_eq!(advance(broker, &mut what).gaps, None, "a gap is reported once: {what:?}");
         }

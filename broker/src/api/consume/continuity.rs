@@ -66,11 +66,14 @@ pub struct GapCheck<'a> {
 impl<'a> GapCheck<'a> {
     /// `scanner` has not read anything yet. If it starts at a checkpoint, it may know its running number already.
     pub fn begin(queue: &'a Queue, partition: i16, mark: Mark, scanner: &mut MessageScanner) -> Result<Self, StoreError> {
+        let (now_ms, committed) = (Moment::now().0, queue.store.committed(partition)?);
+        // A mark from before a restore can be ahead of the partition, where it would hide later gaps.
+        let mark = if matches!(mark, Mark::Number(number) if number > committed.next_number) { Mark::Unknown } else { mark };
         let (from, mark) = (scanner.scanned_to(), scanner.number().map_or(mark, Mark::Number));
         if let Mark::Number(number) = mark {
             scanner.reset(from, Some(number));
         }
-        Ok(Self { queue, partition, from, mark, now_ms: Moment::now().0, committed: queue.store.committed(partition)? })
+        Ok(Self { queue, partition, from, mark, now_ms, committed })
     }
 
     /// Returns where to continue after `taken`. `at_end` says whether the scanner has read to the end of the partition.
