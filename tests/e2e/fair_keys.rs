@@ -65,6 +65,7 @@ fn a_deferred_message_holds_back_only_its_key() {
         wait("the key is deferred", PATIENCE, || standing(&broker, "limited") == Some((2, "deferred".to_owned())));
         put(&broker, &["later"]);
         wait("the others pass", PATIENCE, || broker.subscription("q", "s").0.lag_messages == Some(2));
+        assert_eq!(broker.subscription("q", "s").state(), "active");
         assert!(letters(&broker, "q", "s").is_empty());
     }
 }

@@ -137,6 +137,11 @@ impl<'a> View<'a> {
         self.pending.runs().iter().chain(self.pending.aside()).filter_map(move |run| self.as_obstacle(run, now))
     }
 
+    /// Whether the consumer has chosen when this message comes again, and only its key waits for that.
+    pub fn is_deferred_key(self, id: MessageId) -> bool {
+        self.policy.is_keyed() && self.pending.run_of(id).is_some_and(Run::is_postponed)
+    }
+
     /// The keys that are held back or have a large backlog, in any order. `has_unread` makes the backlogs lower bounds.
     pub fn keys(self, has_unread: bool, now: Instant) -> Vec<KeyStanding> {
         let parked = self.pending.parked().keys();

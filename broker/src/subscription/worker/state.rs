@@ -145,8 +145,9 @@ impl WorkerState {
 
     pub(super) fn summary(&self, now: Instant) -> Summary {
         let obstacles: Vec<Obstacle> = self.delivery.view().obstacles(now).collect();
+        let has_failures = obstacles.iter().any(|obstacle| !self.delivery.view().is_deferred_key(obstacle.id));
         Summary {
-            is_retrying: self.timers.suspended_until.is_some() || self.checkpoint.current().attempts > 0 || !obstacles.is_empty(),
+            is_retrying: self.timers.suspended_until.is_some() || self.checkpoint.current().attempts > 0 || has_failures,
             is_full: self.reading.has_unread && self.delivery.room() == 0,
             is_span_full: self.delivery.view().is_span_full(),
             is_pulled: self.pulls.as_ref().is_some_and(|pulls| pulls.is_active()),
