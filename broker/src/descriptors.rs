@@ -22,6 +22,7 @@ pub(crate) fn raise_limit() {
         Some(limit) if limit < LOW => {
             tracing::warn!(
                 limit,
+                event = "descriptor_limit_low",
                 "few file descriptors are allowed; every connection and every segment file takes one: raise the limit (ulimit -n)"
             );
         }

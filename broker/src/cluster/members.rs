@@ -231,7 +231,7 @@ impl Members {
     async fn abandon(&self, found: &str) {
         let (name, ours) = (&self.name, &self.cluster_id);
         let reason = format!("{name} belongs to cluster {ours}, but the metadata is now that of {found}: see docs/recovery.md");
-        tracing::error!("not ready: {}", self.replaced.get_or_init(|| reason));
+        tracing::error!(event = "cluster_mismatch", "not ready: {}", self.replaced.get_or_init(|| reason));
         self.brokers.send_replace(Arc::default());
         self.coordinator.close().await;
     }
@@ -245,6 +245,7 @@ impl Members {
             tracing::warn!(
                 broker,
                 address,
+                event = "broker_left",
                 "gone: the partitions that it has are offline until it is back, or another broker has them"
             );
         }

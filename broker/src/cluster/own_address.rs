@@ -68,7 +68,7 @@ impl OwnAddress {
         let conflict = other.map(|other| self.describe(members.name(), &other));
         let before = std::mem::replace(&mut *self.conflict.lock(), conflict.clone());
         if let (None, Some(conflict)) = (before, conflict) {
-            tracing::error!("not ready: {conflict}");
+            tracing::error!(event = "cluster_mismatch", "not ready: {conflict}");
         }
     }
 

@@ -99,7 +99,7 @@ impl Limit {
         tally.total.fetch_add(1, Relaxed);
         if let Some(suppressed) = tally.lines.pass() {
             let peer = peer.map(tracing::field::display);
-            tracing::warn!(limit, peer, suppressed, "rejected at a limit: {refusal}");
+            tracing::warn!(limit, peer, suppressed, event = "limit_reached", "rejected at a limit: {refusal}");
         }
         refusal
     }

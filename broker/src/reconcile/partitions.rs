@@ -142,7 +142,7 @@ impl<'a> Partitions<'a> {
                 // The assignment of added partitions can arrive first. The new record then causes another pass.
                 let stored = MetadataStore::new(Arc::clone(&claims.coordinator)).queue(name).await?;
                 if stored.is_none_or(|stored| stored.record.partitions <= self.queue.partitions()) {
-                    tracing::error!(queue = name, "its node {path} cannot be read: {reason}");
+                    tracing::error!(queue = name, event = "metadata_unreadable", "its node {path} cannot be read: {reason}");
                 }
             }
             None => {}
@@ -249,7 +249,12 @@ impl<'a> Partitions<'a> {
         if ownership.owned(partition).is_some() {
             let timeout = if self.store.outage().is_some() { OUTAGE_DRAIN_TIMEOUT } else { DRAIN_TIMEOUT };
             if tokio::time::timeout(timeout, ownership.left(partition)).await.is_err() {
-                tracing::warn!(queue, partition, "handed over before all calls and puts under way had ended: expect duplicates");
+                tracing::warn!(
+                    queue,
+                    partition,
+                    event = "handover_timed_out",
+                    "handed over before all calls and puts under way had ended: expect duplicates"
+                );
             }
             let workers: Vec<_> = self.queue.subscriptions().iter().filter_map(|s| s.worker(partition)).collect();
             for worker in &workers {

@@ -115,6 +115,7 @@ impl<'a> QueueReconciler<'a> {
                 self.parent.partitions(&queue).release_all().await;
                 tracing::error!(
                     queue = self.name,
+                    event = "queue_metadata_missing",
                     "its node is gone although nobody dropped it: it is not served any more; its messages are kept"
                 );
             }

@@ -17,6 +17,7 @@ pub(super) async fn log_outages(lease: Lease, registry: Arc<QueueRegistry>) {
             tracing::warn!(
                 queues,
                 partitions,
+                event = "session_unconfirmed",
                 "offline: this broker cannot be sure of its session with {service}; no puts, pushes and checkpoints until it can"
             );
         }

@@ -25,7 +25,7 @@ pub(super) async fn announce(store: Arc<dyn StoreAdmin>, placement: Placement) {
             cluster.members.set_reaches_store(outage.is_none());
         }
         match outage {
-            Some(reason) => tracing::warn!("this broker cannot reach the message store: {reason}"),
+            Some(reason) => tracing::warn!(event = "store_unreachable", "this broker cannot reach the message store: {reason}"),
             None => tracing::info!("recovered: the message store is reachable"),
         }
     }

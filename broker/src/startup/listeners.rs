@@ -70,7 +70,7 @@ impl Listeners {
     pub async fn ended(self) {
         for (what, task) in self.tasks {
             if let Err(error) = task.await {
-                tracing::error!("{what} panicked: {error}");
+                tracing::error!(event = "panic", "{what} panicked: {error}");
             }
         }
     }

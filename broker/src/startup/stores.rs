@@ -146,7 +146,9 @@ async fn open_hbase(
         };
         match tokio::time::timeout(OPEN_PATIENCE, opened).await.unwrap_or_else(|_| Err(late())) {
             Ok(opened) => break opened,
-            Err(error @ StoreError::Remote { retryable: true, .. }) => tracing::warn!("waiting for HBase: {error}"),
+            Err(error @ StoreError::Remote { retryable: true, .. }) => {
+                tracing::warn!(event = "hbase_waiting", "waiting for HBase: {error}")
+            }
             Err(error) => return Err(error.into()),
         }
         tokio::time::sleep_until(began + WAIT_LOG_INTERVAL).await;

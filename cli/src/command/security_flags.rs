@@ -71,7 +71,11 @@ async fn keep_current(security: Arc<Security>, mut hangups: Signal, mut watcher:
                 check_certificate(&security);
                 tracing::info!(target: "hqueue::audit", ?cause, "audit: security reloaded");
             }
-            Some(Err(error)) => tracing::error!(?cause, "security reload failed, keeping the previous settings: {error}"),
+            Some(Err(error)) => tracing::error!(
+                ?cause,
+                event = "security_reload_failed",
+                "security reload failed, keeping the previous settings: {error}"
+            ),
             None => {}
         }
     }

@@ -268,7 +268,7 @@ impl WriterThread {
     fn join(&self) {
         let thread = self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(Err(_)) = thread.map(JoinHandle::join) {
-            tracing::error!("the metadata writer thread panicked");
+            tracing::error!(event = "panic", "the metadata writer thread panicked");
         }
     }
 }

@@ -145,7 +145,9 @@ impl Writer {
         let kept = self.journal.append(&self.batch);
         match &kept {
             Ok(()) if self.failing => tracing::info!("the metadata journal accepts writes again"),
-            Err(error) if !self.failing => tracing::error!(%error, "cannot write the metadata journal"),
+            Err(error) if !self.failing => {
+                tracing::error!(%error, event = "metadata_write_failed", "cannot write the metadata journal")
+            }
             _ => {}
         }
         self.failing = kept.is_err();
@@ -160,7 +162,11 @@ impl Writer {
         let mut tree = self.inner.tree_mut();
         for change in changes {
             if let Err(why) = tree.apply(change) {
-                tracing::error!(why, "an accepted metadata change cannot be applied: this is a bug in HQueue");
+                tracing::error!(
+                    why,
+                    event = "metadata_apply_failed",
+                    "an accepted metadata change cannot be applied: this is a bug in HQueue"
+                );
             }
         }
         drop(tree);

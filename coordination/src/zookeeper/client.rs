@@ -95,9 +95,9 @@ impl Client {
         let _ = self.stop.send(Stop { grace });
         // An error is what tells of the end.
         if timeout(grace.unwrap_or_default() + END, self.ended).await.is_err() {
-            tracing::error!("a ZooKeeper client's thread did not stop and was detached");
+            tracing::error!(event = "thread_detached", "a ZooKeeper client's thread did not stop and was detached");
         } else if self.thread.join().is_err() {
-            tracing::error!("a ZooKeeper client's thread has panicked");
+            tracing::error!(event = "panic", "a ZooKeeper client's thread has panicked");
         }
     }
 }

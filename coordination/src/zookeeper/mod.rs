@@ -292,7 +292,7 @@ impl Coordinator for ZooKeeperCoordinator {
             self.shared.watches.end();
             let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
             if let Some(Err(_)) = thread.map(JoinHandle::join) {
-                tracing::error!("the thread that holds ZooKeeper's session has panicked");
+                tracing::error!(event = "panic", "the thread that holds ZooKeeper's session has panicked");
             }
         })
     }

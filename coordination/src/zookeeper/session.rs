@@ -107,7 +107,13 @@ impl Sessions {
                 Err(failure) => {
                     if let Some(attempts_unsaid) = warnings.pass_reason(&failure.why) {
                         let hosts = self.options.hosts.join(",");
-                        tracing::warn!(hosts, why = failure.why, attempts_unsaid, "no session with ZooKeeper");
+                        tracing::warn!(
+                            hosts,
+                            why = failure.why,
+                            attempts_unsaid,
+                            event = "zookeeper_session_failed",
+                            "no session with ZooKeeper"
+                        );
                     }
                     self.shared.failed(failure);
                 }

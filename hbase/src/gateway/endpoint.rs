@@ -79,7 +79,12 @@ impl Endpoint {
             state.idle.clear();
             drop(state);
             let gateway = &self.address;
-            tracing::warn!(gateway, reason, "a gateway of HBase does not answer: it is passed over while another does");
+            tracing::warn!(
+                gateway,
+                reason,
+                event = "hbase_gateway_unreachable",
+                "a gateway of HBase does not answer: it is passed over while another does"
+            );
             self.changes.notify_waiters();
         }
     }

@@ -109,7 +109,7 @@ impl Keeper {
             self.shared.set_away(&error);
             let why = error.to_string();
             if warnings.pass_reason(&why).is_some() {
-                tracing::warn!(why, "no session with PostgreSQL");
+                tracing::warn!(why, event = "postgres_session_failed", "no session with PostgreSQL");
             }
             failures = failures.saturating_add(1);
             closing.run_until_cancelled(sleep(BACKOFF.delay(failures).mul_f64(1.0 + fastrand::f64() / 2.0))).await;

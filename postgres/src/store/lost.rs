@@ -73,7 +73,7 @@ impl Witness {
             state.lost.clear();
         }
         state.lost.insert(partition);
-        tracing::warn!(queue, partition, "PostgreSQL has lost acknowledged messages");
+        tracing::warn!(queue, partition, event = "postgres_messages_lost", "PostgreSQL has lost acknowledged messages");
     }
 
     pub(super) fn warning(&self, queue: &str) -> Option<String> {

@@ -72,7 +72,7 @@ impl Connections {
         if let Err(error) = ended
             && error.is_panic()
         {
-            tracing::error!(%error, "the task of a connection panicked, the connection is closed");
+            tracing::error!(%error, event = "panic", "the task of a connection panicked, the connection is closed");
         }
         if let Some((number, watch)) = self.watches.remove(&id) {
             self.evictable.remove(&number);

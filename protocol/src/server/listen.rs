@@ -163,7 +163,7 @@ impl Accepting<'_> {
         let pause = BACKOFF.delay(failures);
         self.pause = Some((failures, Instant::now() + pause));
         if let Some(suppressed) = self.errors.pass() {
-            tracing::error!(%error, suppressed, ?pause, "cannot accept connections");
+            tracing::error!(%error, suppressed, ?pause, event = "accept_failed", "cannot accept connections");
         }
     }
 

@@ -195,6 +195,7 @@ impl SharedExpiryClock {
         match report {
             Some(ClockReport::Doubted { by_ms }) => tracing::warn!(
                 by_ms,
+                event = "clock_jumped",
                 "the wall clock has jumped: expiry ignores the new time until it has been stable for 10 minutes"
             ),
             Some(ClockReport::Believed { by_ms }) => {

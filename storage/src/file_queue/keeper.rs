@@ -49,7 +49,7 @@ fn make_durable(shared: &Shared) {
     if shared.state().unsynced_since.is_some()
         && let Err(error) = shared.sync_elements()
     {
-        tracing::error!(%error, "the most recent offers may not be durable");
+        tracing::error!(%error, event = "file_queue_sync_failed", "the most recent offers may not be durable");
     }
     if shared.state().polled_since.is_some()
         && let Err(error) = shared.commit(false)

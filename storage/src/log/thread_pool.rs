@@ -136,7 +136,7 @@ impl JobQueue {
     fn work(&self) {
         while let Some(job) = self.next() {
             if catch_unwind(AssertUnwindSafe(job)).is_err() {
-                tracing::error!("a storage thread panicked and continues with its next job");
+                tracing::error!(event = "panic", "a storage thread panicked and continues with its next job");
             }
         }
     }

@@ -174,7 +174,7 @@ impl CheckpointUpdater {
         *self.last_error.lock() = result.as_ref().err().cloned();
         let Err(error) = &result else { return result.unwrap_or(false) };
         if self.warnings.pass().is_some() {
-            tracing::warn!(path, "checkpoint not written, tried again: {error}");
+            tracing::warn!(path, event = "checkpoint_write_failed", "checkpoint not written, tried again: {error}");
         }
         false
     }

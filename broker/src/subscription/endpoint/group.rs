@@ -98,6 +98,7 @@ impl EndpointGroup {
                 queue = self.reporter.queue,
                 subscriber = self.reporter.name,
                 dead_letters,
+                event = "subscription_failing",
                 "failing: so many dead letters in a row that dead-lettering is suspended until a message is consumed; last error: {reason}"
             );
         }
@@ -271,7 +272,13 @@ impl EndpointGroup {
         if now >= State::Suspect && has_healthy && !std::mem::replace(&mut endpoint.scheduler().is_reported, true) {
             let Reporter { queue, name: subscriber, .. } = &*self.reporter;
             let reason = self.reporter.last_logged_error();
-            tracing::warn!(queue, subscriber, endpoint = &*endpoint.address, "passed over while others answer: {reason}");
+            tracing::warn!(
+                queue,
+                subscriber,
+                endpoint = &*endpoint.address,
+                event = "endpoint_unhealthy",
+                "passed over while others answer: {reason}"
+            );
         }
         // In a rolling deployment, the last healthy endpoint stops just after another has come back.
         for other in others.iter().filter(|_| before == State::Healthy && !has_healthy) {

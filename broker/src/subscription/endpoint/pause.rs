@@ -16,7 +16,9 @@ pub async fn pause(metadata: &MetadataStore, reporter: &Reporter, endpoint: &End
         Ok::<_, MetadataError>(())
     };
     match metadata.update(&paths::subscriber(queue, subscriber), pause).await {
-        Ok(Some(stored)) if stored.record.paused => tracing::warn!(queue, subscriber, "paused by its webhook: {reason}"),
+        Ok(Some(stored)) if stored.record.paused => {
+            tracing::warn!(queue, subscriber, event = "webhook_paused", "paused by its webhook: {reason}")
+        }
         Ok(_) => {}
         Err(error) => tracing::warn!(queue, subscriber, "{reason}, but the pause cannot be stored: {error}"),
     }

@@ -65,10 +65,22 @@ impl Reporter {
     pub fn log_missing(&self, partition: i16, after: MessageId, expired: u64, damaged: u64) {
         let (queue, subscriber) = (&self.queue, &self.name);
         if expired > 0 {
-            tracing::warn!(queue, subscriber, partition, "{expired} messages expired unread, starting after {after}");
+            tracing::warn!(
+                queue,
+                subscriber,
+                partition,
+                event = "messages_expired_unread",
+                "{expired} messages expired unread, starting after {after}"
+            );
         }
         if damaged > 0 {
-            tracing::error!(queue, subscriber, partition, "{damaged} messages are damaged and are not delivered");
+            tracing::error!(
+                queue,
+                subscriber,
+                partition,
+                event = "messages_damaged",
+                "{damaged} messages are damaged and are not delivered"
+            );
         }
     }
 
@@ -86,7 +98,7 @@ impl Reporter {
         let (mut last, logged) = (self.last_error.lock(), without_excerpt(text));
         let is_new = last.as_ref().is_none_or(|last| without_excerpt(&last.text) != logged);
         if let Some(held_back) = self.error_lines.pass_up_to(if is_new { MAX_LINES } else { 1 }) {
-            tracing::warn!(queue = self.queue, subscriber = self.name, held_back, "call failed: {logged}");
+            tracing::warn!(queue = self.queue, subscriber = self.name, held_back, event = "call_failed", "call failed: {logged}");
         }
         *last = Some(LastError { text: text.to_owned(), at: Moment::now() });
     }

@@ -82,7 +82,7 @@ impl Index {
             Ok(database) => self.set_database(Some(database)),
             Err(reason) => {
                 if generation.is_some() {
-                    tracing::warn!(folder = %folder.display(), reason, "the index is built anew from the logs");
+                    tracing::warn!(folder = %folder.display(), reason, event = "index_rebuilding", "the index is built anew from the logs");
                 }
                 self.clear(folder);
                 self.is_unmade.store(true, SeqCst);
@@ -131,7 +131,7 @@ impl Index {
                 self.set_database(Some(database));
             }
             Err(reason) => {
-                tracing::error!(folder = %folder.display(), reason, "there is no index: reads of old messages take longer");
+                tracing::error!(folder = %folder.display(), reason, event = "index_unavailable", "there is no index: reads of old messages take longer");
                 self.is_wrong.fetch_or(was_full || self.is_disk_full(), SeqCst);
             }
         }
@@ -175,7 +175,7 @@ impl Index {
     /// The index is not used any more, until it is built anew.
     pub(super) fn drop_wrong(&self, reason: &str) {
         if !self.is_wrong.swap(true, SeqCst) {
-            tracing::error!(reason, "discarding the index and rebuilding it from the logs");
+            tracing::error!(reason, event = "index_damaged", "discarding the index and rebuilding it from the logs");
         }
         self.set_database(None);
         self.checkpoint().generation = None;

@@ -343,16 +343,16 @@ impl<'a> Scan<'a> {
         for segment in self.log.segments.values() {
             let path = segment.path.display();
             if segment.file_len() == 0 {
-                tracing::error!(queue, %path, "a segment of the log is missing: the rest is served");
+                tracing::error!(queue, %path, event = "segment_missing", "a segment of the log is missing: the rest is served");
             } else if self.log.damages.contains(&LogPosition { epoch: segment.epoch, offset: 0 }) {
-                tracing::error!(queue, %path, "the header of a segment is damaged");
+                tracing::error!(queue, %path, event = "segment_header_damaged", "the header of a segment is damaged");
             }
             let Some(found) = self.replays.get(&segment.epoch) else { continue };
             if found.torn_bytes > 0 {
-                tracing::warn!(queue, %path, offset = found.end, bytes = found.torn_bytes, "a torn tail of the log is cut");
+                tracing::warn!(queue, %path, offset = found.end, bytes = found.torn_bytes, event = "log_tail_discarded", "a torn tail of the log is cut");
             }
             for (offset, bytes) in &found.holes {
-                tracing::error!(queue, %path, offset, bytes, "a part of the log is damaged: the rest is served");
+                tracing::error!(queue, %path, offset, bytes, event = "log_damaged", "a part of the log is damaged: the rest is served");
                 self.log.damages.push(LogPosition { epoch: segment.epoch, offset: *offset });
             }
         }

@@ -45,7 +45,12 @@ impl Health {
         match failure {
             Failure::Rejected(error) => self.rejection.lock().insert(error).clone(),
             Failure::Uncertain(reason) => {
-                tracing::error!(queue = self.queue, reason, "the log refuses writes until it is reopened");
+                tracing::error!(
+                    queue = self.queue,
+                    reason,
+                    event = "log_write_failed",
+                    "the log refuses writes until it is reopened"
+                );
                 self.poisoned(self.poison.get_or_init(|| reason).clone())
             }
         }

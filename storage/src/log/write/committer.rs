@@ -103,7 +103,13 @@ impl Committer {
         drop(intake);
         if let Some(behind_ms) = behind_ms {
             let queue = &self.log.spec.name;
-            tracing::warn!(queue, partition, behind_ms, "the clock is behind the last id: new ids follow that one instead");
+            tracing::warn!(
+                queue,
+                partition,
+                behind_ms,
+                event = "clock_behind",
+                "the clock is behind the last id: new ids follow that one instead"
+            );
         }
         if was_idle && !self.commit_inline() {
             self.schedule();
