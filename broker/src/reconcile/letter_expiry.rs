@@ -37,12 +37,18 @@ impl LetterExpiry {
                 let key = (record.uid, summary.subscriber);
                 let (subscriber, logged) = (&key.1, before.remove(&key).unwrap_or_default());
                 if summary.expired > logged.expired {
-                    tracing::warn!(%queue, subscriber, count = summary.expired - logged.expired, event = "dead_letters_expired", "dead letters expired");
+                    tracing::warn!(
+                        %queue, subscriber, count = summary.expired - logged.expired, event = "dead_letters_expired",
+                        "dead letters expired"
+                    );
                 }
                 let age = summary.oldest.map(|oldest| letters.store.now().earliest_ms.saturating_sub(oldest.timestamp) / 1000);
                 let seconds_left = age.and_then(|age| expires_soon(age, record.ttl_seconds));
                 if seconds_left.is_some() && !logged.expiring {
-                    tracing::warn!(%queue, subscriber, seconds_left, event = "dead_letters_expiring", "dead letters are about to expire: redrive or drop them");
+                    tracing::warn!(
+                        %queue, subscriber, seconds_left, event = "dead_letters_expiring",
+                        "dead letters are about to expire: redrive or drop them"
+                    );
                 }
                 self.logged.insert(key, Logged { expiring: seconds_left.is_some(), expired: summary.expired });
             }

@@ -40,7 +40,10 @@ async fn check(queue: &Queue, subscription: &Subscription) {
         let Some(oldest) = queue.backlog(&worker, 0).await.ok().and_then(|backlog| backlog.oldest) else { continue };
         behind_seconds = behind_seconds.max(now.saturating_sub(oldest.timestamp) / 1000);
         if is_stalled {
-            tracing::error!(queue = %name, subscriber, partition, event = "delivery_stalled", "it rested although there are messages for it, and is started again");
+            tracing::error!(
+                queue = %name, subscriber, partition, event = "delivery_stalled",
+                "it rested although there are messages for it, and is started again"
+            );
             SubscriptionWorker::wake(&worker);
         }
     }

@@ -55,7 +55,10 @@ pub(super) fn recover(disk: &dyn Disk, dir: &Path, boot: &[u8]) -> io::Result<Re
             let why = found.and_then(Result::err);
             if why.is_some() || !listing.segments.is_empty() {
                 let why = why.unwrap_or_else(|| "it is missing".to_owned());
-                tracing::error!(dir = %dir.display(), why, event = "file_queue_damaged", "the index of a file queue is lost: polled elements may be returned again");
+                tracing::error!(
+                    dir = %dir.display(), why, event = "file_queue_damaged",
+                    "the index of a file queue is lost: polled elements may be returned again"
+                );
             }
             None
         }
@@ -137,7 +140,10 @@ impl Recovery<'_> {
             }
             Err(why) => {
                 let kept = folder::damaged_path(self.dir, number);
-                tracing::error!(path = %path.display(), why, kept = %kept.display(), event = "file_queue_damaged", "a segment of a file queue is lost");
+                tracing::error!(
+                    path = %path.display(), why, kept = %kept.display(), event = "file_queue_damaged",
+                    "a segment of a file queue is lost"
+                );
                 return self.set_aside(number, &kept);
             }
         };

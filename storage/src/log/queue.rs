@@ -59,7 +59,10 @@ impl QueueLog {
             let delayed = LocalTable::new(Arc::clone(shared), dir.clone(), spec.uid);
             // A damaged table or a full disk must not take the whole queue offline.
             if let Err(error) = delayed.forget_keys() {
-                tracing::warn!(queue = spec.name, %error, event = "idempotency_cleanup_failed", "cannot remove the idempotency keys of delayed puts after a downgrade");
+                tracing::warn!(
+                    queue = spec.name, %error, event = "idempotency_cleanup_failed",
+                    "cannot remove the idempotency keys of delayed puts after a downgrade"
+                );
             }
             delayed.close();
         }

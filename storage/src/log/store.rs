@@ -329,7 +329,10 @@ impl MessageStore for SegmentStore {
             match closer {
                 Ok(_) => drop(end.await),
                 Err(error) => {
-                    tracing::error!(%error, event = "store_close_failed", "the store cannot be closed cleanly: the next start recovers it")
+                    tracing::error!(
+                        %error, event = "store_close_failed",
+                        "the store cannot be closed cleanly: the next start recovers it"
+                    )
                 }
             }
         })

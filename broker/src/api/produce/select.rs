@@ -50,7 +50,8 @@ fn header_key<'a>(queue: &Queue, batch: &'a PutBatch) -> Option<&'a [u8]> {
             tracing::warn!(
                 queue = %queue.name,
                 puts,
-                event = "put_keys_mixed", "a put has different hq-key headers, so its keys do not select its partition and may lose their order"
+                event = "put_keys_mixed",
+                "a put has different hq-key headers, so its keys do not select its partition and may lose their order"
             );
         }
     }

@@ -91,7 +91,10 @@ fn apply(context: &WorkerContext, partition: i16, state: &mut WorkerState, lette
     match result {
         Ok(true) => {
             counters.dead_lettered.fetch_add(1, Ordering::Relaxed);
-            tracing::warn!(queue, subscriber, partition, %id, attempts, event = "dead_lettered", "dead-lettered: {}", without_excerpt(error));
+            tracing::warn!(
+                queue, subscriber, partition, %id, attempts, event = "dead_lettered",
+                "dead-lettered: {}", without_excerpt(error)
+            );
             context.note(partition, What::Buried { id: *id });
         }
         Ok(false) => {

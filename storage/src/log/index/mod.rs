@@ -82,7 +82,10 @@ impl Index {
             Ok(database) => self.set_database(Some(database)),
             Err(reason) => {
                 if generation.is_some() {
-                    tracing::warn!(folder = %folder.display(), reason, event = "index_rebuilding", "the index is built anew from the logs");
+                    tracing::warn!(
+                        folder = %folder.display(), reason, event = "index_rebuilding",
+                        "the index is built anew from the logs"
+                    );
                 }
                 self.clear(folder);
                 self.is_unmade.store(true, SeqCst);
@@ -131,7 +134,10 @@ impl Index {
                 self.set_database(Some(database));
             }
             Err(reason) => {
-                tracing::error!(folder = %folder.display(), reason, event = "index_unavailable", "there is no index: reads of old messages take longer");
+                tracing::error!(
+                    folder = %folder.display(), reason, event = "index_unavailable",
+                    "there is no index: reads of old messages take longer"
+                );
                 self.is_wrong.fetch_or(was_full || self.is_disk_full(), SeqCst);
             }
         }

@@ -202,7 +202,10 @@ impl<'a> QueueDirs<'a> {
         let last = self.quarantined()?.into_iter().find(|dir| dir.name.eq_ignore_ascii_case(name));
         let number = last.and_then(|dir| dir.quarantine_number).unwrap_or(0).saturating_add(1);
         let path = self.quarantine.join(format!("{name}@{number}"));
-        tracing::warn!(queue = name, path = %path.display(), event = "data_quarantined", "data of another queue of this name is quarantined");
+        tracing::warn!(
+            queue = name, path = %path.display(), event = "data_quarantined",
+            "data of another queue of this name is quarantined"
+        );
         Ok(path)
     }
 

@@ -349,10 +349,16 @@ impl<'a> Scan<'a> {
             }
             let Some(found) = self.replays.get(&segment.epoch) else { continue };
             if found.torn_bytes > 0 {
-                tracing::warn!(queue, %path, offset = found.end, bytes = found.torn_bytes, event = "log_tail_discarded", "a torn tail of the log is cut");
+                tracing::warn!(
+                    queue, %path, offset = found.end, bytes = found.torn_bytes, event = "log_tail_discarded",
+                    "a torn tail of the log is cut"
+                );
             }
             for (offset, bytes) in &found.holes {
-                tracing::error!(queue, %path, offset, bytes, event = "log_damaged", "a part of the log is damaged: the rest is served");
+                tracing::error!(
+                    queue, %path, offset, bytes, event = "log_damaged",
+                    "a part of the log is damaged: the rest is served"
+                );
                 self.log.damages.push(LogPosition { epoch: segment.epoch, offset: *offset });
             }
         }

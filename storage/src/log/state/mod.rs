@@ -193,7 +193,10 @@ impl LogState {
         if damages.len() < MAX_DAMAGES && damages.insert(LogPosition { epoch: segment.epoch, offset }) {
             self.shared.counters.add(|c| &c.damaged_blocks, 1);
             let path = segment.path.display();
-            tracing::error!(queue = self.spec.name, %path, offset, event = "block_skipped", "{what}: it is skipped, the rest is served");
+            tracing::error!(
+                queue = self.spec.name, %path, offset, event = "block_skipped",
+                "{what}: it is skipped, the rest is served"
+            );
         }
     }
 
