@@ -178,11 +178,18 @@ impl Delivery {
         self.selector.start_call(call, head, self.policy, &mut self.pending, capacity, now).map(Action::Send)
     }
 
-    /// Returns true if more reads might find a key that should go before the next call. `poll` then asks for them.
-    pub fn look_further(&mut self, now: Instant) -> bool {
-        let is_useful = self.policy.is_keyed() && self.next_head(now).is_some_and(|head| head.run.backlog >= LARGE_BACKLOG);
-        self.has_reloaded &= !is_useful;
-        is_useful
+    /// Whether a key with a large backlog would lead the next call, so that more reads might find one that should go first.
+    pub fn is_backlog_next(&self, now: Instant) -> bool {
+        self.policy.is_keyed() && self.next_head(now).is_some_and(|head| head.run.backlog >= LARGE_BACKLOG)
+    }
+
+    /// Lets `poll` ask for another reload before the next call.
+    pub const fn allow_reload(&mut self) {
+        self.has_reloaded = false;
+    }
+
+    pub fn evict_after(&mut self, id: MessageId) {
+        self.runs_where(|run| run.first > id).for_each(Run::evict);
     }
 
     /// Whether `poll` would return an action.

@@ -19,6 +19,7 @@ mod source;
 mod state;
 mod subscription_worker;
 mod timers;
+mod turn_reads;
 
 pub use context::{Retention, WorkerContext};
 pub use letter_gate::LetterGate;

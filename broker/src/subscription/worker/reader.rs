@@ -12,6 +12,7 @@ use super::buffer::{Scan, ScanBuffer};
 use super::expiry;
 use super::state::{Turn, Update, WorkerState};
 use super::subscription_worker::SubscriptionWorker;
+use super::turn_reads::TurnReads;
 use crate::partition::{Hole, MessageScanner};
 use crate::subscription::checkpoint::Urgency;
 use crate::subscription::delivery::{Action, Capacity, Effect, Event};
@@ -20,10 +21,6 @@ use crate::subscription::flow::TransitPermit;
 use crate::subscription::report::What;
 
 const STORE_ERROR_BACKOFF: Duration = Duration::from_secs(1);
-/// While only large backlogs are waiting, a turn may read once more for each such period since the previous turn. Otherwise slow
-/// handlers, which leave few turns, would also slow down the search for other keys.
-const TIME_PER_EXTRA_READ: Duration = Duration::from_millis(5);
-const MAX_EXTRA_READS: u128 = 1000;
 
 /// A sender's access to a worker's messages.
 #[derive(Debug)]
@@ -37,14 +34,13 @@ impl<'a> BatchReader<'a> {
         Self { worker, capacity }
     }
 
-    /// Requires the worker's turn. A turn keeps about one read and one reload, which bounds its memory.
+    /// Requires the worker's turn.
     pub async fn next_batch(&self, endpoint: Arc<str>, memory: TransitPermit) -> Option<Batch> {
         let (context, partition) = (&self.worker.context, self.worker.partition());
         if expiry::is_check_due(&mut self.worker.state.lock()) {
             Box::pin(self.worker.drop_expired()).await;
         }
-        let (mut has_read, mut has_reloaded) = (false, false);
-        let mut extra_reads = None;
+        let mut reads = None;
         loop {
             let (action, epoch) = {
                 let (mut state, now) = (self.worker.state.lock(), Instant::now());
@@ -56,33 +52,19 @@ impl<'a> BatchReader<'a> {
                     return state.start_redelivery(self.capacity, endpoint, memory);
                 }
                 state.account_runs(now);
-                let since_last = now - std::mem::replace(&mut state.timers.polled, now);
-                let allowed = (since_last.as_millis() / TIME_PER_EXTRA_READ.as_millis()).min(MAX_EXTRA_READS);
-                let loaded = |state: &WorkerState| state.delivery.loaded_bytes();
-                let (left, loaded_before) =
-                    extra_reads.get_or_insert_with(|| (allowed, if allowed > 0 { loaded(&state) } else { 0 }));
-                if *left > 0
-                    && (has_read || has_reloaded)
-                    && loaded(&state) < *loaded_before + self.capacity.bytes / 4
-                    && state.delivery.look_further(now)
-                {
-                    (has_read, has_reloaded, *left) = (false, false, *left - 1);
-                }
-                let can_read = !has_read && state.can_read(now);
+                let reads = reads.get_or_insert_with(|| TurnReads::begin(&mut state, now));
+                reads.extend(&mut state, self.capacity.bytes, now);
+                let can_read = !reads.has_read && state.can_read(now);
                 match state.delivery.poll(self.capacity, can_read, now)? {
                     Action::Send(request) => return state.start_call(request, endpoint, memory, None),
+                    action if !reads.take(&action) => return None,
                     action => (action, state.reading.epoch),
                 }
             };
             let result = match action {
-                Action::Read(messages) => {
-                    has_read = true;
-                    self.read(messages, epoch).await
-                }
-                Action::Reload(ids, bytes) if !std::mem::replace(&mut has_reloaded, true) => {
-                    Box::pin(self.reload(ids, bytes, epoch)).await
-                }
-                Action::Reload(..) | Action::Send(_) => return None,
+                Action::Read(messages) => self.read(messages, epoch).await,
+                Action::Reload(ids, bytes) => Box::pin(self.reload(ids, bytes, epoch)).await,
+                Action::Send(_) => return None,
             };
             if let Err(error) = result {
                 // `NotHeld` is a normal part of a handover.
