@@ -178,9 +178,16 @@ impl Delivery {
         self.selector.start_call(call, head, self.policy, &mut self.pending, capacity, now).map(Action::Send)
     }
 
-    /// Whether a key with a large backlog would lead the next call, so that more reads might find one that should go first.
+    /// Whether the key that would lead the next call may have a large backlog, so that more reads might find one that should go first.
     pub fn is_backlog_next(&self, now: Instant) -> bool {
-        self.policy.is_keyed() && self.next_head(now).is_some_and(|head| head.run.backlog >= LARGE_BACKLOG)
+        if !self.policy.is_keyed() {
+            return false;
+        }
+        // A few large messages do not show the backlogs yet.
+        let is_unclear = self.pending.parked().keys().is_empty() && u64::from(self.room()) > self.pending.messages();
+        let may_be_large =
+            |head: Head<'_>| head.run.backlog >= LARGE_BACKLOG || (!head.overtakes && (is_unclear || head.run.is_parked));
+        self.next_head(now).is_some_and(may_be_large)
     }
 
     /// Lets `poll` ask for another reload before the next call.

@@ -167,6 +167,10 @@ impl SubscriptionWorker {
         state.hold.begin_if(|| !self.context.gate.is_leaving(self.partition));
         if matches!(state.turn, Turn::Idle | Turn::Parked) && !state.is_closed {
             if state.has_work(now) {
+                if state.calls.is_empty() && state.delivery.oldest().is_none() {
+                    // Idle time earns no extra reads.
+                    state.timers.polled = now;
+                }
                 endpoint = self.context.dispatcher.enqueue(Arc::clone(self) as _);
                 state.turn = if endpoint.is_some() { Turn::Queued } else { Turn::Parked };
             } else {
