@@ -98,3 +98,23 @@ fn a_subscriber_can_get_less_than_one_message_per_second() {
     broker.subscribe("q", "s", &receiver.url(), &[("rate-messages", "30/m")]);
     assert!(receiver.wait_for(2)[1].at - started >= Duration::from_secs(2));
 }
+
+#[test]
+fn a_quiet_key_passes_large_messages_that_do_not_fit_in_memory() {
+    let receiver = Receiver::start(|_, _| {
+        std::thread::sleep(Duration::from_millis(100));
+        status("200")
+    });
+    let broker = Broker::with_flags(&["--memory-limit", "64MiB", "--durability", "async"]);
+    broker.create("q", 1);
+    let mut client = broker.gateway();
+    for key in (b'a'..b'u').cycle().take(200) {
+        let headers = BTreeMap::from([("hq-key".to_owned(), vec![key])]);
+        let message = TMessage::new(None, None, b"t".to_vec(), vec![key; 200_000], headers);
+        gateway::put_for_ids(&mut client, "q", 0, vec![message]).unwrap();
+    }
+    put(&broker, &["quiet"]);
+    broker.subscribe("q", "s", &receiver.url(), &[("ordering", "key"), ("connections", "1")]);
+    wait("the quiet key arrives", PATIENCE, || count(&receiver, "quiet") == 1);
+    assert!(receiver.bodies().iter().position(|body| body == "quiet") < Some(80));
+}
