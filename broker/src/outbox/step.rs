@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 use futures_util::{FutureExt, StreamExt, stream};
 use hqueue_postgres::Error;
-use hqueue_postgres::outbox::{Claim, Row, Session};
+use hqueue_postgres::outbox::{Batch, Claim, Row, Session};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -107,7 +107,13 @@ impl Term {
         memory: &mut Reservation,
     ) -> Result<Step, Interruption> {
         let queue = target.queue.name.to_string();
-        let rows = self.session.read(&queue, progress.after, progress.max_rows, to_i64(target.batch_bytes())).await?;
+        let rows = loop {
+            let (max_bytes, room) = (to_i64(target.batch_bytes()), to_i64(memory.size() / COPIES));
+            match self.session.read(&queue, progress.after, progress.max_rows, max_bytes, room).await? {
+                Batch::Rows(rows) => break rows,
+                Batch::TooLarge(bytes) => self.make_room(memory, bytes).await,
+            }
+        };
         progress.after = rows.first().map_or(floor, |first| floor.min(first.id - 1));
         if rows.is_empty() {
             return Ok(Step::Empty);
@@ -130,6 +136,8 @@ impl Term {
             // The queue was recreated, so it has none of the rows. They are claimed again for its partitions.
             return self.put(target, progress, Vec::new(), Vec::new()).await;
         };
+        let bytes = self.session.claimed_bytes(claim).await?;
+        self.make_room(memory, bytes).await;
         let since = Instant::now();
         // The broker that claimed the rows has accepted their size.
         let messages = self.validate(target, self.session.read_claimed(claim).await?, usize::MAX, memory).await?;
@@ -137,6 +145,16 @@ impl Term {
         let (stored, missing) = split_stored(target, &mut claim.positions, requests).await?;
         self.session.confirm(since).await?;
         self.put(target, progress, missing, stored.into_iter().flat_map(|request| request.ids).collect()).await
+    }
+
+    /// Waits until `memory` is large enough to read rows of this size.
+    async fn make_room(&self, memory: &mut Reservation, bytes: i64) {
+        let size = COPIES * usize::try_from(bytes).unwrap_or(0);
+        if size > memory.size() {
+            // Steps that kept their memory while they waited for more could deadlock.
+            memory.set(0);
+            *memory = self.host.memory.reserve(Tenant::BROKER, size).await;
+        }
     }
 
     /// Sends the requests, deletes the stored rows, and ends the claim unless an outcome is unknown.

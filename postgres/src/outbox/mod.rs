@@ -10,7 +10,7 @@ mod source;
 mod watcher;
 
 pub use census::{Backlog, Census};
-pub use rows::{Claim, Row};
+pub use rows::{Batch, Claim, Row};
 pub use session::Session;
 pub use source::Source;
 pub use watcher::Watcher;

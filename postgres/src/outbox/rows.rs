@@ -20,6 +20,8 @@ pub struct Row {
 impl Row {
     pub(super) const COLUMNS: &str = "id, (date_part('epoch', created_at) * 1e6::float8)::int8,
         ceil(date_part('epoch', deliver_at) * 1e3::float8)::int8, topic, key, headers::text, value";
+    pub(super) const BYTES: &str = "128 + octet_length(topic) + octet_length(value)
+        + coalesce(octet_length(key), 0) + coalesce(octet_length(headers::text), 0)";
 
     pub(super) fn decode(row: &tokio_postgres::Row) -> Result<Self, tokio_postgres::Error> {
         Ok(Self {
@@ -32,6 +34,14 @@ impl Row {
             value: row.try_get(6)?,
         })
     }
+}
+
+/// The result of reading a queue's next rows.
+#[derive(Debug)]
+pub enum Batch {
+    Rows(Vec<Row>),
+    /// The first row has this many bytes, which is more than the reader has room for.
+    TooLarge(i64),
 }
 
 /// A batch that is recorded before it is put, so that any relay can repeat the same requests. A queue has at most one.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::rows::{Claim, Row};
+use super::rows::{Batch, Claim, Row};
 use super::source::{Source, check_version, query};
 use crate::connection::{Connection, Parameters};
 use crate::error::Error;
@@ -63,19 +63,36 @@ impl Session {
         Ok(())
     }
 
-    /// The first rows of a queue with ids above `after`. Only a single row can exceed `max_bytes`.
-    pub async fn read(&self, queue: &str, after: i64, max_rows: i64, max_bytes: i64) -> Result<Vec<Row>, Error> {
+    /// The first rows of a queue with ids above `after`. Only a single row can exceed `max_bytes`, and only up to `room`.
+    pub async fn read(&self, queue: &str, after: i64, max_rows: i64, max_bytes: i64, room: i64) -> Result<Batch, Error> {
         // With `queue = $1`, the planner could use the primary key, and read past the backlogs of other queues.
         let sql = format!(
-            "SELECT {} FROM (
-                SELECT *, row_number() OVER earlier AS number, sum(128 + octet_length(topic) + octet_length(value)
-                    + coalesce(octet_length(key), 0) + coalesce(octet_length(headers::text), 0)) OVER earlier AS bytes
-                FROM hqueue_outbox.messages WHERE (queue, id) > ($1, $2) AND queue <= $1 AND queue <> ''
-                WINDOW earlier AS (ORDER BY queue, id ROWS UNBOUNDED PRECEDING) ORDER BY queue, id LIMIT $3
-            ) AS head WHERE number = 1 OR bytes <= $4 ORDER BY queue, id",
-            Row::COLUMNS
+            "SELECT {}, bytes FROM (
+                SELECT queue, id, created_at, deliver_at, topic, key, bytes,
+                    CASE WHEN bytes <= $5 THEN headers END AS headers, CASE WHEN bytes <= $5 THEN value ELSE '' END AS value
+                FROM (
+                    SELECT *, row_number() OVER earlier AS number, sum({}) OVER earlier AS bytes
+                    FROM hqueue_outbox.messages WHERE (queue, id) > ($1, $2) AND queue <= $1 AND queue <> ''
+                    WINDOW earlier AS (ORDER BY queue, id ROWS UNBOUNDED PRECEDING) ORDER BY queue, id LIMIT $3
+                ) AS head WHERE number = 1 OR bytes <= $4
+            ) AS batch ORDER BY queue, id",
+            Row::COLUMNS,
+            Row::BYTES
         );
-        query(&self.connection, &sql, &[&queue, &after, &max_rows, &max_bytes], Row::decode).await
+        let rows: Vec<(Row, i64)> = query(&self.connection, &sql, &[&queue, &after, &max_rows, &max_bytes, &room], |row| {
+            Ok((Row::decode(row)?, row.try_get(7)?))
+        })
+        .await?;
+        let bytes = rows.last().map_or(0, |(_, bytes)| *bytes);
+        Ok(if bytes > room { Batch::TooLarge(bytes) } else { Batch::Rows(rows.into_iter().map(|(row, _)| row).collect()) })
+    }
+
+    /// The size of the rows that [`read_claimed`](Self::read_claimed) returns.
+    pub async fn claimed_bytes(&self, claim: &Claim) -> Result<i64, Error> {
+        let sql = format!("SELECT coalesce(sum({}), 0) FROM hqueue_outbox.messages WHERE id = ANY($1)", Row::BYTES);
+        let ids: Vec<_> = claim.rows.keys().collect();
+        let sums: Vec<i64> = query(&self.connection, &sql, &[&ids], |row| row.try_get(0)).await?;
+        Ok(sums.first().copied().unwrap_or(0))
     }
 
     /// The rows of a claim that are not settled yet.

@@ -3,6 +3,7 @@
 mod blocked;
 mod guide;
 mod history;
+mod memory;
 mod recovery;
 mod rig;
 mod schema;
