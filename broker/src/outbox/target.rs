@@ -96,7 +96,7 @@ impl<'a> Target<'a> {
     pub async fn put(&self, request: Request) -> (Vec<i64>, Outcome) {
         let Request { partition, ids, batch, options, .. } = request;
         let never_fits = match ids.len() {
-            1 => self.queue.max_bytes().is_some_and(|limit| batch.byte_len() as u64 > limit),
+            1 => self.limit_of_owner(partition).is_some_and(|limit| batch.byte_len() as u64 > limit),
             // The limit was lowered after the claim.
             _ => batch.byte_len() > 2 * self.batch_bytes(),
         };
@@ -110,5 +110,13 @@ impl<'a> Target<'a> {
             },
         };
         (ids, outcome)
+    }
+
+    /// In a cluster, each broker has a share of the queue's size limit, in proportion to its partitions.
+    fn limit_of_owner(&self, partition: i16) -> Option<u64> {
+        let (limit, partitions) = (self.queue.max_bytes()?, self.queue.partitions());
+        let assignment = self.queue.assignment().filter(|assignment| assignment.is_complete(partitions));
+        let owned = assignment.as_ref().and_then(|all| Some(all.partitions_of(all.broker_of(partition)?).count() as u64));
+        Some(owned.map_or(limit, |owned| limit.saturating_mul(owned) / u64::from(partitions.unsigned_abs().max(1))))
     }
 }
