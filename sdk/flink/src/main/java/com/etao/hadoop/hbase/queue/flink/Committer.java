@@ -13,6 +13,7 @@ import java.util.concurrent.ArrayBlockingQueue;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Consumer;
 import org.apache.flink.metrics.Counter;
 import org.apache.flink.metrics.MetricGroup;
 import org.apache.flink.util.concurrent.ExecutorThreadFactory;
@@ -29,6 +30,7 @@ final class Committer implements AutoCloseable {
   private final SourceSettings settings;
   private final Fetcher fetcher;
   private final Counter failures;
+  private final Consumer<String> warnings;
   private final NavigableMap<Long, List<Bookmark>> pending = new TreeMap<>();
   /** A newer commit replaces one that is still waiting. */
   private final ExecutorService thread = new ThreadPoolExecutor(0, 1, 1, TimeUnit.MINUTES, new ArrayBlockingQueue<>(1),
@@ -38,6 +40,11 @@ final class Committer implements AutoCloseable {
   private int consecutiveFailures;
 
   Committer(SourceSettings settings, Fetcher fetcher, MetricGroup metrics) {
+    this(settings, fetcher, metrics, LOG::warn);
+  }
+
+  Committer(SourceSettings settings, Fetcher fetcher, MetricGroup metrics, Consumer<String> warnings) {
+    this.warnings = warnings;
     this.settings = settings;
     this.fetcher = fetcher;
     failures = metrics.counter("commitsFailed");
@@ -72,7 +79,7 @@ final class Committer implements AutoCloseable {
     } catch (HQueueException | RuntimeException error) {
       failures.inc();
       if (consecutiveFailures++ % FAILURES_PER_WARNING == 0) {
-        LOG.warn("cannot commit to subscriber {} of queue {}: {}", settings.subscriber, settings.endpoint.queue, error.getMessage());
+        warnings.accept("cannot commit to subscriber " + settings.subscriber + " of queue " + settings.endpoint.queue + ": " + error.getMessage());
       }
     }
   }
