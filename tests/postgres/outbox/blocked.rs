@@ -88,13 +88,13 @@ fn a_row_that_another_owner_rejects_fails_alone() {
 fn a_row_that_exceeds_its_owners_share_of_the_limit_fails_alone() {
     let (server, store) = (database(), Postgres::shared_url());
     let (owner, _relay) = (member(&store, &[]), member(&store, &["--outbox", &server.url()]));
-    owner.run(&["create", "q", "--partitions", "2", "--max-bytes", "400KB"]).text();
+    owner.run(&["create", "q", "--partitions", "2", "--max-bytes", "100KB"]).text();
     for partition in ["0", "1"] {
-        let put = || owner.run_with(&["put", "q", "--topic", "t", "--partition", partition], &vec![b'v'; 300_000]);
+        let put = || owner.run(&["put", "q", "--topic", "t", "--partition", partition, &"v".repeat(75_000)]);
         wait("its owner has half of the limit", PATIENCE, || put().to_string().contains("never fits"));
     }
     owner.run(&["truncate_queue", "q", "--yes"]).text();
-    server.sql("SELECT hqueue_outbox.put('q', 't', repeat('v', n), 'k') FROM unnest(ARRAY[300000, 1]) n");
+    server.sql("SELECT hqueue_outbox.put('q', 't', repeat('v', n), 'k') FROM unnest(ARRAY[75000, 1]) n");
     wait_for_status(&owner, "1 failed row for queue q");
     wait_until_relayed(&server);
 }
