@@ -9,7 +9,7 @@ final class FetchRound {
   /** A broker runs up to 64 calls of one connection at a time. */
   static final int MAX_PARTITIONS = 48;
   private static final int PARTITION_MESSAGES = 20_000;
-  private static final int PARTITION_BYTES = 1 << 20;
+  private static final int PARTITION_BYTES = 2 << 20;
   private static final int ROUND_BYTES = 8 << 20;
   /** Large messages and older brokers exceed the requested size. No further reply is read beyond this one. */
   private static final long MAX_BYTES = 2L * ROUND_BYTES;
