@@ -521,7 +521,14 @@ service HQueueService {
    */
   TIdentity identify(1: Text queueName) throws (1: HQueueError error),
   /** Creates or changes the subscriber as `subscribe` does, but registers no endpoint. For consumers that write their own znodes. */
-  TPrepared prepareSubscriber(1: Text queueName, 2: TRegistration registration) throws (1: HQueueError error)
+  TPrepared prepareSubscriber(1: Text queueName, 2: TRegistration registration) throws (1: HQueueError error),
+  /**
+   * Lets the broker answer this connection's puts and commits in any order, so that one queue cannot delay another. Returns how many calls
+   * may be in flight. For SDKs: a generated client expects its replies in order.
+   */
+  i32 reorderReplies() throws (1: HQueueError error),
+  /** Divides this connection into channels, each of which can attach a consumer (docs/protocol.md). Returns how many may be open. */
+  i32 openChannels() throws (1: HQueueError error)
 }
 
 /** The settings of a new queue. */
