@@ -1,4 +1,4 @@
-//! The log lines in `docs/operating.md` are those of the program.
+//! The log lines in `docs/alerts.md` are those of the program.
 
 use std::fs;
 use std::path::Path;
@@ -27,13 +27,13 @@ fn every_error_line_and_every_event_is_documented() {
         let (alerts, mut missing) = (alerts(level), calls(level));
         missing.retain(|call| level == "ERROR" || call.contains("event = "));
         missing.retain(|call| !alerts.iter().any(|row| has_phrase(call, &row[0])));
-        assert!(missing.is_empty(), "not in docs/operating.md: {missing:#?}");
+        assert!(missing.is_empty(), "not in docs/alerts.md: {missing:#?}");
     }
 }
 
 /// The documented rows of this level: phrase, level, event and meaning.
 fn alerts(level: &str) -> Vec<Vec<String>> {
-    let mut rows = Document::read("docs/operating.md").rows();
+    let mut rows = Document::read("docs/alerts.md").rows();
     rows.retain(|row| row.get(1).is_some_and(|cell| cell == level));
     rows
 }
