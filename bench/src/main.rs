@@ -10,7 +10,7 @@ use hqueue_bench::failure::{Doing, Failure, Outcome};
 use hqueue_bench::floor;
 use hqueue_bench::hbase::HBase;
 use hqueue_bench::peers::Peer;
-use hqueue_bench::report::{Machine, Report, Took, print, write_page};
+use hqueue_bench::report::{Machine, Report, ScenarioReport, Took, print, write_page};
 use hqueue_bench::scenarios::{self, Bench, Scenario};
 use hqueue_bench::sides::Places;
 use tokio::signal::unix::{SignalKind, signal};
@@ -65,10 +65,11 @@ struct RunOptions {
     /// How long `soak` runs, in seconds
     #[arg(long, default_value_t = 600)]
     soak_seconds: u64,
-    /// Run only the `headline`, `handlers`, `jobs` or `floods` cases whose name starts with this; for `spread`, `sync` or `async`
+    /// Run only the `headline`, `handlers`, `jobs` or `floods` cases whose name starts with this; for `spread`, any of
+    /// a size (`1`, `32`, `256`, `128`), `fixed` or `highest`, and `sync` or `async`, with commas between them
     #[arg(long, default_value = "")]
     case: String,
-    /// Messages per second in `spread`
+    /// Messages per second at the fixed rate of `spread`, and where its search for the highest rate starts
     #[arg(long, default_value_t = 20_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     spread_rate: u32,
     /// Ports of the receiver, each an endpoint of HQueue's subscriber; one where there are many subscribers
@@ -197,7 +198,13 @@ async fn run(options: RunOptions) -> Outcome<()> {
     }
     for scenario in wanted {
         let began = Instant::now();
-        report.scenarios.extend(scenarios::run(scenario, &bench).await?);
+        let save = |partial: &[ScenarioReport]| {
+            let mut report = report.clone();
+            report.scenarios.extend_from_slice(partial);
+            options.json.as_deref().map_or(Ok(()), |path| write_json(path, &report))
+        };
+        let results = scenarios::run(scenario, &bench, &save).await?;
+        report.scenarios.extend(results);
         report.took.push(Took { scenario: scenario.to_string(), minutes: began.elapsed().as_secs_f64() / 60.0 });
         if let Some(path) = &options.json {
             write_json(path, &report)?;
@@ -223,7 +230,7 @@ fn report(json: &[PathBuf], page: &Path) -> Outcome<()> {
     write_page(&reports, page)
 }
 
-/// After each scenario, so that a long run that is broken off leaves what it has.
+/// Called whenever there are new results, so that an interrupted run keeps them.
 fn write_json(path: &Path, report: &Report) -> Outcome<()> {
     let json = serde_json::to_vec_pretty(report).map_err(std::io::Error::from);
     json.and_then(|json| std::fs::write(path, json)).doing(|| format!("writing {}", path.display()))

@@ -46,6 +46,7 @@ fn the_published_scenarios_count_every_message() {
         ("tput-1k, sync", Some(100)),
         ("put-lat, 64 clients, sync", Some(1)),
         ("e2e-fixed, 1000/s, sync", Some(1)),
+        ("e2e-fixed, 5000/s, sync", Some(1)),
         ("e2e-fixed, 20000/s, sync", Some(1)),
         ("handlers, 5 ms, sync", None),
         ("soak", Some(100)),
@@ -92,26 +93,25 @@ fn floods_measures_quiet_keys_on_both_builds() {
 
 #[test]
 #[ignore = "slow"]
-fn spread_compares_partition_counts_within_each_round() {
+fn spread_measures_the_selected_sizes_on_both_builds() {
     let directory = tempfile::tempdir().unwrap();
     let mut run = bench(directory.path());
-    run.args(["run", "spread", "--case", "sync", "--rounds", "2", "--puts", "300", "--json", "run.json"]);
+    run.args(["run", "spread", "--case", "1,128,sync", "--rounds", "2", "--puts", "300", "--json", "run.json"]);
     succeed(run.arg("--hqueue").arg(broker()).arg("--other").arg(broker()));
 
     let report = Report::read_all(&directory.path().join("run.json")).unwrap().remove(0);
-    let [one, _, many, queues] = report.scenarios.as_slice() else { panic!("{:?}", report.scenarios) };
+    let [one, one_highest, many, many_highest] = report.scenarios.as_slice() else { panic!("{:?}", report.scenarios) };
     for scenario in &report.scenarios {
         assert_eq!(scenario.failures, [""; 0]);
         assert_eq!(scenario.sides(), ["hqueue-sdk", "other"]);
-        for (side, figures) in scenario.rounds.iter().flat_map(|round| &round.sides) {
-            assert_eq!(figures.get("messages"), Some(300.0), "{side} in {}", scenario.name);
-        }
+        assert_eq!(scenario.rounds.len(), 2);
     }
-    assert_eq!(queues.name, "spread, 128 queues, sync");
-    let goal = many.ratios.iter().find(|ratio| ratio.goal == "at most 2").unwrap();
-    assert_eq!(goal.values.len(), 2);
-    for ((one, many), ratio) in one.rounds.iter().zip(&many.rounds).zip(&goal.values) {
-        let [one, many] = [one, many].map(|round| round.get("hqueue-sdk", "age p50 us").unwrap());
-        assert!((many / one - ratio).abs() < 1e-6, "{many} / {one} is not {ratio}");
+    for (side, figures) in one.rounds.iter().chain(&many.rounds).flat_map(|round| &round.sides) {
+        assert_eq!(figures.get("messages"), Some(300.0), "{side}");
+    }
+    assert_eq!(many_highest.name, "spread, 128 queues, highest rate, sync");
+    assert!(many_highest.ratios.iter().any(|ratio| ratio.goal == "at least 0.5"));
+    for (one, many) in one_highest.rounds.iter().zip(&many_highest.rounds) {
+        assert_eq!(many.get("hqueue-sdk", "1-partition rate").unwrap(), one.get("hqueue-sdk", "highest msgs/s").unwrap());
     }
 }

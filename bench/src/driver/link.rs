@@ -2,6 +2,7 @@
 
 use std::fmt::Debug;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -13,7 +14,7 @@ use super::dialect::Dialect;
 use super::frames::Frames;
 use super::load::{Load, queue_name};
 use crate::failure::{Doing, Failure, Outcome};
-use crate::messages::{BareValues, PutTemplate, Stamp};
+use crate::messages::{BareValues, PutShape, PutTemplate, Stamp};
 
 /// Where a put goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,10 +52,19 @@ pub struct FrameLink {
 
 impl FrameLink {
     pub async fn connect(to: SocketAddr, dialect: Arc<dyn Dialect>, load: &Load) -> Outcome<Self> {
+        Self::connect_to_queues(to, dialect, 0..load.queues, load.shape).await
+    }
+
+    pub(crate) async fn connect_to_queues(
+        to: SocketAddr,
+        dialect: Arc<dyn Dialect>,
+        queues: Range<u16>,
+        shape: PutShape,
+    ) -> Outcome<Self> {
         let socket = TcpStream::connect(to).await.doing(|| format!("connecting to {to}"))?;
         socket.set_nodelay(true).doing(|| "setting up a connection".to_owned())?;
         let (reader, writer) = socket.into_split();
-        let templates = (0..load.queues).map(|queue| dialect.put(&queue_name(queue), load.shape)).collect();
+        let templates = queues.map(|queue| dialect.put(&queue_name(queue), shape)).collect();
         Ok(Self { writer, frames: Frames::new(reader), templates, dialect })
     }
 

@@ -5,7 +5,7 @@ use crate::messages::PutShape;
 use crate::setting::Durability;
 
 /// How much is put at once, and where.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Load {
     /// Puts go round all queues, and round all partitions of each.
     pub queues: u16,

@@ -68,7 +68,21 @@ impl Producers {
 
     /// Replaces the connections. Message numbers continue.
     pub(crate) fn relink(&mut self, links: Vec<Box<dyn Link>>) {
-        self.0.iter_mut().zip(links).for_each(|(producer, link)| producer.link = link);
+        close_all(self.0.iter_mut().zip(links).map(|(producer, link)| std::mem::replace(&mut producer.link, link)));
+    }
+
+    pub(crate) fn close(self) {
+        close_all(self.0.into_iter().map(|producer| producer.link));
+    }
+
+    /// From now on, a timed run at a fixed rate ends early once a put has waited for `limit`.
+    pub(crate) fn limit_wait(&mut self, limit: Duration) {
+        self.0.iter_mut().for_each(|producer| producer.max_wait = limit);
+    }
+
+    /// Whether the last run at a fixed rate ended early.
+    pub(crate) fn fell_behind(&self) -> bool {
+        self.0.iter().any(|producer| producer.fell_behind)
     }
 
     /// Lets all of them put as fast as answers come, and waits for the last answer.
@@ -104,6 +118,19 @@ impl Producers {
     }
 }
 
+/// Closes the connections in parallel, because a Kafka producer blocks for up to 100 ms.
+fn close_all(links: impl Iterator<Item = Box<dyn Link>>) {
+    let runtime = &tokio::runtime::Handle::current();
+    std::thread::scope(|scope| {
+        for link in links {
+            scope.spawn(move || {
+                let _context = runtime.enter();
+                drop(link);
+            });
+        }
+    });
+}
+
 /// When the puts of one producer are due, in nanoseconds since the beginning.
 #[derive(Clone, Copy, Debug)]
 struct Schedule {
@@ -137,6 +164,8 @@ struct Producer {
     clock: Clock,
     /// When the puts in flight began, or were due.
     began_at: VecDeque<u64>,
+    max_wait: Duration,
+    fell_behind: bool,
     latencies: Latencies,
 }
 
@@ -153,6 +182,8 @@ impl Producer {
             window: load.in_flight,
             clock,
             began_at: VecDeque::with_capacity(load.in_flight),
+            max_wait: Duration::MAX,
+            fell_behind: false,
             latencies: Latencies::default(),
         }
     }
@@ -176,12 +207,14 @@ impl Producer {
         // The clock is read before the timer begins: a tick that came before its put is due would send it a whole period late.
         let (began, mut sent) = (self.clock.now_ns(), 0);
         let ticker = Ticker::every(first, period).doing(|| "making a timer".to_owned())?;
-        while goes_on(until, sent) {
+        self.fell_behind = false;
+        while goes_on(until, sent) && !self.fell_behind {
             tokio::select! {
                 answers = self.link.answered(), if !self.began_at.is_empty() => self.note_answers(answers?)?,
                 tick = ticker.tick() => {
                     tick.doing(|| "waiting for a timer".to_owned())?;
-                    while began + schedule.due(sent) <= self.clock.now_ns() && goes_on(until, sent) {
+                    while began + schedule.due(sent) <= self.clock.now_ns() && goes_on(until, sent) && !self.fell_behind {
+                        self.fell_behind = matches!(until, Until::Time(_)) && self.is_late();
                         self.send(began + schedule.due(sent)).await?;
                         sent += 1;
                     }
@@ -192,6 +225,13 @@ impl Producer {
             self.wait_answered().await?;
         }
         Ok(self.puts(sent))
+    }
+
+    /// Whether the oldest unanswered put has waited too long.
+    fn is_late(&self) -> bool {
+        self.began_at
+            .front()
+            .is_some_and(|oldest| Duration::from_nanos(self.clock.now_ns().saturating_sub(*oldest)) > self.max_wait)
     }
 
     fn puts(&mut self, sent: u64) -> Puts {

@@ -82,6 +82,7 @@ async fn serve(socket: TcpStream, intake: &Intake, dialect: &dyn Dialect) -> io:
     while frames.next().await? {
         let arrival = intake.now_ns();
         let new = take(intake, dialect, frames.body(), arrival);
+        intake.handle(new).await;
         answer.clear();
         if let Err(failure) = dialect.answer_push(frames.body(), &mut answer) {
             intake.fault(failure.to_string());

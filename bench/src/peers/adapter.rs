@@ -52,10 +52,10 @@ pub(super) trait Adapter: Debug + Send + Sync {
         _plan: &'a Plan,
         _intake: &'a Arc<Intake>,
     ) -> BoxFuture<'a, Outcome<Hearing>> {
-        Box::pin(async { Err(without_keys()) })
+        Box::pin(async { Err(cannot_add_queues()) })
     }
 
-    /// Connects a producer of keyed messages.
+    /// Connects a producer to queues that were added later.
     fn connect_keyed<'a>(
         &'a self,
         _address: SocketAddr,
@@ -63,15 +63,15 @@ pub(super) trait Adapter: Debug + Send + Sync {
         _keys: Keys,
         _setting: Option<&'a str>,
     ) -> BoxFuture<'a, Outcome<Box<dyn Link>>> {
-        Box::pin(async { Err(without_keys()) })
+        Box::pin(async { Err(cannot_add_queues()) })
     }
 
     /// What was set, and why: name, value, reason.
     fn knobs(&self, durability: Durability) -> Vec<[String; 3]>;
 }
 
-fn without_keys() -> Failure {
-    Failure::Usage("spread runs only beside kafka and redis: choose them with --peers".to_owned())
+fn cannot_add_queues() -> Failure {
+    Failure::Usage("this peer gets its queues only when it starts".to_owned())
 }
 
 /// What listens to a peer, until it is dropped.

@@ -126,7 +126,7 @@ impl Adapter for Kafka {
         Box::pin(async move {
             create_topics(address, queues.clone(), plan).await?;
             let places: Vec<_> = plan.load.places().map(|(queue, partition)| (queues.start + queue, partition)).collect();
-            consume(address, &places, queues.start.into(), intake)
+            consume_all(address, &places, queues.start.into(), intake)
         })
     }
 
@@ -141,10 +141,7 @@ impl Adapter for Kafka {
             let mut hearing = Vec::new();
             for (number, intake) in intakes.iter().enumerate() {
                 let places: Vec<_> = plan.load.places().collect();
-                // A client handles one message at a time, so slow handlers need a client per partition.
-                for places in places.chunks(if intake.has_handler() { 1 } else { places.len().max(1) }) {
-                    hearing.push(consume(at.address, places, number, intake)?);
-                }
+                hearing.push(consume_all(at.address, &places, number, intake)?);
             }
             Ok(hearing)
         })
@@ -396,6 +393,13 @@ fn note(behind: &mut Offsets, topic: &str, partition: i32, offset: i64) {
         Some(partitions) => drop(partitions.insert(partition, offset)),
         None => drop(behind.insert(topic.to_owned(), HashMap::from([(partition, offset)]))),
     }
+}
+
+/// A client handles one message at a time, so slow handlers need a client per partition.
+fn consume_all(address: SocketAddr, places: &[(u16, u16)], number: usize, intake: &Arc<Intake>) -> Outcome<Hearing> {
+    let shares = places.chunks(if intake.has_handler() { 1 } else { places.len().max(1) });
+    let clients = shares.map(|places| consume(address, places, number, intake)).collect::<Outcome<Vec<_>>>()?;
+    Ok(Box::new(clients))
 }
 
 /// Subscribes to these queues and partitions, as the subscriber with this number.

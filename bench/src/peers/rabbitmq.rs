@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -21,7 +22,7 @@ use super::adapter::{Adapter, Hearing, Site};
 use crate::driver::{Flights, Intake, Link, Load, Place, Plan};
 use crate::failure::{Failure, Outcome};
 use crate::host::{Process, Running};
-use crate::messages::{BareValues, Stamp};
+use crate::messages::{BareValues, Keys, Stamp};
 use crate::setting::Durability;
 
 #[derive(Debug)]
@@ -109,29 +110,7 @@ impl Adapter for RabbitMq {
     }
 
     fn set_up<'a>(&'a self, at: &'a Site, plan: &'a Plan) -> BoxFuture<'a, Outcome<()>> {
-        Box::pin(async move {
-            let connection = first_connection(at.address).await?;
-            let channel = connection.create_channel().await.map_err(failed("opening a channel"))?;
-            for (number, partition) in plan.load.places() {
-                let exchange = exchange(number, partition);
-                let options = ExchangeDeclareOptions { durable: true, ..ExchangeDeclareOptions::default() };
-                let made =
-                    channel.exchange_declare(exchange.as_str().into(), ExchangeKind::Fanout, options, FieldTable::default());
-                made.await.map_err(failed("making an exchange"))?;
-                for subscriber in 0..plan.subscribers {
-                    let queue = queue(number, partition, subscriber);
-                    let mut arguments = FieldTable::default();
-                    arguments.insert("x-queue-type".into(), AMQPValue::LongString("quorum".into()));
-                    let options = QueueDeclareOptions { durable: true, ..QueueDeclareOptions::default() };
-                    channel.queue_declare(queue.as_str().into(), options, arguments).await.map_err(failed("making a queue"))?;
-                    let options = QueueBindOptions::default();
-                    let bound =
-                        channel.queue_bind(queue.into(), exchange.as_str().into(), "".into(), options, FieldTable::default());
-                    bound.await.map_err(failed("binding a queue"))?;
-                }
-            }
-            Ok(())
-        })
+        Box::pin(create_queues(at.address, 0, plan))
     }
 
     fn connect<'a>(
@@ -140,14 +119,7 @@ impl Adapter for RabbitMq {
         load: &'a Load,
         _setting: Option<&'a str>,
     ) -> BoxFuture<'a, Outcome<Box<dyn Link>>> {
-        Box::pin(async move {
-            let connection = connection(address).await?;
-            let channel = connection.create_channel().await.map_err(failed("opening a channel"))?;
-            channel.confirm_select(ConfirmSelectOptions::default()).await.map_err(failed("asking for confirms"))?;
-            let link =
-                RabbitLink { _connection: connection, channel, values: BareValues::new(load.shape), flights: Flights::default() };
-            Ok(Box::new(link) as Box<dyn Link>)
-        })
+        Box::pin(link(address, 0, load))
     }
 
     fn listen<'a>(
@@ -160,10 +132,34 @@ impl Adapter for RabbitMq {
         Box::pin(async move {
             let mut hearing = Vec::new();
             for (number, intake) in intakes.iter().enumerate() {
-                hearing.push(consume(at.address, plan, number, intake).await?);
+                hearing.push(consume(at.address, 0, plan, number, intake).await?);
             }
             Ok(hearing)
         })
+    }
+
+    fn add_queues<'a>(
+        &'a self,
+        address: SocketAddr,
+        queues: Range<u16>,
+        plan: &'a Plan,
+        intake: &'a Arc<Intake>,
+    ) -> BoxFuture<'a, Outcome<Hearing>> {
+        Box::pin(async move {
+            create_queues(address, queues.start, plan).await?;
+            consume(address, queues.start, plan, 0, intake).await
+        })
+    }
+
+    /// The key is not sent, because the producer chooses the partition.
+    fn connect_keyed<'a>(
+        &'a self,
+        address: SocketAddr,
+        load: &'a Load,
+        keys: Keys,
+        _setting: Option<&'a str>,
+    ) -> BoxFuture<'a, Outcome<Box<dyn Link>>> {
+        Box::pin(link(address, keys.queues.start, load))
     }
 
     fn knobs(&self, _durability: Durability) -> Vec<[String; 3]> {
@@ -182,10 +178,47 @@ impl Adapter for RabbitMq {
     }
 }
 
+async fn create_queues(address: SocketAddr, first_queue: u16, plan: &Plan) -> Outcome<()> {
+    let connection = first_connection(address).await?;
+    let channel = connection.create_channel().await.map_err(failed("opening a channel"))?;
+    for (number, partition) in plan.load.places() {
+        let exchange = exchange(first_queue + number, partition);
+        let options = ExchangeDeclareOptions { durable: true, ..ExchangeDeclareOptions::default() };
+        let made = channel.exchange_declare(exchange.as_str().into(), ExchangeKind::Fanout, options, FieldTable::default());
+        made.await.map_err(failed("making an exchange"))?;
+        for subscriber in 0..plan.subscribers {
+            let queue = queue(first_queue + number, partition, subscriber);
+            let mut arguments = FieldTable::default();
+            arguments.insert("x-queue-type".into(), AMQPValue::LongString("quorum".into()));
+            let options = QueueDeclareOptions { durable: true, ..QueueDeclareOptions::default() };
+            channel.queue_declare(queue.as_str().into(), options, arguments).await.map_err(failed("making a queue"))?;
+            let options = QueueBindOptions::default();
+            let bound = channel.queue_bind(queue.into(), exchange.as_str().into(), "".into(), options, FieldTable::default());
+            bound.await.map_err(failed("binding a queue"))?;
+        }
+    }
+    Ok(())
+}
+
+async fn link(address: SocketAddr, first_queue: u16, load: &Load) -> Outcome<Box<dyn Link>> {
+    let connection = connection(address).await?;
+    let channel = connection.create_channel().await.map_err(failed("opening a channel"))?;
+    channel.confirm_select(ConfirmSelectOptions::default()).await.map_err(failed("asking for confirms"))?;
+    let link = RabbitLink {
+        _connection: connection,
+        channel,
+        first_queue,
+        values: BareValues::new(load.shape),
+        flights: Flights::default(),
+    };
+    Ok(Box::new(link))
+}
+
 struct RabbitLink {
     /// The channel belongs to it.
     _connection: Connection,
     channel: Channel,
+    first_queue: u16,
     values: BareValues,
     flights: Flights,
 }
@@ -199,7 +232,7 @@ impl fmt::Debug for RabbitLink {
 impl Link for RabbitLink {
     fn send(&mut self, place: Place, first: Stamp) -> BoxFuture<'_, Outcome<()>> {
         Box::pin(async move {
-            let exchange = exchange(place.queue, place.partition);
+            let exchange = exchange(self.first_queue + place.queue, place.partition);
             let persistent = BasicProperties::default().with_delivery_mode(2);
             let mut confirms = Vec::new();
             for value in self.values.stamped(first) {
@@ -229,6 +262,7 @@ async fn take_all(consumer: Consumer, intake: &Intake) -> Outcome<()> {
         let arrival = intake.now_ns();
         let messages = messages.into_iter().collect::<Result<Vec<_>, _>>().map_err(failed("receiving"))?;
         let new = intake.take(messages.iter().map(|message| &*message.data), arrival);
+        intake.handle(new).await;
         if let Some(last) = messages.last() {
             last.acker.ack(BasicAckOptions { multiple: true }).await.map_err(failed("acknowledging"))?;
         }
@@ -238,7 +272,7 @@ async fn take_all(consumer: Consumer, intake: &Intake) -> Outcome<()> {
 }
 
 /// Subscribes to everything, as the subscriber with this number.
-async fn consume(address: SocketAddr, plan: &Plan, number: usize, intake: &Arc<Intake>) -> Outcome<Hearing> {
+async fn consume(address: SocketAddr, first_queue: u16, plan: &Plan, number: usize, intake: &Arc<Intake>) -> Outcome<Hearing> {
     let connection = Arc::new(connection(address).await?);
     let prefetch = (PENDING_BYTES / plan.load.shape.value_bytes.max(1)).clamp(16, MAX_PENDING);
     let mut tasks = JoinSet::new();
@@ -246,7 +280,7 @@ async fn consume(address: SocketAddr, plan: &Plan, number: usize, intake: &Arc<I
         let channel = connection.create_channel().await.map_err(failed("opening a channel"))?;
         let prefetch = u16::try_from(prefetch).unwrap_or(u16::MAX);
         channel.basic_qos(prefetch, BasicQosOptions::default()).await.map_err(failed("setting the prefetch"))?;
-        let queue = queue(own, partition, number);
+        let queue = queue(first_queue + own, partition, number);
         let options = BasicConsumeOptions::default();
         let consumer = channel.basic_consume(queue.into(), "consumer".into(), options, FieldTable::default());
         let consumer = consumer.await.map_err(failed("subscribing"))?;

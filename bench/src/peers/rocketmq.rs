@@ -2,17 +2,20 @@
 //! which the driver speaks in frames.
 
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::future::BoxFuture;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 use super::adapter::{Adapter, Hearing, Site};
 use crate::driver::{BridgeDialect, FloorDialect, FrameLink, Intake, Link, Load, Plan, Receiver};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Doing, Failure, Outcome};
 use crate::host::{Process, Running, wait_for_port};
+use crate::messages::Keys;
 use crate::setting::Durability;
 
 #[derive(Debug)]
@@ -84,6 +87,19 @@ fn broker_settings(at: &Site) -> String {
     )
 }
 
+/// Asks the bridge for more topics, which it consumes until the returned connection closes.
+async fn add_topics(bridge: SocketAddr, queues: Range<u16>, plan: &Plan, intake: &Arc<Intake>) -> Outcome<Hearing> {
+    let receiver = Receiver::listen_for(Arc::clone(intake), 1, Arc::new(FloorDialect)).await?;
+    let port = receiver.addresses().first().map_or(0, SocketAddr::port);
+    let fields = [0, 0, queues.start, queues.end, plan.load.partitions, port, u16::from(intake.has_handler())];
+    let request: Vec<u8> = fields.into_iter().flat_map(u16::to_be_bytes).collect();
+    let doing = || "adding topics to RocketMQ".to_owned();
+    let mut control = TcpStream::connect(bridge).await.doing(doing)?;
+    control.write_all(&request).await.doing(doing)?;
+    control.read_u8().await.doing(doing)?;
+    Ok(Box::new((control, receiver)))
+}
+
 impl Adapter for RocketMq {
     fn spawn(&self, at: &Site) -> Outcome<Vec<Process>> {
         let port = at.more_ports.first().copied().unwrap_or_default();
@@ -141,6 +157,30 @@ impl Adapter for RocketMq {
         })
     }
 
+    fn add_queues<'a>(
+        &'a self,
+        address: SocketAddr,
+        queues: Range<u16>,
+        plan: &'a Plan,
+        intake: &'a Arc<Intake>,
+    ) -> BoxFuture<'a, Outcome<Hearing>> {
+        Box::pin(add_topics(address, queues, plan, intake))
+    }
+
+    /// The key is not sent, because the producer chooses the partition.
+    fn connect_keyed<'a>(
+        &'a self,
+        address: SocketAddr,
+        load: &'a Load,
+        keys: Keys,
+        _setting: Option<&'a str>,
+    ) -> BoxFuture<'a, Outcome<Box<dyn Link>>> {
+        Box::pin(async move {
+            let link = FrameLink::connect_to_queues(address, Arc::new(BridgeDialect), keys.queues, load.shape).await?;
+            Ok(Box::new(link) as Box<dyn Link>)
+        })
+    }
+
     fn knobs(&self, durability: Durability) -> Vec<[String; 3]> {
         let knob = |name: &str, value: &str, why: &str| [name.to_owned(), value.to_owned(), why.to_owned()];
         let flush = match durability {
@@ -173,6 +213,11 @@ impl Adapter for RocketMq {
                 "consumer",
                 "DefaultLitePullConsumer, assigned, 512 a fetch, position committed every 100 ms",
                 "its push client polls as well, and takes seconds to its first message",
+            ),
+            knob(
+                "pullThreadNums, pullThresholdForAll",
+                "the defaults, or 1 and 1,250 per partition if that is more",
+                "a waiting fetch holds its thread",
             ),
             knob("heap, collector", "broker 2 GiB, G1", "its start script asks for 8 GiB, which this machine cannot spare"),
         ]

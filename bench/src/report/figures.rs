@@ -2,6 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
+/// The highest rate at which the p99 from put to listener stays under 20 ms, or 0 if there is none.
+pub(crate) const HIGHEST_RATE: &str = "highest msgs/s";
+/// 1 if the side fell so far behind a fixed rate that the producers stopped, and otherwise 0.
+pub(crate) const OVERLOADED: &str = "overloaded";
+
 /// In the order in which they were added; the name holds the unit.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(transparent)]

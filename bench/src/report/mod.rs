@@ -15,6 +15,7 @@ use std::path::Path;
 use serde::{Deserialize, Serialize};
 
 pub use self::figures::Figures;
+pub(crate) use self::figures::{HIGHEST_RATE, OVERLOADED};
 pub use self::machine::Machine;
 pub use self::markdown::write as write_page;
 pub use self::ratio::{Bound, Goal, Ratio};

@@ -6,8 +6,8 @@ use std::path::Path;
 use serde_json::json;
 
 use super::Bench;
+use super::comparison::WarmUp;
 use super::flow::{self, Flow};
-use super::headline::WarmUp;
 use super::rounds::Rounds;
 use crate::driver::{Admin, Load, Producers, queue_name};
 use crate::failure::{Failure, Outcome};
@@ -61,7 +61,7 @@ async fn measure(bench: &Bench, side: Side) -> Outcome<Figures> {
         *values = BareValues::orders(LOAD.shape, seed);
     }
     let mut producers = Producers::over(links, &LOAD, live.clock());
-    WarmUp { live: &mut live, producers: &mut producers, bench, flow: &flow }.until_stable(side).await?;
+    WarmUp { live: &mut live, producers: &mut producers, bench, flow: &flow }.until_stable(side, true).await?;
     let (before, bytes_before) = (live.taken(), disk_usage(&live.running.data));
     let figures = flow::steady(&mut live, &mut producers, bench, &flow, before).await?;
     let original = (live.taken() - before) as f64 * LOAD.shape.value_bytes as f64;

@@ -76,6 +76,8 @@ fn report(bench: &Bench, rate: u32, durability: Durability, name: &str, rounds: 
     };
     let mut wanted = vec![Goal::over_floor("age p99 us", Bound::AtMost(2.0)), Goal::over_floor("age p50 us", Bound::None)];
     wanted.extend(goals::over_peers(bench, &[("age p99 us", bound), ("age p50 us", Bound::None), ("age p99.9 us", Bound::None)]));
-    goals::bound_median_by_redis(&mut wanted, rate);
+    if bench.places.sdk && durability == Durability::Sync {
+        goals::bound_median_latency(&mut wanted, rate);
+    }
     ScenarioReport::new(name, settings, rounds.rounds, rounds.failures, &wanted)
 }

@@ -3,6 +3,9 @@
 use super::Bench;
 use crate::peers::Peer;
 use crate::report::{Bound, Goal};
+use crate::sides::Side;
+
+const SDK: &str = Side::Sdk.name();
 
 /// What one side spends on a message, over what another does.
 pub(super) const fn cpu_over(side: &'static str, other: &'static str) -> Goal {
@@ -24,11 +27,28 @@ pub(super) fn of_side_over_peers(bench: &Bench, side: &'static str, figures: &[(
     bench.places.peers.iter().flat_map(over).collect()
 }
 
-/// At 20,000 messages per second, the median age of `e2e-fixed` should not exceed Redis's.
-pub(super) fn bound_median_by_redis(goals: &mut [Goal], rate: u32) {
-    for goal in goals {
-        if rate == 20_000 && goal.over == Some((Peer::Redis.name(), "age p50 us")) {
-            goal.bound = Bound::AtMost(1.0);
-        }
+/// The SDK's figures over those of each peer and of the other build, without bounds.
+pub(super) fn of_sdk(bench: &Bench, figures: &[&'static str]) -> Vec<Goal> {
+    let unbounded: Vec<_> = figures.iter().map(|figure| (*figure, Bound::None)).collect();
+    let mut goals = of_side_over_peers(bench, SDK, &unbounded);
+    goals.extend(figures.iter().copied().map(|figure| Goal { side: SDK, ..Goal::over_other(figure) }));
+    goals.push(cpu_over(SDK, Side::Other.name()));
+    goals
+}
+
+/// Sets the bound of a figure's ratio to one peer, if that peer takes part.
+pub(super) fn bound(goals: &mut [Goal], peer: Peer, figure: &'static str, bound: Bound) {
+    for goal in goals.iter_mut().filter(|goal| goal.over == Some((peer.name(), figure))) {
+        goal.bound = bound;
+    }
+}
+
+/// Adds the goals for the SDK's median in the synced `e2e-fixed` at `rate`.
+pub(super) fn bound_median_latency(goals: &mut Vec<Goal>, rate: u32) {
+    if rate >= 5_000 {
+        goals.push(Goal { side: SDK, ..Goal::over_floor("age p50 us", Bound::AtMost(1.3)) });
+    }
+    if rate == 20_000 {
+        bound(goals, Peer::Redis, "age p50 us", Bound::AtMost(0.7));
     }
 }

@@ -1,5 +1,6 @@
 //! What is measured.
 
+mod comparison;
 mod compression;
 mod delayed;
 mod end_to_end;
@@ -58,7 +59,7 @@ pub enum Scenario {
     Headline,
     /// The cost of TLS, idempotency keys, HTTP puts and webhooks
     Features,
-    /// Latency of keyed messages on 1, 32 and 256 partitions, and on 128 queues
+    /// Latency and highest rate of keyed messages on 1, 32 and 256 partitions, and on 128 queues
     Spread,
     /// Throughput and size on disk for batches of JSON with zstd
     Compression,
@@ -108,8 +109,11 @@ pub struct Bench {
     pub postgres: Option<String>,
 }
 
+/// Receives all results that a long scenario has so far, after each of its cases.
+pub type Progress<'a> = &'a dyn Fn(&[ScenarioReport]) -> Outcome<()>;
+
 /// Runs one scenario; some give several reports.
-pub async fn run(scenario: Scenario, bench: &Bench) -> Outcome<Vec<ScenarioReport>> {
+pub async fn run(scenario: Scenario, bench: &Bench, progress: Progress<'_>) -> Outcome<Vec<ScenarioReport>> {
     match scenario {
         Scenario::Tput100b => throughput::run(bench, &throughput::SMALL).await,
         Scenario::Tput1k => throughput::run(bench, &throughput::MEDIUM).await,
@@ -119,9 +123,9 @@ pub async fn run(scenario: Scenario, bench: &Bench) -> Outcome<Vec<ScenarioRepor
         Scenario::Handlers => handlers::run(bench, &bench.case).await,
         Scenario::Jobs => jobs::run(bench, &bench.case).await,
         Scenario::Floods => floods::run(bench, &bench.case).await,
-        Scenario::Headline => headline::run(bench, &bench.case).await,
+        Scenario::Headline => headline::run(bench, progress).await,
         Scenario::Features => features::run(bench).await,
-        Scenario::Spread => spread::run(bench, &bench.case, bench.spread_rate).await,
+        Scenario::Spread => spread::run(bench, progress).await,
         Scenario::Compression => compression::run(bench).await,
         Scenario::Delayed => delayed::run(bench).await,
         Scenario::Soak => soak::run(bench, bench.soak).await,

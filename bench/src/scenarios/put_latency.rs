@@ -8,6 +8,7 @@ use super::{Bench, goals};
 use crate::driver::Load;
 use crate::failure::Outcome;
 use crate::messages::PutShape;
+use crate::peers::Peer;
 use crate::report::{Bound, Goal, ScenarioReport};
 use crate::setting::Durability;
 
@@ -29,6 +30,7 @@ pub(super) async fn run(bench: &Bench) -> Outcome<Vec<ScenarioReport>> {
     let peers = goals::over_peers(bench, &[("put p50 us", Bound::AtMost(1.0)), ("put p99 us", Bound::None)]);
     alone.extend(peers.clone());
     many.extend(peers);
+    goals::bound(&mut many, Peer::Redis, "put p50 us", Bound::AtMost(0.8));
     Ok(vec![measure(bench, "put-lat, 1 client", 1, &alone).await?, measure(bench, "put-lat, 64 clients", 64, &many).await?])
 }
 

@@ -27,7 +27,7 @@ pub(super) struct Size {
 pub(super) const SMALL: Size =
     Size { name: "tput-100b", shape: PutShape { messages: 500, value_bytes: 100 }, goal: Bound::AtLeast(0.5) };
 pub(super) const MEDIUM: Size =
-    Size { name: "tput-1k", shape: PutShape { messages: 100, value_bytes: 1024 }, goal: Bound::AtLeast(0.6) };
+    Size { name: "tput-1k", shape: PutShape { messages: 100, value_bytes: 1024 }, goal: Bound::AtLeast(0.85) };
 
 pub(super) async fn run(bench: &Bench, size: &Size) -> Outcome<Vec<ScenarioReport>> {
     let durability = Durability::Sync;

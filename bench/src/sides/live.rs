@@ -30,7 +30,8 @@ pub struct Live {
     ears: Vec<Ear>,
     pub running: Running,
     clock: Clock,
-    is_keyed: bool,
+    /// The queues that were added last.
+    keys: Option<Keys>,
 }
 
 impl Live {
@@ -38,7 +39,7 @@ impl Live {
         Self::start_with_handler(side, places, plan, None).await
     }
 
-    /// `handler` is the time per message. The consumers of the SDK, Kafka, NATS and Redis support it.
+    /// `handler` is the time that the consumer spends on each message.
     pub(crate) async fn start_with_handler(side: Side, places: &Places, plan: &Plan, handler: Option<Duration>) -> Outcome<Self> {
         Self::start_on(side, places, plan, handler, None).await
     }
@@ -94,11 +95,11 @@ impl Live {
                 }
             }
         };
-        Ok(Self { side, intakes, ears, running, clock, is_keyed: false })
+        Ok(Self { side, intakes, ears, running, clock, keys: None })
     }
 
-    /// Starts a side without queues, whose producers put keyed messages. Both builds of HQueue are driven through the SDK.
-    pub(crate) async fn start_keyed(side: Side, places: &Places, durability: Durability) -> Outcome<Self> {
+    /// Starts a side without queues. Both builds of HQueue are driven through the SDK.
+    pub(crate) async fn start_empty(side: Side, places: &Places, durability: Durability) -> Outcome<Self> {
         let (mut side, mut places) = (side, places.clone());
         if let (Side::Other, Some(other)) = (side, places.other.take()) {
             (side, places.hqueue, places.data) = (Side::Sdk, other, places.data.join("other"));
@@ -106,15 +107,17 @@ impl Live {
         }
         let load = Load { queues: 0, partitions: 0, producers: 0, in_flight: 0, shape: PutShape { messages: 0, value_bytes: 0 } };
         let plan = Plan { durability, load, subscribers: 0, endpoints: 0, ages: Ages::Every };
-        Ok(Self { is_keyed: true, ..Self::start(side, &places, &plan).await? })
+        Self::start(side, &places, &plan).await
     }
 
-    /// Creates the keyed queues of a plan, with one subscriber.
-    pub(crate) async fn add_keyed_queues(&mut self, plan: &Plan) -> Outcome<Arc<Intake>> {
+    /// Creates new queues for a plan, with one subscriber. Later producers and measurements use them.
+    pub(crate) async fn add_queues(&mut self, plan: &Plan, is_keyed: bool, handler: Option<Duration>) -> Outcome<()> {
         let (address, partitions) = (self.running.address, plan.load.partitions);
-        let queues = Keys::new(plan.load.queues, partitions).queues;
+        let first = self.keys.as_ref().map_or(0, |keys| keys.queues.end);
+        let queues = first..first + plan.load.queues;
+        self.keys = Some(if is_keyed { Keys::new(queues.clone(), partitions) } else { Keys::none(queues.clone()) });
         let ledger = Ledger::new(plan.load.producers as usize, plan.load.all_partitions().into());
-        let intake = Arc::new(Intake::new(ledger, self.clock, plan.ages));
+        let intake = Arc::new(Intake::new(ledger, self.clock, plan.ages).with_handler(handler));
         let client = if let Side::Peer(peer) = self.side {
             peers::add_queues(peer, address, queues, plan, &intake).await
         } else {
@@ -126,13 +129,12 @@ impl Live {
         };
         let client = self.explained(client)?;
         self.ears.push(Ear::Client { _client: client });
-        Ok(intake)
+        self.intakes = vec![intake];
+        Ok(())
     }
 
-    /// Measures this subscriber from now on. Waits until the disk has finished earlier writes.
-    pub(crate) fn watch(&mut self, intake: &Arc<Intake>) -> Outcome<()> {
-        self.intakes = vec![Arc::clone(intake)];
-        calm::disk(&self.running.data)
+    pub(crate) fn stop_consumers(&mut self) {
+        self.ears.clear();
     }
 
     /// What a process of the side has said at its end, instead of what went wrong because of that.
@@ -172,7 +174,7 @@ impl Live {
     pub(crate) async fn links(&self, load: &Load, setting: Option<&'static str>) -> Outcome<Vec<Box<dyn Link>>> {
         let mut links: Vec<Box<dyn Link>> = Vec::new();
         for _ in 0..load.producers {
-            links.push(match (self.side, self.is_keyed.then(|| Keys::new(load.queues, load.partitions))) {
+            links.push(match (self.side, self.keys.clone()) {
                 (Side::Peer(peer), Some(keys)) => peers::connect_keyed(peer, self.running.address, load, keys, setting).await?,
                 (Side::Peer(peer), None) => peers::connect(peer, &self.running, load, setting).await?,
                 (Side::Sdk, keys) => sdk::connect(self.running.address, load, keys).await?,

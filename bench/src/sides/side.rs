@@ -52,6 +52,11 @@ impl Side {
         }
     }
 
+    /// Whether it runs on a virtual machine that takes long to start and to warm up.
+    pub(crate) const fn has_jit(self) -> bool {
+        matches!(self, Self::Peer(Peer::Kafka | Peer::RocketMq | Peer::RabbitMq))
+    }
+
     /// Can it acknowledge as this class says?
     #[must_use]
     pub const fn has(self, durability: Durability) -> bool {

@@ -14,6 +14,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.LinkedBlockingQueue;
@@ -39,6 +40,7 @@ import org.apache.rocketmq.tools.admin.DefaultMQAdminExt;
  * put      length u32 | queue u16 | partition u16 | count u32 | messages       message: 11 bytes | length u32 | value | 0
  * answer   4 u32 | 0 u32                                                       in the order of the puts
  * push     length u32 | length u32 | partition u16 | count u32 | messages
+ * topics   0 u32 | first queue u16 | end u16 | partitions u16 | port u16 | one consumer per partition u16      answered by one byte
  * </pre>
  *
  * Arguments: name server, broker, port, queues, partitions, then a port of the driver for each subscriber.
@@ -53,20 +55,22 @@ public final class Bridge {
     private static final int FETCH = 512;
     private static final long COMMIT_NS = 100_000_000L;
 
-    private final Map<String, MessageQueue> places = new HashMap<>();
+    private final Map<String, MessageQueue> places = new ConcurrentHashMap<>();
     private final ExecutorService senders = Executors.newCachedThreadPool();
+    private String names;
+    private String broker;
 
     public static void main(String[] args) throws Exception {
         new Bridge().run(args);
     }
 
     private void run(String[] args) throws Exception {
-        String names = args[0];
-        String broker = args[1];
+        names = args[0];
+        broker = args[1];
         int port = Integer.parseInt(args[2]);
         int queues = Integer.parseInt(args[3]);
         int partitions = Integer.parseInt(args[4]);
-        makeTopics(names, broker, queues, partitions);
+        makeTopics(0, queues, partitions);
         DefaultMQProducer producer = new DefaultMQProducer("producer");
         producer.setNamesrvAddr(names);
         producer.setSendMsgTimeout(SEND_TIMEOUT_MS);
@@ -74,9 +78,9 @@ public final class Bridge {
         producer.setRetryTimesWhenSendFailed(0);
         producer.setCompressMsgBodyOverHowmuch(Integer.MAX_VALUE);
         producer.start();
-        findPlaces(producer, queues, partitions);
+        List<MessageQueue> all = findPlaces(producer, 0, queues, partitions);
         for (int subscriber = 5; subscriber < args.length; subscriber++) {
-            Subscriber own = new Subscriber(names, "receiver" + (subscriber - 5), Integer.parseInt(args[subscriber]));
+            Subscriber own = new Subscriber("receiver" + (subscriber - 5), Integer.parseInt(args[subscriber]), all);
             start("subscriber", own::run);
         }
         try (ServerSocket server = new ServerSocket()) {
@@ -106,12 +110,33 @@ public final class Bridge {
         }, name).start();
     }
 
-    private void makeTopics(String names, String broker, int queues, int partitions) throws Exception {
+    /** Creates the topics of a request, and consumes them until the driver closes the connection. */
+    private void addTopics(DefaultMQProducer producer, DataInputStream in, Socket socket) throws Exception {
+        int first = in.readUnsignedShort();
+        int end = in.readUnsignedShort();
+        int partitions = in.readUnsignedShort();
+        int port = in.readUnsignedShort();
+        boolean perPartition = in.readUnsignedShort() != 0;
+        makeTopics(first, end, partitions);
+        List<MessageQueue> all = findPlaces(producer, first, end, partitions);
+        int share = perPartition ? 1 : all.size();
+        List<Subscriber> subscribers = new ArrayList<>();
+        for (int from = 0; from < all.size(); from += share) {
+            Subscriber subscriber = new Subscriber("receiver" + first + "-" + from, port, all.subList(from, from + share));
+            subscribers.add(subscriber);
+            start("subscriber", subscriber::run);
+        }
+        socket.getOutputStream().write(0);
+        in.read();
+        subscribers.forEach(subscriber -> subscriber.stopped = true);
+    }
+
+    private void makeTopics(int first, int end, int partitions) throws Exception {
         DefaultMQAdminExt admin = new DefaultMQAdminExt();
         admin.setNamesrvAddr(names);
         admin.start();
         long deadline = System.currentTimeMillis() + PATIENCE_MS;
-        for (int queue = 0; queue < queues; queue++) {
+        for (int queue = first; queue < end; queue++) {
             TopicConfig topic = new TopicConfig("bench" + queue, partitions, partitions);
             while (true) {
                 try {
@@ -125,9 +150,10 @@ public final class Bridge {
         admin.shutdown();
     }
 
-    private void findPlaces(DefaultMQProducer producer, int queues, int partitions) throws Exception {
+    private List<MessageQueue> findPlaces(DefaultMQProducer producer, int first, int end, int partitions) throws Exception {
+        List<MessageQueue> all = new ArrayList<>();
         long deadline = System.currentTimeMillis() + PATIENCE_MS;
-        for (int queue = 0; queue < queues; queue++) {
+        for (int queue = first; queue < end; queue++) {
             while (true) {
                 try {
                     List<MessageQueue> found = producer.fetchPublishMessageQueues("bench" + queue);
@@ -135,6 +161,7 @@ public final class Bridge {
                         for (MessageQueue place : found) {
                             places.put(queue + "-" + place.getQueueId(), place);
                         }
+                        all.addAll(found);
                         break;
                     }
                     retry(deadline, new MQClientException("bench" + queue + " has " + found.size() + " queues", null));
@@ -143,6 +170,7 @@ public final class Bridge {
                 }
             }
         }
+        return all;
     }
 
     private static void retry(long deadline, Exception reason) throws Exception {
@@ -236,7 +264,10 @@ public final class Bridge {
             start("answers", this::answerAll);
             DataInputStream in = new DataInputStream(new BufferedInputStream(socket.getInputStream(), 1 << 18));
             while (true) {
-                in.readInt();
+                if (in.readInt() == 0) {
+                    addTopics(producer, in, socket);
+                    return;
+                }
                 int queue = in.readUnsignedShort();
                 int partition = in.readUnsignedShort();
                 Put put = new Put();
@@ -272,26 +303,30 @@ public final class Bridge {
         private final DefaultLitePullConsumer consumer;
         private final DataOutputStream out;
         private final DataInputStream in;
+        private volatile boolean stopped;
 
-        Subscriber(String names, String group, int port) throws Exception {
+        Subscriber(String group, int port, List<MessageQueue> assigned) throws Exception {
             Socket socket = new Socket(InetAddress.getByName("127.0.0.1"), port);
             socket.setTcpNoDelay(true);
             out = new DataOutputStream(new BufferedOutputStream(socket.getOutputStream(), 1 << 18));
             in = new DataInputStream(new BufferedInputStream(socket.getInputStream()));
             consumer = new DefaultLitePullConsumer(group);
             consumer.setNamesrvAddr(names);
-            consumer.setInstanceName(group);
+            consumer.setInstanceName("receiver" + port);
             consumer.setConsumeFromWhere(ConsumeFromWhere.CONSUME_FROM_FIRST_OFFSET);
             consumer.setPullBatchSize(FETCH);
             consumer.setAutoCommit(false);
+            // A waiting fetch holds its thread, and the cache's limit is for all partitions together.
+            consumer.setPullThreadNums(Math.max(consumer.getPullThreadNums(), assigned.size()));
+            consumer.setPullThresholdForAll(Math.max(consumer.getPullThresholdForAll(), 1250L * assigned.size()));
             consumer.start();
-            consumer.assign(new ArrayList<>(places.values()));
+            consumer.assign(assigned);
         }
 
         void run() throws Exception {
             long committed = System.nanoTime();
             boolean dirty = false;
-            while (true) {
+            while (!stopped) {
                 List<MessageExt> messages = consumer.poll(dirty ? 20 : 1000);
                 if (!messages.isEmpty()) {
                     push(messages);
@@ -303,6 +338,7 @@ public final class Bridge {
                     dirty = false;
                 }
             }
+            consumer.shutdown();
         }
 
         private void push(List<MessageExt> messages) throws IOException {
