@@ -13,6 +13,14 @@ def with_length(data: bytes) -> bytes:
     return len(data).to_bytes(4, "big") + data
 
 
+def method_of(frame: bytes) -> str | None:
+    """Returns the name of a call, which may follow the number of a channel."""
+    for start in (0, 4):
+        if frame.startswith(CALL_HEADER, start):
+            return frame[start + 8 : start + 8 + int.from_bytes(frame[start + 4 : start + 8], "big")].decode()
+    return None
+
+
 def replace_strings(frame: bytes, replacements: dict[str, str]) -> bytes:
     for old, new in replacements.items():
         frame = frame.replace(with_length(old.encode()), with_length(new.encode()))
@@ -66,8 +74,8 @@ class Proxy:
                     return
                 if is_reply:
                     self.reply_sizes.append(size)
-                elif frame.startswith(CALL_HEADER):
-                    self.calls.append((target, frame[8 : 8 + int.from_bytes(frame[4:8], "big")].decode()))
+                elif method := method_of(frame):
+                    self.calls.append((target, method))
                     if self.hides_workers:
                         frame = frame.replace(WORKER_ID, UNKNOWN_FIELD)
                 sink.sendall(with_length(replace_strings(frame, self.in_replies if is_reply else self.in_requests)))
