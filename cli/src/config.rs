@@ -25,8 +25,9 @@ pub(crate) fn add_flag(command: Command) -> Command {
     if !matches!(command.get_name(), "standalone" | "broker") {
         return command;
     }
-    let help = "Read options from a TOML file whose keys are the flag names. Flags and environment variables override it";
-    command.arg(Arg::new(FLAG).long(FLAG).value_name("FILE").value_parser(value_parser!(PathBuf)).help(help))
+    let help = "Read options from a TOML file whose keys are the flag names";
+    let long_help = format!("{help}.\n\nFlags and environment variables override it. By default, no file is read.");
+    command.arg(Arg::new(FLAG).long(FLAG).value_name("FILE").value_parser(value_parser!(PathBuf)).help(help).long_help(long_help))
 }
 
 /// Returns `args` with the options of the configuration file, if they name one.

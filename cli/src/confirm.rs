@@ -18,7 +18,9 @@ pub(crate) fn done(what: impl Display) {
 /// The flag of commands that destroy.
 #[derive(Args, Debug)]
 pub(crate) struct Confirm {
-    /// Skip the confirmation prompt. Required without a terminal.
+    /// Do not ask for confirmation.
+    ///
+    /// Without a terminal, a command that would ask fails unless it has this flag.
     #[arg(long)]
     yes: bool,
 }

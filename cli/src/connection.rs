@@ -18,14 +18,19 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(2500);
 /// Which broker, and how its answers are shown.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Connection {
-    /// Brokers to try in order, as [hqueue://]HOST:PORT[,HOST:PORT], or the cluster's ZooKeeper, as
-    /// zk://HOST:PORT[,HOST:PORT][/ROOT]. The default root is /hqueue.
+    /// Connect to this broker.
+    ///
+    /// Several brokers, as [hqueue://]HOST:PORT[,HOST:PORT], are tried in order, and any of them serves the whole cluster.
+    /// zk://HOST:PORT[,HOST:PORT][/ROOT] finds them in ZooKeeper, where the default root is /hqueue.
     #[arg(long, value_name = "URL", env = "HQUEUE_CONNECT", default_value = "hqueue://127.0.0.1:9190")]
     pub(crate) connect: String,
-    /// ZooKeeper digest credentials for zk://, if the brokers use them. Prefer the environment variable.
+    /// With zk://, log in to ZooKeeper with these digest credentials.
+    ///
+    /// They are needed if the brokers use them. Prefer the environment variable, because other users can see a command line.
     #[arg(long, value_name = "USER:PASSWORD", env = "HQUEUE_ZOOKEEPER_AUTH", hide_env_values = true, value_parser = UserAndPasswordParser)]
+    #[arg(hide_short_help = true)]
     pub(crate) zookeeper_auth: Option<UserAndPassword>,
-    /// Output format.
+    /// Print text for people, or JSON for programs.
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t = Format::Text)]
     pub(crate) format: Format,
     #[command(flatten)]

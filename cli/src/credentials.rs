@@ -21,14 +21,21 @@ const MAX_TOKEN_BYTES: usize = 4096;
 /// The certificates of a TLS client. An empty value counts as absent, so that it can override the environment.
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct TlsFiles {
-    /// Use TLS and trust the CAs in this PEM file.
-    #[arg(long, value_name = "FILE", env = "HQUEUE_TLS_CA", help_heading = HEADING)]
+    /// Use TLS, and trust the CAs in this PEM file.
+    ///
+    /// For certificates from `hqueue auth`, this is ca.pem. By default, TLS trusts the system's CAs.
+    #[arg(long, value_name = "FILE", env = "HQUEUE_TLS_CA", help_heading = HEADING, hide_short_help = true)]
     tls_ca: Option<OsString>,
-    /// Use TLS and present this PEM client certificate.
-    #[arg(long, value_name = "FILE", env = "HQUEUE_TLS_CERT", help_heading = HEADING)]
+    /// Use TLS, and present this PEM client certificate.
+    ///
+    /// It needs --tls-key. A broker accepts it in place of a token. By default, no certificate is presented.
+    #[arg(long, value_name = "FILE", env = "HQUEUE_TLS_CERT", help_heading = HEADING, hide_short_help = true)]
     tls_cert: Option<OsString>,
-    /// The private key of --tls-cert.
+    /// Read the private key of --tls-cert from this PEM file.
+    ///
+    /// The key must not be encrypted.
     #[arg(long, value_name = "FILE", env = "HQUEUE_TLS_KEY", hide_env_values = true, help_heading = HEADING)]
+    #[arg(hide_short_help = true)]
     tls_key: Option<OsString>,
 }
 
@@ -62,12 +69,18 @@ impl TlsFiles {
 #[derive(Args, Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CredentialFlags {
     /// Use TLS and, without --tls-ca, trust the system's CAs.
+    ///
+    /// By default, the connection is plaintext, which a broker with --security refuses.
     #[arg(long, env = "HQUEUE_TLS", value_parser = StringValueParser::new().map(|text| is_on(&text)), help_heading = HEADING)]
+    #[arg(hide_short_help = true)]
     tls: bool,
     #[command(flatten)]
     pub(crate) files: TlsFiles,
-    /// Read the token from this file instead of HQUEUE_TOKEN. A token requires TLS.
+    /// Authenticate with the token in this file.
+    ///
+    /// By default, the token is taken from HQUEUE_TOKEN. It is never sent without TLS.
     #[arg(long, value_name = "FILE", env = "HQUEUE_TOKEN_FILE", hide_env_values = true, help_heading = HEADING)]
+    #[arg(hide_short_help = true)]
     token_file: Option<OsString>,
 }
 

@@ -20,6 +20,7 @@ pub struct OptionSpec {
     pub name: &'static str,
     /// Stands for the value in the help.
     pub value_name: &'static str,
+    /// The effect in one sentence, which is all that `-h` shows, and then the consequences.
     pub help: &'static str,
     pub values: Values,
 }
@@ -93,49 +94,71 @@ macro_rules! table {
 
 table! {
     "retry-min" D: duration!(retry_min, "10ms", "24h"),
-        "Backoff before the first retry; it doubles with each failure";
+        "Wait this long before the first retry of a failed message. The wait doubles with each failure, up to --retry-max. A \
+         shorter wait recovers sooner, and uses up --max-attempts sooner.";
     "retry-max" D: duration!(retry_max, "10ms", "24h"),
-        "Maximum backoff between retries";
+        "Wait at most this long between retries. A longer wait spreads the attempts over more time, but delivery can take that \
+         long to resume after an outage.";
     "call-timeout" D: duration!(call_timeout, "100ms", "1h"),
-        "Timeout of one call; an attached SDK consumer has --max-run-time instead";
+        "Wait this long for the reply to a call. After that the messages are sent again, even if the handler is still running. \
+         An attached SDK consumer has --max-run-time instead.";
     "max-run-time" D: MAX_RUN_TIME,
-        "How long an attached SDK consumer may work on a job before it is given up";
+        "Let an attached SDK consumer work on a job for this long. After that the job counts as failed, and another worker may \
+         get it.";
     "transport" T: keywords!(transport, "auto" => T::Auto, "buffered" => T::Buffered; "framed" => T::Framed),
-        "Thrift transport of the endpoint";
+        "Call a Thrift server with this transport. With auto, the broker detects it, which can slow down the first call. With \
+         the wrong one, every call fails.";
     "protocol" P: keywords!(protocol, "auto" => P::Auto, "binary" => P::Binary; "compact" => P::Compact),
-        "Thrift protocol of the endpoint";
+        "Call a Thrift server with this protocol. With auto, the broker detects it. Compact costs the broker a conversion, \
+         because messages are stored as binary.";
     "batch-messages" N: number!(batch_messages, 1, 100_000),
-        "Maximum messages per call; slow handlers get fewer";
+        "Send at most this many messages in one call. Slow handlers get fewer automatically. Smaller batches lower the \
+         throughput, and repeat less after a failure.";
     "batch-bytes" N: size!(batch_bytes, 1024, 16_000_000),
-        "Maximum bytes per call, unless a single message is larger";
+        "Send at most this many bytes in one call. A larger message is sent alone. Lower it if your server limits the size of \
+         requests.";
     "max-attempts" N: number!(max_attempts, 1, 1_000_000),
-        "Failed attempts after which a message is poison";
+        "Give up on a message after this many failed attempts. --on-poison says what happens then. With the default settings, \
+         that takes about ten minutes. Busy replies and refused connections do not count.";
     "on-poison" WHAT: keywords!(on_poison, "dead-letter" => OnPoison::DeadLetter; "block" => OnPoison::Block),
-        "What to do with a poison message";
+        "Choose what happens to a message that is out of attempts. With dead-letter, it is set aside for `hqueue dlq`, and \
+         delivery continues. With block, the messages ordered after it wait for `hqueue resume` or `hqueue skip`.";
     "max-dead-in-a-row" N: number!(max_dead_in_a_row, 1, 1_000_000),
-        "Stop dead-lettering after this many dead letters without a successful call; rejections are not limited";
+        "Dead-letter at most this many messages between two successful calls. The others wait, so an outage of the consumer \
+         does not turn its whole backlog into dead letters. Messages that it rejects are not limited.";
     "window-messages" N: number!(window_messages, 0, 10_000_000),
-        "Maximum messages in flight, over all endpoints; 0 is unlimited";
+        "Keep at most this many messages in flight, over all endpoints. Further messages wait in the queue. 0 means no limit.";
     "window-bytes" N: size!(window_bytes, 1024, 1_073_741_824),
-        "Maximum bytes in flight, over all endpoints";
+        "Keep at most this many bytes in flight, over all endpoints. A smaller window saves the consumers memory, and can lower \
+         the throughput.";
     "linger" D: duration!(linger, "0ms", "5s"),
-        "How long a new message waits to be batched with others";
+        "Let a new message wait this long for others to share its call. That adds latency, and saves CPU time when there are \
+         many small calls.";
     "rate-messages" RATE: RATE_MESSAGES,
-        "Maximum messages per second, or as in 30/m or 100/h; 0 is unlimited";
+        "Deliver at most this many messages per second, or as in 30/m or 100/h. The rest waits in the queue, where it can \
+         expire. Each broker applies the rate separately. 0 means no limit.";
     "rate-per-key" RATE: RATE_PER_KEY,
-        "Maximum rate of each key, evenly spaced, with --ordering key; 0 is unlimited";
+        "Deliver the messages of each key at most at this rate, evenly spaced. Other keys continue while one waits. It needs \
+         --ordering key. 0 means no limit.";
     "rate-bytes" N: size!(rate_bytes, 0, 4_294_967_295),
-        "Maximum bytes per second; 0 is unlimited";
+        "Deliver at most this many bytes per second. The rest waits in the queue, where it can expire. Each broker applies the \
+         rate separately. 0 means no limit.";
     "ordering" WHAT: keywords!(ordering, "partition" => Ordering::Partition, "key" => Ordering::Key; "none" => Ordering::None),
-        "Which messages are delivered in order; key uses the hq-key header";
+        "Choose which messages are delivered in order. With partition, each partition has one call at a time, and a failing \
+         message holds up the rest of it. With key, that applies to each key (the hq-key header), and different keys run in \
+         parallel. With none, any messages can run in parallel.";
     "calls" N: CALLS,
-        "Calls in flight per partition, with --ordering none";
+        "With --ordering none, keep at most this many calls in flight per partition. With unlimited, one partition can use all \
+         connections.";
     "max-span" N: number!(max_span, 1, 1_000_000),
-        "How many messages delivery may run ahead of the checkpoint, with --ordering key or none; with key, 1000000 is unlimited";
+        "With --ordering key or none, deliver at most this many messages past the oldest unfinished one. The partition then \
+         waits for that message. With key, 1000000 means no limit.";
     "connections" N: CONNECTIONS,
-        "Connections, and so concurrent calls, per endpoint; auto adds them while throughput improves";
+        "Make at most this many concurrent calls from each broker to each endpoint. With auto, the broker adds connections \
+         while that raises the throughput. Use 1 for a handler that is not thread-safe.";
     "webhook-format" F: keywords!(webhook_format, "raw" => Some(WebhookFormat::Raw); "json" => Some(WebhookFormat::Json)),
-        "The body of a webhook request: one message's value, or a JSON batch";
+        "Choose the body of a webhook request. With raw, it is the value of one message. With json, it is a batch, which takes \
+         fewer requests, and the response applies to all of its messages.";
 }
 
 const MAX_RUN_TIME: Values = Values {

@@ -29,10 +29,16 @@ pub(crate) struct AddSubscriber {
     endpoints: Endpoints,
     #[command(flatten)]
     filter: FilterFlags,
-    /// Only these partitions. Can be repeated or comma-separated.
+    /// Receive only these partitions.
+    ///
+    /// Can be repeated or comma-separated. A subscriber with such a list does not get partitions that are added later. By
+    /// default, it receives all.
     #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = values::partition)]
+    #[arg(hide_short_help = true)]
     partitions: Vec<i16>,
-    /// Start position.
+    /// Start a new subscriber here: earliest, latest, a time such as -10m, or an id.
+    ///
+    /// With latest, it gets only messages that are put from now on. To move an existing subscriber, use `seek`.
     #[arg(long, value_name = "POSITION", default_value = "latest", allow_hyphen_values = true)]
     from: Position,
     #[command(flatten)]

@@ -23,26 +23,41 @@ use crate::values;
 pub(crate) struct Alter {
     #[arg(value_parser = values::queue)]
     queue: String,
-    /// The new number of partitions, which can only grow. Keys then map to different partitions.
+    /// Raise the number of partitions.
+    ///
+    /// It cannot be lowered again. Most keys then map to another partition, so a key's new messages can overtake its unconsumed
+    /// ones.
     #[arg(long, value_name = "N", value_parser = values::number::<i32>(1, i16::MAX.into(), ""))]
     partitions: Option<i32>,
-    /// How long messages and dead letters are retained, including stored ones. Expired messages do not come back.
+    /// Keep messages and dead letters for this long.
+    ///
+    /// It applies to stored messages too, so a shorter time deletes the older ones, consumed or not. A longer time does not bring
+    /// expired messages back.
     #[arg(long, value_name = "DURATION", value_parser = values::ttl)]
     ttl: Option<i64>,
-    /// Size limit over all partitions, such as 10GB, or "none" to remove it.
+    /// Limit the queue's size, such as 10GB, or remove the limit with "none".
+    ///
+    /// The limit covers all partitions, and is enforced from the next put.
     #[arg(long, value_name = "SIZE", value_parser = values::size_limit)]
     max_bytes: Option<i64>,
-    /// What a put does when the queue has reached its size limit.
+    /// Choose what a put does when the queue is at its size limit.
     #[arg(long, value_name = "POLICY")]
     when_full: Option<WhenFull>,
-    /// With drop_oldest: reject puts rather than drop messages that a subscriber has not consumed.
+    /// With drop_oldest, delete only messages that every subscriber has consumed.
+    ///
+    /// A subscriber that falls behind then makes puts fail, instead of missing messages. Pass false to turn this off.
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true", value_parser = values::boolean)]
+    #[arg(hide_short_help = true)]
     keep_unread: Option<bool>,
-    /// How long idempotency keys are remembered.
-    #[arg(long, value_name = "DURATION", value_parser = hqueue_protocol::duration::parse)]
+    /// Remember idempotency keys for this long, from 1s to 24h.
+    ///
+    /// It applies to new keys. A longer window recognizes later repeats, and takes more of the broker's memory.
+    #[arg(long, value_name = "DURATION", value_parser = hqueue_protocol::duration::parse, hide_short_help = true)]
     dedup_window: Option<Duration>,
-    /// How new messages are compressed on disk: none or zstd.
-    #[arg(long, value_name = "CODEC")]
+    /// Compress new messages on disk with zstd, or stop with none.
+    ///
+    /// Stored messages stay as they are. Only the log store can change this setting.
+    #[arg(long, value_name = "CODEC", hide_short_help = true)]
     compression: Option<Compression>,
     /// Print the consequences, and change nothing.
     #[arg(long)]

@@ -24,17 +24,19 @@ pub(crate) struct Attempts {
     queue: String,
     #[arg(value_parser = values::subscriber)]
     subscriber: String,
-    /// Only attempts with this outcome. Can be repeated or comma-separated.
+    /// List only attempts with this outcome.
+    ///
+    /// Can be repeated or comma-separated. By default, all outcomes are listed.
     #[arg(long = "outcome", value_name = "OUTCOME", value_delimiter = ',', ignore_case = true)]
     #[arg(value_parser = PossibleValuesParser::new(["delivered", "failed", "rejected", "busy"]))]
     outcomes: Vec<String>,
-    /// Only attempts with this message id, or with the webhook-id that a receiver got.
+    /// List only attempts with this message id, or with the webhook-id that a receiver got.
     #[arg(long, alias = "webhook-id", value_name = "ID")]
     id: Option<String>,
-    /// Only attempts in this partition.
+    /// List only attempts in this partition, instead of all.
     #[arg(long, value_name = "N", value_parser = values::partition)]
     partition: Option<i16>,
-    /// Maximum number of attempts.
+    /// List at most this many of the newest attempts, up to 1000.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = values::number::<i32>(1, 1000, ""))]
     limit: i32,
     #[command(flatten)]

@@ -32,7 +32,9 @@ enum Action {
         /// The security directory to create.
         #[arg(value_parser = paths::directory())]
         dir: PathBuf,
-        /// A host name or IP address at which the broker is reached. Repeatable.
+        /// Make the broker's certificate valid for this host name or IP address.
+        ///
+        /// Clients refuse a broker that they reach under any other name, so list them all. Can be repeated or comma-separated.
         #[arg(long = "host", value_name = "HOST", required = true, num_args = 1.., value_delimiter = ',')]
         hosts: Vec<Host>,
         #[command(flatten)]
@@ -46,7 +48,7 @@ enum Action {
     List {
         /// The security directory.
         dir: PathBuf,
-        /// Output format.
+        /// Print text for people, or JSON for programs.
         #[arg(long, value_enum, ignore_case = true, default_value_t = Format::Text)]
         format: Format,
     },
@@ -57,6 +59,8 @@ enum Action {
         #[command(flatten)]
         target: Target,
         /// Keep the old tokens valid until `auth prune`.
+        ///
+        /// Clients can then switch one at a time. By default, the old tokens stop working when the brokers reload.
         #[arg(long)]
         keep_old: bool,
     },
@@ -78,14 +82,19 @@ struct Target {
 struct Grants {
     #[command(flatten)]
     target: Target,
-    /// The action is monitor, produce, consume or admin. consume:QUEUE-GLOB:NAME-GLOB also limits the subscriber names. Repeatable.
+    /// Allow an action on the matching queues: monitor, produce, consume or admin.
+    ///
+    /// Whatever is not granted is forbidden. consume:QUEUE-GLOB:NAME-GLOB also limits the subscriber names. Can be repeated or
+    /// comma-separated.
     #[arg(long = "grant", value_name = "ACTION:QUEUE-GLOB", required = true, num_args = 1.., value_delimiter = ',')]
     grants: Vec<Grant>,
 }
 
 #[derive(Args, Debug)]
 struct Lifetime {
-    /// The certificate's lifetime.
+    /// Make the certificate valid for this long.
+    ///
+    /// Once it has expired, new connections fail. Renew it before then with `auth cert --force`.
     #[arg(long, value_name = "DURATION", default_value = "730d",
           value_parser = values::length(Duration::from_secs(1), Duration::from_secs(3650 * 86_400)))]
     valid_for: Duration,
@@ -97,16 +106,20 @@ struct Cert {
     dir: PathBuf,
     /// The certificate's name. For a client, an existing principal.
     name: Name,
-    /// Who will use the certificate.
+    /// Choose who will use the certificate.
     #[arg(long, value_enum, ignore_case = true, requires_ifs = [("broker", "hosts"), ("subscriber", "hosts")])]
     kind: Kind,
-    /// A host name or IP address at which the broker or subscriber is reached. Repeatable.
+    /// Make the certificate valid for this host name or IP address.
+    ///
+    /// A broker or a subscriber needs every name under which it is reached. Can be repeated or comma-separated.
     #[arg(long = "host", value_name = "HOST", num_args = 1.., value_delimiter = ',')]
     hosts: Vec<Host>,
-    /// Where to write the files [default: DIR/certs]
+    /// Write the files to this directory instead of DIR/certs.
     #[arg(long, value_parser = paths::directory())]
     out: Option<PathBuf>,
     /// Overwrite existing files, to renew a certificate.
+    ///
+    /// By default, the command fails if they exist.
     #[arg(long)]
     force: bool,
     #[command(flatten)]

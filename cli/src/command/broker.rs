@@ -22,22 +22,38 @@ use crate::{paths, values};
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("cluster").required(true).args(["postgres", "zookeeper"])))]
 pub(crate) struct Broker {
-    /// The database for messages and metadata: postgres://USER@HOST:PORT[,HOST:PORT]/DATABASE[?sslmode=MODE&schema=NAME]. A password
-    /// is best kept in PGPASSWORD, a password file or the environment variable.
+    /// Keep messages and metadata in this PostgreSQL database.
+    ///
+    /// The form is postgres://USER@HOST:PORT[,HOST:PORT]/DATABASE[?sslmode=MODE&schema=NAME]. Brokers with the same database and
+    /// schema form a cluster. Other users can see a command line, so keep the password in PGPASSWORD, a password file or the
+    /// environment variable.
     #[arg(long, value_name = "URL", env = "HQUEUE_POSTGRES", hide_env_values = true,
           conflicts_with_all = ["store", "hbase", "hbase_namespace", "hbase_own_tables"])]
     postgres: Option<ParsedUrl>,
-    /// ZooKeeper servers and root znode: HOST:PORT[,HOST:PORT][/ROOT]. The root is created if it does not exist.
+    /// Keep metadata in this ZooKeeper.
+    ///
+    /// The form is HOST:PORT[,HOST:PORT][/ROOT]. Brokers with the same root znode form a cluster. The root is /hqueue by default,
+    /// and is created if it does not exist.
     #[arg(long, value_name = "HOSTS[/ROOT]", value_parser = zookeeper)]
     zookeeper: Option<ZooKeeperOptions>,
-    /// Session timeout, at least 3s. A disconnected broker stops serving within this time, and the others wait this
-    /// long for a broker that died. ZooKeeper may adjust it.
+    /// Consider this broker dead after it has been silent for this long, from 3s to 1h.
+    ///
+    /// A disconnected broker stops serving within this time. A shorter time speeds up failover, but lets a brief stall take
+    /// partitions offline. ZooKeeper may adjust it.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = values::length(MIN_SESSION_TIMEOUT, MAX_SESSION_TIMEOUT))]
+    #[arg(hide_short_help = true)]
     session_timeout: Duration,
-    /// ZooKeeper digest credentials. New znodes belong to this user. Prefer the environment variable.
+    /// Log in to ZooKeeper with these digest credentials.
+    ///
+    /// New znodes then belong to this user. By default, anyone who can reach ZooKeeper can change them. Prefer the environment
+    /// variable, because other users can see a command line.
     #[arg(long, value_name = "USER:PASSWORD", env = "HQUEUE_ZOOKEEPER_AUTH", hide_env_values = true, value_parser = UserAndPasswordParser)]
+    #[arg(hide_short_help = true)]
     zookeeper_auth: Option<UserAndPassword>,
-    /// The address given to clients and other brokers, if it differs from the listen address.
+    /// Tell clients and other brokers to connect to this address.
+    ///
+    /// Set it behind NAT or on a machine with several addresses. By default, it is the --listen address or, if that is a
+    /// wildcard, an address of this machine.
     #[arg(long, value_name = "HOST:PORT", value_parser = values::address)]
     advertise: Option<String>,
     #[command(flatten)]

@@ -31,29 +31,44 @@ pub(crate) struct Check {
     /// A Thrift server's HOST:PORT, or a webhook's URL. With tls:// or https://, --tls-ca, --tls-cert and --tls-key apply.
     #[arg(value_name = "HOST:PORT|URL", value_parser = address)]
     address: String,
-    /// Also send N small test messages in one call (topic hq-check, header hq-check, partition 0). The consumer processes them
-    /// like any other message.
+    /// Also send N small test messages in one call.
+    ///
+    /// The consumer processes them like any other message. They are in partition 0, and have the topic and the header hq-check.
     #[arg(long, value_name = "N", value_parser = values::number::<u32>(1, 100_000, "of messages"))]
     batch: Option<u32>,
-    /// Also send a call of this size, made of test messages of at most 1 MiB.
+    /// Also send a call of this size, to test the server's size limit.
+    ///
+    /// It consists of test messages of at most 1 MiB, which the consumer processes like any other.
     #[arg(long, value_name = "SIZE", value_parser = values::bytes::<usize>(1024, 16_000_000))]
     large: Option<usize>,
-    /// Also leave a connection idle for this long, then call again.
+    /// Also leave a connection idle for this long, and then call again.
+    ///
+    /// This shows whether the server closes idle connections.
     #[arg(long, value_name = "D", value_parser = values::length(Duration::from_secs(1), Duration::from_secs(3600)))]
     idle: Option<Duration>,
-    /// Timeout for each call.
+    /// Wait this long for each reply.
+    ///
+    /// A call that takes longer fails its test.
     #[arg(long, value_name = "D", default_value = "30s", value_parser = values::length(Duration::from_millis(100), Duration::from_secs(3600)))]
+    #[arg(hide_short_help = true)]
     call_timeout: Duration,
-    /// For a webhook: sign the requests with each secret (whsec_...) in this file, one per line. "-" reads standard input.
+    /// Sign webhook requests with the secrets in this file.
+    ///
+    /// The file has one secret (whsec_...) per line, and "-" reads standard input. Without a secret, requests are unsigned, so
+    /// the receiver cannot verify who sent them.
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
-    /// For a webhook: send the headers in this file, one "Name: value" per line. "-" reads standard input.
-    #[arg(long, value_name = "FILE")]
+    /// Add the headers in this file to every webhook request.
+    ///
+    /// The file has one "Name: value" per line, and "-" reads standard input. Use it for a receiver that needs a token.
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
     header_file: Option<PathBuf>,
-    /// For a webhook: whether the body is one message's value or a JSON batch [default: raw]
-    #[arg(long, value_name = "F", value_parser = PossibleValuesParser::new(["raw", "json"]))]
+    /// Choose the body of a webhook request.
+    ///
+    /// With raw, the default, it is the value of one message. With json, it is a batch of messages.
+    #[arg(long, value_name = "F", value_parser = PossibleValuesParser::new(["raw", "json"]), hide_short_help = true)]
     webhook_format: Option<String>,
-    /// Output format.
+    /// Print text for people, or JSON for programs.
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t = Format::Text)]
     format: Format,
     #[command(flatten)]

@@ -24,33 +24,52 @@ const POLLS_PER_LINE: u64 = 5;
 pub(crate) struct Create {
     #[arg(value_parser = values::new_queue)]
     queue: String,
-    /// Number of partitions, 1 to 32767.
+    /// Split the queue into this many partitions, from 1 to 32767.
+    ///
+    /// By default, a subscriber gets one call at a time from each partition, so more partitions allow more parallel work. `alter`
+    /// can add partitions, but cannot remove them.
     #[arg(long, value_name = "N", default_value = "4", value_parser = values::number::<i32>(1, i16::MAX.into(), ""))]
     partitions: i32,
-    /// How long messages are retained, such as 7d or 1h30m. A plain number means seconds.
+    /// Keep messages for this long, such as 7d or 1h30m.
+    ///
+    /// Older messages are deleted, consumed or not. A plain number means seconds.
     #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = values::ttl)]
     ttl: i64,
-    /// A setting of the original HQueue, or any key that starts with "hbase.". It is stored and shown by describe.
-    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = key_value)]
+    /// Store a setting of the original HQueue, or any key that starts with "hbase.".
+    ///
+    /// `describe` shows it, and a queue needs none. Can be repeated.
+    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = key_value, hide_short_help = true)]
     settings: Vec<(String, String)>,
-    /// Size limit over all partitions, such as 10GB; in a cluster each broker enforces its share. Unlimited by default.
+    /// Limit the queue's size, such as 10GB.
+    ///
+    /// The limit covers all partitions, and in a cluster each broker enforces its share. By default there is none, so one queue
+    /// can fill the disk.
     #[arg(long, value_name = "SIZE", value_parser = values::bytes::<i64>(1, UNLIMITED))]
     max_bytes: Option<i64>,
-    /// What a put does when the queue has reached --max-bytes.
+    /// Choose what a put does when the queue has reached --max-bytes.
     #[arg(long, value_name = "POLICY", requires = "max_bytes", default_value = "reject")]
     when_full: WhenFull,
-    /// With drop_oldest: reject puts rather than drop messages that a subscriber has not consumed.
-    #[arg(long, requires = "max_bytes")]
+    /// With drop_oldest, delete only messages that every subscriber has consumed.
+    ///
+    /// A subscriber that falls behind then makes puts fail. By default, it misses the deleted messages.
+    #[arg(long, requires = "max_bytes", hide_short_help = true)]
     keep_unread: bool,
-    /// How long idempotency keys are remembered, 1s to 24h [default: 2m]
+    /// Remember idempotency keys for this long, from 1s to 24h.
+    ///
+    /// A put that is repeated later is stored again. A longer window takes more of the broker's memory. The default is 2m.
     #[arg(long, value_name = "DURATION", value_parser = values::length(Duration::from_secs(1), Duration::from_secs(86_400)))]
+    #[arg(hide_short_help = true)]
     dedup_window: Option<Duration>,
-    /// How messages are compressed on disk: none or zstd [default: none]
-    #[arg(long, value_name = "CODEC")]
+    /// Compress messages on disk: none or zstd.
+    ///
+    /// Compression saves space and costs the broker CPU time. Clients see no difference. The default is none.
+    #[arg(long, value_name = "CODEC", hide_short_help = true)]
     compression: Option<Compression>,
-    /// Restore the stored messages of an earlier queue of this name whose metadata was lost. Start all brokers first, and give
-    /// --partitions and --ttl.
-    #[arg(long, requires_all = ["partitions", "ttl"])]
+    /// Restore the stored messages of an earlier queue of this name whose metadata was lost.
+    ///
+    /// Start all brokers first, and give the original --partitions and --ttl. Without this flag, the command fails while a broker
+    /// has such messages.
+    #[arg(long, requires_all = ["partitions", "ttl"], hide_short_help = true)]
     adopt: bool,
     #[command(flatten)]
     connection: Connection,

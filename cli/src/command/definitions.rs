@@ -21,7 +21,7 @@ use crate::values;
 /// The order is stable, so the output can be kept in version control. Secrets are printed as references to files.
 #[derive(Args, Debug)]
 pub(crate) struct Definitions {
-    /// Only these queues.
+    /// The queues to print. By default, all are printed.
     #[arg(value_name = "QUEUE", value_parser = values::queue)]
     queues: Vec<String>,
     #[command(flatten)]

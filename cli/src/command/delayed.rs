@@ -28,7 +28,7 @@ pub(crate) struct Delayed {
     /// For cancel: the handles that put or list printed.
     #[arg(value_parser = handle)]
     handles: Vec<String>,
-    /// For list: print at most this many puts.
+    /// With list, print at most this many puts instead of all.
     #[arg(long, value_name = "N", conflicts_with = "handles", value_parser = values::number::<usize>(0, values::UNLIMITED, ""))]
     limit: Option<usize>,
     #[command(flatten)]

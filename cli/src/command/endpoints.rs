@@ -16,15 +16,23 @@ pub(super) const HEADERS_OPTION: &str = "webhook-headers";
 
 #[derive(Args)]
 pub(super) struct Endpoints {
-    /// A Thrift server (HOST:PORT or tls://HOST:PORT) or a webhook (an http:// or https:// URL). Partitions are divided among
-    /// several, which can be repeated or comma-separated.
+    /// Push to this webhook URL or Thrift server.
+    ///
+    /// A webhook starts with http:// or https://, and a Thrift server is HOST:PORT or tls://HOST:PORT. Can be repeated or
+    /// comma-separated. Several addresses divide the partitions among them. A subscriber without an address keeps its messages
+    /// for a consumer that connects or polls.
     #[arg(long = "address", value_name = "ADDRESS", value_parser = split_addresses)]
     addresses: Vec<AddressList>,
-    /// Sign webhook requests with each secret (whsec_...) in this file, one per line. "-" reads standard input.
+    /// Sign webhook requests with the secrets in this file.
+    ///
+    /// The file has one secret (whsec_...) per line, and "-" reads standard input. Without a secret, requests are unsigned, so
+    /// the receiver cannot verify who sent them.
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
-    /// Send the headers in this file with every webhook request, one "Name: value" per line. "-" reads standard input.
-    #[arg(long, value_name = "FILE")]
+    /// Add the headers in this file to every webhook request.
+    ///
+    /// The file has one "Name: value" per line, and "-" reads standard input. Use it for a receiver that needs a token.
+    #[arg(long, value_name = "FILE", hide_short_help = true)]
     header_file: Option<PathBuf>,
 }
 

@@ -24,7 +24,7 @@ pub(crate) struct Explain {
     partition: i16,
     /// The message id, as printed by put and scan.
     id: MessageId,
-    /// Only for this subscriber.
+    /// Report on this subscriber only, instead of all.
     #[arg(long, value_name = "NAME", value_parser = values::subscriber)]
     name: Option<String>,
     #[command(flatten)]

@@ -14,14 +14,20 @@ use crate::values;
 
 #[derive(Args, Debug)]
 pub(super) struct FilterFlags {
-    /// Only messages with exactly this topic. Can be repeated.
+    /// Select messages with exactly this topic.
+    ///
+    /// Repeat it for several topics. Other messages are skipped. A filter without topics or prefixes selects every topic.
     #[arg(long = "topic", value_name = "T", value_parser = values::topic())]
     topics: Vec<OsString>,
-    /// Only messages whose topic starts with this, in addition to those of --topic. Can be repeated.
-    #[arg(long = "topic-prefix", value_name = "P", value_parser = values::topic())]
+    /// Select messages whose topic starts with this text.
+    ///
+    /// They are selected in addition to those of --topic. Can be repeated.
+    #[arg(long = "topic-prefix", value_name = "P", value_parser = values::topic(), hide_short_help = true)]
     topic_prefixes: Vec<OsString>,
-    /// Only messages with exactly this header. If repeated, all must match.
-    #[arg(long = "match", value_name = "NAME=VALUE")]
+    /// Select only messages that have this header with exactly this value.
+    ///
+    /// If it is repeated, all must match. A filter without it ignores headers.
+    #[arg(long = "match", value_name = "NAME=VALUE", hide_short_help = true)]
     matches: Vec<OsString>,
 }
 

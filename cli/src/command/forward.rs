@@ -20,14 +20,22 @@ pub(super) const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 pub(super) struct Forward {
-    /// Post each message to this webhook as a broker would, and print those that it accepts. Implies --attach.
+    /// Post each message to this webhook, and print those that it accepts.
+    ///
+    /// The requests are like a broker's, so you can develop a receiver that the broker cannot reach. It implies --attach.
     #[arg(long, value_name = "URL", conflicts_with_all = ["listen", "listen_cert"])]
     forward_to: Option<String>,
-    /// Sign the requests with each secret (whsec_...) in this file, one per line. "-" reads standard input.
-    #[arg(long, value_name = "FILE", requires = "forward_to")]
+    /// Sign webhook requests with the secrets in this file.
+    ///
+    /// The file has one secret (whsec_...) per line, and "-" reads standard input. Without a secret, requests are unsigned, so
+    /// the receiver cannot verify who sent them.
+    #[arg(long, value_name = "FILE", requires = "forward_to", hide_short_help = true)]
     secret_file: Option<PathBuf>,
-    /// The body of a request: one message's value, or a JSON batch [default: raw]
+    /// Choose the body of a webhook request.
+    ///
+    /// With raw, the default, it is the value of one message. With json, it is a batch of messages.
     #[arg(long, value_name = "F", value_parser = PossibleValuesParser::new(["raw", "json"]), requires = "forward_to")]
+    #[arg(hide_short_help = true)]
     webhook_format: Option<String>,
 }
 

@@ -37,10 +37,14 @@ pub(crate) struct Import {
     /// The file to read, or - for standard input.
     file: PathBuf,
     /// Start at this line, to resume an import that stopped.
+    ///
+    /// Lines that are imported twice are stored twice.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = values::number::<u64>(1, values::UNLIMITED, ""))]
     from_line: u64,
-    /// Afterwards move each subscriber to the message it had reached in the old queue. The file is the old queue's
-    /// `list_subscribers --format json`. The subscribers must exist and be paused.
+    /// Afterwards, move each subscriber to the message that it had reached in the old queue.
+    ///
+    /// The file is the old queue's `list_subscribers --format json`. The subscribers must exist and be paused. By default, they
+    /// receive all imported messages as new ones.
     #[arg(long, value_name = "FILE", conflicts_with = "from_line")]
     positions: Option<PathBuf>,
     #[command(flatten)]

@@ -26,19 +26,27 @@ const COMMITS: usize = 32;
 pub(crate) struct Poll {
     #[arg(value_parser = values::queue)]
     queue: String,
-    /// The subscriber that stores the position. It is created if it does not exist, and must not have an endpoint.
+    /// Store the position under this subscriber name.
+    ///
+    /// The subscriber is created if it does not exist, and must not have an endpoint.
     #[arg(long, value_name = "S", value_parser = values::subscriber)]
     name: String,
-    /// Maximum number of messages, over all partitions.
+    /// Fetch at most this many messages, over all partitions.
+    ///
+    /// The rest is left for the next poll.
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = values::number::<u32>(1, 100_000, ""))]
     max: u32,
-    /// Start position for a new subscriber.
+    /// Start a new subscriber here: earliest, latest, a time such as -10m, or an id.
+    ///
+    /// With latest, it gets only messages that are put from now on. To move an existing subscriber, use `seek`.
     #[arg(long, value_name = "POSITION", default_value = "latest", allow_hyphen_values = true)]
     from: Position,
     /// Do not commit, so the next poll returns the same messages.
     #[arg(long)]
     no_commit: bool,
-    /// If no message is available, wait up to this long for one.
+    /// Wait up to this long if there is no message.
+    ///
+    /// The command returns as soon as one arrives. By default, it does not wait.
     #[arg(long, value_name = "D", value_parser = values::length(Duration::ZERO, LONGEST_WAIT))]
     wait: Option<Duration>,
     #[command(flatten)]

@@ -29,24 +29,35 @@ const BATCH: usize = 1000;
 pub(crate) struct Scan {
     #[arg(value_parser = values::queue)]
     queue: String,
-    /// Only these partitions. Can be repeated or comma-separated.
+    /// Read only these partitions, instead of all.
+    ///
+    /// Can be repeated or comma-separated.
     #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = values::partition)]
     partitions: Vec<i16>,
     #[command(flatten)]
     filter: FilterFlags,
-    /// Only messages with this key.
+    /// Select only messages with this key.
     #[arg(long, value_name = "K")]
     key: Option<OsString>,
-    /// Only messages with this text in the value, or in the name or value of a header. Letter case matters.
+    /// Select only messages that contain this text.
+    ///
+    /// It may be in the value, or in the name or value of a header. Letter case matters. The broker has to read every message in
+    /// the range, so narrow a large queue with --start.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
     contains: Option<String>,
-    /// Start position, inclusive. --from means the same.
+    /// Start at this position, such as -10m or an id.
+    ///
+    /// A message at exactly this position is included. --from means the same.
     #[arg(long, alias = "from", value_name = "POSITION", default_value = "earliest", allow_hyphen_values = true)]
     start: Position,
-    /// Stop position, exclusive.
+    /// Stop before this position.
+    ///
+    /// By default, the scan ends after the newest message.
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true)]
     stop: Option<Position>,
-    /// Maximum number of messages, over all partitions.
+    /// Print at most this many messages, instead of all.
+    ///
+    /// Partitions are read one after the other, so these need not be the queue's oldest messages.
     #[arg(long, value_name = "N", value_parser = values::number::<usize>(0, UNLIMITED, ""))]
     limit: Option<usize>,
     #[command(flatten)]

@@ -16,11 +16,17 @@ use crate::reload::{Cause, Watcher};
 
 #[derive(Args, Debug)]
 pub(super) struct SecurityFlags {
-    /// Require TLS, authentication and grants, using a directory created by `hqueue auth init`. SIGHUP or a renewed certificate reloads it.
+    /// Require TLS, authentication and grants, using a directory from `hqueue auth init`.
+    ///
+    /// SIGHUP or a renewed certificate reloads the directory. By default, traffic is not encrypted, and anyone who can connect
+    /// has full access.
     #[arg(long, value_name = "DIR", value_parser = paths::directory())]
     security: Option<PathBuf>,
-    /// With --security: also accept plaintext connections, with full access. Only for securing a running cluster.
-    #[arg(long, requires = "security")]
+    /// With --security, also accept plaintext connections.
+    ///
+    /// They have full access, so use this only while you move the clients of a running cluster to TLS. By default, they are
+    /// refused.
+    #[arg(long, requires = "security", hide_short_help = true)]
     allow_plaintext: bool,
 }
 

@@ -27,9 +27,14 @@ pub(crate) struct Seek {
     queue: String,
     #[arg(value_parser = values::subscriber)]
     subscriber: String,
+    /// The new position: earliest, latest, a time such as -10m, or an id.
+    ///
+    /// Moving back delivers messages again, and moving forward skips them.
     #[arg(allow_hyphen_values = true, value_parser = position)]
     position: (Position, String),
-    /// Only these partitions. Can be repeated or comma-separated.
+    /// Move the subscriber only in these partitions, instead of all.
+    ///
+    /// Can be repeated or comma-separated.
     #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = values::partition)]
     partitions: Vec<i16>,
     /// Print how many messages would be delivered again or skipped, and change nothing.

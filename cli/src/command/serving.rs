@@ -22,59 +22,97 @@ use crate::values::{self, UNLIMITED};
 /// The flags of every broker.
 #[derive(Args, Debug)]
 pub(crate) struct Serving {
-    /// The data directory. Only one broker can use it at a time.
+    /// Keep the broker's data in this directory.
+    ///
+    /// It is created if it does not exist, and only one broker can use it at a time. With the log store, it has the only copy of
+    /// the messages.
     #[arg(long, value_name = "DIR", default_value = "./hqueue-data", value_parser = paths::directory())]
     data: PathBuf,
-    /// Address for client connections. Port 0 picks a free port.
+    /// Accept clients on this address.
+    ///
+    /// Only this machine can reach the default. Before you open it to others, as with 0.0.0.0:9190, consider --security. Port 0
+    /// picks a free port.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9190", value_parser = values::listen)]
     listen: SocketAddr,
-    /// Address for the console, the HTTP API, /metrics, /healthz and /readyz.
+    /// Serve the console, the HTTP API, metrics and health checks on this address.
+    ///
+    /// /metrics, /healthz and /readyz are always served. On an address other than loopback, the console and the API need
+    /// --security or --http-api on.
     #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:9191", value_parser = values::listen)]
     http: SocketAddr,
-    /// Whether the --http port serves the console and the HTTP API.
-    #[arg(long, value_name = "WHEN", value_enum, default_value_t = ServeApi::Auto)]
+    /// Choose when the --http port serves the console and the HTTP API.
+    ///
+    /// Metrics and health checks are not affected.
+    #[arg(long, value_name = "WHEN", value_enum, default_value_t = ServeApi::Auto, hide_short_help = true)]
     http_api: ServeApi,
-    /// Where messages are stored. All brokers of a cluster must use the same store.
-    #[arg(long, value_enum, default_value_t = Kept::Log, requires_if("hbase", "hbase"))]
+    /// Choose where messages are stored, unless they are in PostgreSQL.
+    ///
+    /// All brokers of a cluster must use the same store.
+    #[arg(long, value_enum, default_value_t = Kept::Log, requires_if("hbase", "hbase"), hide_short_help = true)]
     store: Kept,
-    /// With --store hbase: Thrift2 gateways, as HOST:PORT[,HOST:PORT]. Calls rotate among them and skip those that fail.
-    #[arg(long, value_name = "GATEWAYS", value_parser = gateways)]
+    /// Reach HBase through these Thrift2 gateways, as HOST:PORT[,HOST:PORT].
+    ///
+    /// It is required with --store hbase. Calls rotate among the gateways and skip those that fail.
+    #[arg(long, value_name = "GATEWAYS", value_parser = gateways, hide_short_help = true)]
     hbase: Option<Gateways>,
-    /// With --store hbase: the namespace for the queues' tables. It is created if it does not exist.
-    #[arg(long, value_name = "NAME", default_value = "default", value_parser = namespace)]
+    /// With --store hbase, create the queues' tables in this namespace.
+    ///
+    /// The namespace is created if it does not exist.
+    #[arg(long, value_name = "NAME", default_value = "default", value_parser = namespace, hide_short_help = true)]
     hbase_namespace: String,
-    /// With --store hbase: keep partition state and delayed messages in that namespace too. It is fixed at a cluster's first start.
-    #[arg(long, requires = "hbase")]
+    /// Keep partition state and delayed messages in --hbase-namespace too.
+    ///
+    /// The cluster then needs no rights outside that namespace. By default, all clusters share two tables in the namespace
+    /// hqueue. The choice is fixed at a cluster's first start.
+    #[arg(long, requires = "hbase", hide_short_help = true)]
     hbase_own_tables: bool,
-    /// When the log store acknowledges a put. With PostgreSQL or HBase, a put always waits for the commit.
+    /// Choose when the log store acknowledges a put.
+    ///
+    /// With async, puts do not wait for the disk, but a power failure can lose acknowledged messages. With PostgreSQL or HBase, a
+    /// put always waits for the commit.
     #[arg(long, value_enum, default_value_t = Acknowledge::Sync)]
     durability: Acknowledge,
-    /// Maximum size of a message value.
+    /// Accept message values up to this size, at most 16MB.
+    ///
+    /// A put with a larger value fails with TOO_LARGE. Keep --memory-limit at 32 times your largest put or more.
     #[arg(long, value_name = "SIZE", default_value_t = Options::default().max_message_bytes,
-          value_parser = values::bytes::<usize>(1, MESSAGE_BYTES_LIMIT as i128))]
+          value_parser = values::bytes::<usize>(1, MESSAGE_BYTES_LIMIT as i128), hide_short_help = true)]
     max_message_bytes: usize,
-    /// Size of the cache of recent messages that all subscribers share. The default shrinks to an eighth of the memory limit.
+    /// Cache this many bytes of the newest messages for all subscribers.
+    ///
+    /// A subscriber that falls further behind reads from the store. The default shrinks to an eighth of the memory limit. Any
+    /// other size gets at most half of --memory-limit, or raises the default limit.
     #[arg(long, value_name = "SIZE", default_value_t = Options::default().tail_cache_bytes,
-          value_parser = values::bytes::<usize>(SMALLEST_TAIL_CACHE as i128, UNLIMITED))]
+          value_parser = values::bytes::<usize>(SMALLEST_TAIL_CACHE as i128, UNLIMITED), hide_short_help = true)]
     tail_cache_bytes: usize,
-    /// Memory for caches, requests, replies and deliveries together, at least 64MiB [default: 75% of the cgroup limit or of physical
-    /// memory, at most 2GiB]
+    /// Limit the broker's memory, to 64MiB or more.
+    ///
+    /// A lower limit means smaller caches, and room for fewer queues, subscribers and connections. The default is 75% of the
+    /// cgroup limit or of physical memory, and at most 2GiB.
     #[arg(long, value_name = "SIZE", value_parser = values::bytes::<usize>(MIN_MEMORY_LIMIT as i128, UNLIMITED))]
     memory_limit: Option<usize>,
-    /// Relay the messages that applications put in this PostgreSQL database: postgres://USER@HOST:PORT[,HOST:PORT]/DATABASE. See
-    /// `hqueue outbox`. Can be repeated.
-    #[arg(long, value_name = "URL", env = "HQUEUE_OUTBOX", hide_env_values = true)]
+    /// Relay the messages that applications put in this PostgreSQL database.
+    ///
+    /// The form is postgres://USER@HOST:PORT[,HOST:PORT]/DATABASE, and `hqueue outbox sql` prints the schema that it needs. While
+    /// no broker has this flag, the messages wait in the database. Can be repeated.
+    #[arg(long, value_name = "URL", env = "HQUEUE_OUTBOX", hide_env_values = true, hide_short_help = true)]
     outbox: Vec<ParsedUrl>,
-    /// With --security: the principal whose grants limit the queues of an outbox. Give one for all outboxes, or one for each in order.
-    #[arg(long, value_name = "NAME", requires_all = ["outbox", "security"])]
+    /// With --security, relay an outbox with the grants of this principal.
+    ///
+    /// It then puts only to queues on which the principal may produce. There is no default: give one for all outboxes, or one for
+    /// each in order.
+    #[arg(long, value_name = "NAME", requires_all = ["outbox", "security"], hide_short_help = true)]
     outbox_principal: Vec<String>,
-    /// Push only to these CIDRs, IP addresses and host patterns, such as 10.0.0.0/8 or *.example.com. Can be repeated or
-    /// comma-separated [default: any address]
-    #[arg(long, value_name = "RULE", value_delimiter = ',')]
+    /// Push only to these CIDRs, IP addresses and host patterns, such as 10.0.0.0/8 or *.example.com.
+    ///
+    /// Can be repeated or comma-separated. By default, whoever may add a subscriber can make the broker connect to any host.
+    #[arg(long, value_name = "RULE", value_delimiter = ',', hide_short_help = true)]
     push_allow: Vec<AllowRule>,
-    /// Push nothing, connect to no subscriber and relay no outbox, so that a restored copy does not reach production. Puts, scans and
-    /// polls still work.
-    #[arg(long)]
+    /// Push nothing, connect to no subscriber and relay no outbox.
+    ///
+    /// Use it to start a restored copy, which would otherwise deliver to your production endpoints. Puts, scans and polls still
+    /// work.
+    #[arg(long, hide_short_help = true)]
     hold_delivery: bool,
     #[command(flatten)]
     security: SecurityFlags,

@@ -25,22 +25,32 @@ pub(crate) struct SetSubscriber {
     subscriber: String,
     #[command(flatten)]
     endpoints: Endpoints,
-    /// Remove the addresses, so that the subscriber can pull or register. Signing secrets are kept.
-    #[arg(long, conflicts_with = "addresses")]
+    /// Remove the addresses, so that the subscriber can pull or register.
+    ///
+    /// Its backlog and its signing secrets are kept.
+    #[arg(long, conflicts_with = "addresses", hide_short_help = true)]
     no_address: bool,
     /// Stop signing webhook requests.
-    #[arg(long, conflicts_with = "secret_file")]
+    ///
+    /// A receiver that verifies signatures will refuse them.
+    #[arg(long, conflicts_with = "secret_file", hide_short_help = true)]
     no_secret: bool,
     /// Stop sending the headers of --header-file.
-    #[arg(long, conflicts_with = "header_file")]
+    ///
+    /// They are deleted from the subscriber.
+    #[arg(long, conflicts_with = "header_file", hide_short_help = true)]
     no_header: bool,
     #[command(flatten)]
     filter: FilterFlags,
-    /// Remove the topics and topic prefixes.
+    /// Remove the topics and topic prefixes, so that every topic is delivered.
+    ///
+    /// To get messages that were already skipped, use `seek`.
     #[arg(long, conflicts_with_all = ["topics", "topic_prefixes"])]
     all_topics: bool,
     /// Remove the conditions of --match.
-    #[arg(long, conflicts_with = "matches")]
+    ///
+    /// Messages are then delivered whatever their headers are.
+    #[arg(long, conflicts_with = "matches", hide_short_help = true)]
     no_match: bool,
     #[command(flatten)]
     options: Options,

@@ -12,7 +12,9 @@ use crate::connection::Connection;
 /// exits with code 1. "help" lists the commands.
 #[derive(Args, Debug)]
 pub(crate) struct Shell {
-    /// Run this command. Can be repeated.
+    /// Run this command and exit, instead of reading standard input.
+    ///
+    /// If it is repeated, the commands run in order until one fails.
     #[arg(short = 'e', long = "execute", value_name = "COMMAND", allow_hyphen_values = true)]
     pub(crate) commands: Vec<String>,
     #[command(flatten)]

@@ -21,10 +21,12 @@ pub(crate) struct Skip {
     queue: String,
     #[arg(value_parser = values::subscriber)]
     subscriber: String,
-    /// The blocked partition.
+    /// Skip the blocking message of this partition, which `status` names.
     #[arg(long, value_name = "N", value_parser = values::partition)]
     partition: i16,
-    /// Skip only if this is the blocking message, which makes the command safe to repeat.
+    /// Skip only if this is the blocking message.
+    ///
+    /// That makes the command safe to repeat. By default, a repeat can skip the next failing message too.
     #[arg(long, value_name = "ID")]
     id: Option<MessageId>,
     #[command(flatten)]

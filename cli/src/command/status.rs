@@ -20,9 +20,12 @@ const AT_ONCE: usize = 16;
 /// warnings. DEAD-LETTERED counts since the brokers started.
 #[derive(Args, Debug)]
 pub(crate) struct Status {
+    /// The queue to show in detail. By default, all brokers and queues are summarized.
     #[arg(value_parser = values::queue)]
     queue: Option<String>,
     /// Exit with 1 if there is any problem.
+    ///
+    /// By default, problems are listed and the exit code is 0.
     #[arg(long)]
     check: bool,
     #[command(flatten)]

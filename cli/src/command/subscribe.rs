@@ -29,36 +29,56 @@ use crate::values;
 pub(crate) struct Subscribe {
     #[arg(value_parser = values::queue)]
     queue: String,
-    /// The subscriber's name. Processes with the same name share the messages.
+    /// Subscribe under this name.
+    ///
+    /// Processes with the same name share the messages, and a restart continues where they stopped. Each other name gets its own
+    /// copy.
     #[arg(long, value_name = "S", value_parser = values::subscriber)]
     name: String,
     #[command(flatten)]
     filter: FilterFlags,
-    /// Only these partitions. Can be repeated or comma-separated.
+    /// Receive only these partitions.
+    ///
+    /// Can be repeated or comma-separated. By default, the command receives those that `add_subscriber` has set, or all.
     #[arg(long = "partition", value_name = "N", value_delimiter = ',', value_parser = values::partition)]
+    #[arg(hide_short_help = true)]
     partitions: Vec<i16>,
-    /// Start position for a new subscriber.
+    /// Start a new subscriber here: earliest, latest, a time such as -10m, or an id.
+    ///
+    /// With latest, it gets only messages that are put from now on. To move an existing subscriber, use `seek`.
     #[arg(long, value_name = "POSITION", default_value = "latest", allow_hyphen_values = true)]
     from: Position,
-    /// Connect to the brokers and receive on those connections, instead of listening on a port.
+    /// Receive messages on connections that this command opens.
+    ///
+    /// That works behind NAT or a firewall. By default, the command listens on a port, which the brokers must be able to reach.
     #[arg(long, conflicts_with_all = ["listen", "listen_cert"])]
     attach: bool,
     #[command(flatten)]
     forward: Forward,
-    /// Address for the broker's calls [default: a free port on the interface that reaches the broker]
-    #[arg(long, value_name = "HOST:PORT", value_parser = values::listen)]
+    /// Listen for the brokers' calls on this address.
+    ///
+    /// The default is a free port on the interface that reaches the broker.
+    #[arg(long, value_name = "HOST:PORT", value_parser = values::listen, hide_short_help = true)]
     listen: Option<SocketAddr>,
-    /// The address that brokers call, if it differs from --listen, such as the host name in --listen-cert.
-    #[arg(long, value_name = "HOST:PORT", value_parser = values::address, requires = "listen")]
+    /// Tell the brokers to call this address instead of --listen.
+    ///
+    /// Use it for a mapped port, or for the host name in --listen-cert.
+    #[arg(long, value_name = "HOST:PORT", value_parser = values::address, requires = "listen", hide_short_help = true)]
     advertise: Option<String>,
-    /// Receive pushes over TLS with this PEM certificate, and only from brokers whose certificate is signed by --tls-ca.
-    #[arg(long, value_name = "FILE", requires = "listen_key")]
+    /// Receive pushes over TLS with this PEM certificate.
+    ///
+    /// Only brokers whose certificate is signed by --tls-ca can then push. By default, the port is plaintext and accepts anyone.
+    #[arg(long, value_name = "FILE", requires = "listen_key", hide_short_help = true)]
     listen_cert: Option<PathBuf>,
-    /// The private key of --listen-cert.
-    #[arg(long, value_name = "FILE", requires = "listen_cert")]
+    /// Read the private key of --listen-cert from this PEM file.
+    ///
+    /// The key must not be encrypted.
+    #[arg(long, value_name = "FILE", requires = "listen_cert", hide_short_help = true)]
     listen_key: Option<PathBuf>,
-    /// Recognize brokers by this certificate name instead of OU=hqueue-broker. Can be repeated.
-    #[arg(long = "broker-name", value_name = "NAME", requires = "listen_cert")]
+    /// Recognize brokers by this name in their certificates.
+    ///
+    /// By default, a broker's certificate must have OU=hqueue-broker. Can be repeated.
+    #[arg(long = "broker-name", value_name = "NAME", requires = "listen_cert", hide_short_help = true)]
     broker_names: Vec<String>,
     #[command(flatten)]
     connection: Connection,

@@ -6,6 +6,9 @@ use clap::builder::{PossibleValue, PossibleValuesParser};
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use hqueue_metadata::{OPTION_NAMES, OPTIONS, OptionSpec, SubscriptionConfig};
 
+/// The options that `-h` shows.
+const COMMON: [&str; 5] = ["call-timeout", "max-attempts", "rate-messages", "ordering", "connections"];
+
 /// Those that were given, by name. The broker checks them again, because it may be of another version.
 #[derive(Debug, Default)]
 pub(crate) struct Options(pub(super) BTreeMap<String, String>);
@@ -39,7 +42,15 @@ fn default(OptionSpec { values, .. }: &OptionSpec) -> String {
 }
 
 fn flag(option @ OptionSpec { name, value_name, help, values }: &'static OptionSpec) -> Arg {
-    let flag = Arg::new(name).long(name).value_name(value_name).help(format!("{help} [default: {}]", default(option)));
+    let (effect, default) = (help.split(". ").next().unwrap_or_default(), default(option));
+    let accepted = if values.keywords.is_empty() { format!("It takes {}. ", values.wanted) } else { String::new() };
+    let flag = Arg::new(name)
+        .long(name)
+        .value_name(value_name)
+        .help_heading("Delivery options")
+        .help(format!("{effect} [default: {default}]"))
+        .long_help(format!("{help}\n\n{accepted}The default is {default}."))
+        .hide_short_help(!COMMON.contains(name));
     if !values.keywords.is_empty() {
         let keywords = values.keywords.iter().map(|word| PossibleValue::new(word).alias(word.replace('-', "_")));
         return flag.value_parser(PossibleValuesParser::new(keywords));

@@ -26,7 +26,7 @@ pub(crate) struct Verify {
     /// The directory that was given to --data.
     #[arg(value_name = "DIR")]
     dir: PathBuf,
-    /// Output format.
+    /// Print text for people, or JSON for programs.
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t = Format::Text)]
     format: Format,
 }

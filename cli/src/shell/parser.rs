@@ -96,7 +96,10 @@ impl Parser {
         let found = self.clap.clone().try_get_matches_from(words);
         match found.and_then(|matches: ArgMatches| Command::from_arg_matches(&matches)) {
             Ok(command) => Ok(Input::Run(Box::new(command))),
-            Err(error) if error.kind() == ErrorKind::DisplayHelp => Ok(Input::Help(self.help_of(entry))),
+            Err(error) if error.kind() == ErrorKind::DisplayHelp => {
+                let is_short = arguments.iter().any(|argument| argument.text == "-h");
+                Ok(Input::Help(if is_short { error.to_string() } else { self.help_of(entry) }))
+            }
             Err(error) => Err(LineError::new(place(&error, arguments, end), reason(&error))),
         }
     }

@@ -1,4 +1,6 @@
-//! What clap is told by the table: the groups of the help, and an example for each command.
+//! Adds the table's groups and examples to clap's help.
+//!
+//! `-h` shows the first paragraph of each common option. `--help` shows everything, including the options marked `hide_short_help`.
 
 use std::ffi::{OsStr, OsString};
 use std::fmt::Write;
@@ -36,10 +38,18 @@ pub(crate) fn command_line() -> Command {
     plain.help_template(template).mut_subcommands(|command| match find(command.get_name()) {
         Some(entry) => {
             let examples = examples_of_command_line(entry);
-            command.after_help(examples)
+            let short = format!("{}{examples}", more_options(&command));
+            command.after_help(short).after_long_help(examples)
         }
         None => command,
     })
+}
+
+/// Names the options that `-h` does not describe, so that a reader knows when to ask for `--help`.
+fn more_options(command: &Command) -> String {
+    let hidden = command.get_arguments().filter(|arg| arg.is_hide_short_help_set());
+    let names: Vec<String> = hidden.filter_map(Arg::get_long).map(|long| format!("--{long}")).collect();
+    if names.is_empty() { String::new() } else { format!("More options, described by --help:\n  {}\n\n", names.join(", ")) }
 }
 
 /// The same commands as lines of the shell.

@@ -56,6 +56,37 @@ fn every_command_is_in_both_overviews_and_explains_itself_with_an_example() {
 }
 
 #[test]
+fn short_help_describes_the_common_options_and_long_help_all() {
+    fn describes(help: &str, flag: &str) -> bool {
+        let options = help.split("More options").next().unwrap();
+        // Descriptions, which may mention other flags, are indented further.
+        let mut starts = options.lines().filter(|line| line.starts_with("  -") || line.starts_with("      --"));
+        starts.any(|line| line.split_whitespace().find(|word| word.starts_with("--")) == Some(flag))
+    }
+
+    fn check(words: &[&str], command: &Command) {
+        let help = |flag: &str| command_line().try_get_matches_from([words, &[flag]].concat()).unwrap_err().to_string();
+        let (short, long) = (help("-h"), help("--help"));
+        let mut common = 0;
+        for arg in command.get_arguments() {
+            let Some(flag) = arg.get_long().map(|name| format!("--{name}")) else { continue };
+            let is_common = !arg.is_hide_short_help_set();
+            assert!(arg.get_help().is_some() && describes(&long, &flag), "{flag} in {long}");
+            assert!(short.contains(&flag) && describes(&short, &flag) == is_common, "{flag} in {short}");
+            assert!(is_common || !arg.is_required_set(), "{words:?}: -h omits the required {flag}");
+            assert!(is_common || arg.get_long_help().is_some(), "{words:?}: the man page needs a second paragraph for {flag}");
+            common += usize::from(is_common);
+        }
+        assert!(common <= 12, "{words:?}: mark the rarer options with hide_short_help");
+        for action in command.get_subcommands() {
+            check(&[words, &[action.get_name()]].concat(), action);
+        }
+    }
+
+    check(&["hqueue"], &command_line());
+}
+
+#[test]
 fn every_command_is_in_the_completions_of_every_shell() {
     for shell in [clap_complete::Shell::Bash, clap_complete::Shell::Zsh, clap_complete::Shell::Fish] {
         let mut script = Vec::new();

@@ -135,6 +135,15 @@ fn help_and_version_are_data() {
 }
 
 #[test]
+fn the_shell_has_short_and_long_help() {
+    for (line, is_long) in [("add_subscriber -h", false), ("add_subscriber --help", true)] {
+        let done = run(&mut hqueue(&["shell", "-e", line]), b"");
+        assert!(done.code == 0 && done.out.contains("--ordering <"), "{done:?}");
+        assert_eq!(done.out.contains("--linger <"), is_long, "{done:?}");
+    }
+}
+
+#[test]
 fn help_goes_into_the_actions_of_a_command() {
     let of_dlq = run(&mut hqueue(&["help", "dlq"]), b"").out;
     for action in ["list", "redrive", "drop"] {

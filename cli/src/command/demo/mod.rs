@@ -36,7 +36,7 @@ const UNDER_WAY: usize = 16;
 /// with its partition, id and end-to-end latency. Data is stored in a temporary directory that is removed on exit.
 #[derive(Args, Debug)]
 pub(crate) struct Demo {
-    /// Put the lines of this file [default: standard input]
+    /// The file whose lines are put. By default, standard input is read.
     file: Option<PathBuf>,
 }
 

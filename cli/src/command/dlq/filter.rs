@@ -10,16 +10,16 @@ use crate::failure::Failure;
 
 #[derive(Args, Debug, Default, PartialEq)]
 pub(super) struct LetterFilter {
-    /// Only those dead-lettered at or after this time, such as -2h or 2026-01-31T09:00:00Z.
+    /// Select messages that were dead-lettered at or after this time, such as -2h or 2026-01-31T09:00:00Z.
     #[arg(long, aliases = ["from", "since"], value_name = "TIME", allow_hyphen_values = true, conflicts_with = "ids")]
     start: Option<Position>,
-    /// Only those dead-lettered before this time.
+    /// Select messages that were dead-lettered before this time.
     #[arg(long, aliases = ["to", "until"], value_name = "TIME", allow_hyphen_values = true, conflicts_with = "ids")]
     stop: Option<Position>,
-    /// Only those with exactly this key.
+    /// Select dead letters with exactly this key.
     #[arg(long, value_name = "KEY", conflicts_with = "ids")]
     key: Option<OsString>,
-    /// Only those whose last error contains this text. Letter case matters.
+    /// Select dead letters whose last error contains this text. Letter case matters.
     #[arg(long, value_name = "TEXT", conflicts_with = "ids")]
     error: Option<String>,
 }

@@ -43,11 +43,14 @@ pub(crate) struct Dlq {
     queue: String,
     #[arg(value_parser = values::subscriber)]
     subscriber: String,
-    /// For redrive and drop: the ids to act on, as shown by list. "-" reads ids or lines of list from standard input, where
-    /// none means none.
+    /// The ids to redrive or drop, as shown by list.
+    ///
+    /// "-" reads ids, or lines of list, from standard input. If that input is empty, nothing is selected.
     ids: Vec<IdArgument>,
-    /// The partition of the ids. Required if dead letters of several partitions have the same id.
-    #[arg(long, value_name = "N", requires = "ids", value_parser = values::partition)]
+    /// Look for the ids only in this partition, instead of all.
+    ///
+    /// This is required if dead letters of several partitions have the same id.
+    #[arg(long, value_name = "N", requires = "ids", value_parser = values::partition, hide_short_help = true)]
     partition: Option<i16>,
     #[command(flatten)]
     filter: LetterFilter,

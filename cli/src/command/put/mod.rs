@@ -45,32 +45,47 @@ const RETRY_NOTICE: Duration = Duration::from_secs(2);
 pub(crate) struct Put {
     #[arg(value_parser = values::queue)]
     queue: String,
-    /// The topic, 1 to 255 bytes.
+    /// Give the messages this topic, of 1 to 255 bytes.
+    ///
+    /// Subscribers and scans can filter by it. A topic does not have to be created first.
     #[arg(long, value_name = "T", value_parser = values::topic())]
     topic: OsString,
-    /// Put into this partition [default: a random one]
+    /// Put into this partition, numbered from 0.
+    ///
+    /// Messages are ordered only within a partition. Without this flag or a key, the partition is random.
     #[arg(long, value_name = "N", value_parser = values::partition)]
     partition: Option<i16>,
-    /// Choose the partition by this key, so messages with the same key stay in order.
+    /// Choose the partition by this key, such as a customer id.
+    ///
+    /// Messages with the same key stay in order. Consumers find the key in the header hq-key. By default, messages have no key.
     #[arg(long, value_name = "K", conflicts_with = "partition")]
     key: Option<OsString>,
-    /// Add a header to every message, as K=V or 'K: V'. Can be repeated.
+    /// Add a header to every message, as K=V or 'K: V'.
+    ///
+    /// Consumers receive it, and can filter by it with --match. Can be repeated.
     #[arg(long = "header", value_name = "K=V", value_parser = arguments::header)]
     headers: Vec<(String, String)>,
     /// Put each line of this file, or of standard input if F is -.
     #[arg(long, value_name = "F", conflicts_with_all = ["values", "literal"])]
     file: Option<PathBuf>,
     /// Put the whole input as one message, byte for byte.
+    ///
+    /// By default, each line is a message.
     #[arg(long)]
     whole: bool,
-    /// Split the input at LF only and keep all other bytes, including CR and byte order marks.
-    #[arg(long)]
+    /// Split the input at LF only, and keep all other bytes.
+    ///
+    /// By default, CR also ends a line, and byte order marks are removed.
+    #[arg(long, hide_short_help = true)]
     raw: bool,
     #[command(flatten)]
     publish: PublishFlags,
-    /// Retry for this long, up to 5m, while a broker restarts, without duplicating or reordering [default: 1m with - or --file, else 0s]
+    /// Retry for this long, up to 5m, while a broker restarts.
+    ///
+    /// Retries neither duplicate nor reorder messages. When the time is up, the command fails, and its last messages may or may
+    /// not be stored. The default is 1m with - or --file, and otherwise 0s.
     #[arg(long, value_name = "DURATION", value_parser = values::length(Duration::ZERO, Producer::MAX_RETRY_FOR))]
-    #[arg(conflicts_with_all = ["idempotency_key", "delay", "deliver_at"])]
+    #[arg(conflicts_with_all = ["idempotency_key", "delay", "deliver_at"], hide_short_help = true)]
     retry_for: Option<Duration>,
     /// A message value, or - to read lines from standard input.
     #[arg(value_name = "VALUE")]

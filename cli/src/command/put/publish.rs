@@ -25,14 +25,21 @@ const MESSAGE_OVERHEAD: usize = 15;
 
 #[derive(Args, Debug)]
 pub(super) struct PublishFlags {
-    /// Store nothing if the same put was made with this key within the queue's --dedup-window. All values form one put, up to 16 MiB.
+    /// Identify this put, so that it is safe to repeat.
+    ///
+    /// A repeat within the queue's --dedup-window stores nothing and prints the first result. All values form one put of up to 16
+    /// MiB. Without a key, a repeated command stores its messages again.
     #[arg(long, value_name = "K", value_parser = idempotency_key)]
     idempotency_key: Option<String>,
-    /// Hold the messages for this long, such as 30m, up to a year. Prints a handle for `delayed cancel` instead of ids.
+    /// Deliver the messages after this long, such as 30m, instead of at once.
+    ///
+    /// The limit is a year. The command prints a handle for `delayed cancel` instead of ids.
     #[arg(long, value_name = "DURATION", value_parser = hqueue_protocol::duration::parse)]
     pub(super) delay: Option<Duration>,
-    /// Hold the messages until this time, such as 2027-01-31T09:00:00Z.
-    #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "delay")]
+    /// Deliver the messages at this time, such as 2027-01-31T09:00:00Z.
+    ///
+    /// The broker's clock decides. Otherwise it works like --delay.
+    #[arg(long, value_name = "TIME", value_parser = time, conflicts_with = "delay", hide_short_help = true)]
     deliver_at: Option<SystemTime>,
 }
 
