@@ -1,24 +1,11 @@
 //! Clients that outlive their queue, meet another cluster, or shut down.
 
-use hqueue::{DeliveryOrder, ErrorCode, HQueue, Listeners, QueueSpec, Scan, SubscriberState, Subscription};
+use hqueue::{DeliveryOrder, ErrorCode, HQueue, Listeners, QueueSpec, SubscriberState, Subscription};
 use hqueue_metadata::{BrokerRecord, MetadataStore, Record, paths};
 use hqueue_protocol::rpc::{ListSubscribers, ListSubscribersArgs};
 
 use crate::support::cluster::Cluster;
 use crate::support::{Broker, Seen, eventually};
-
-#[tokio::test]
-async fn the_service_of_the_manual_relays_and_stops() {
-    assert!(include_str!("../../../docs/rust.md").contains(include_str!("manual.rs")));
-    let mut broker = Broker::start().await;
-    let orders = broker.queue("orders", 1).await;
-    orders.put("paid", "order 17").await.unwrap();
-    let consumed = eventually("no lag", || async { orders.lag("billing").await == Ok(0) });
-    crate::manual::serve(&broker.url(), consumed).await.unwrap();
-    let mut invoices = broker.connect().await.queue("invoices").unwrap().queue_scanner(Scan::all()).await.unwrap();
-    assert_eq!(invoices.next().await.unwrap().unwrap().value, "order 17");
-    broker.stop().await;
-}
 
 async fn outlive_a_queue(hqueue: HQueue, name: &str, attach: bool) {
     let (admin, queue, seen) = (hqueue.admin(), hqueue.queue(name).unwrap(), Seen::default());

@@ -18,8 +18,7 @@ impl MessageListener for Billing {
     }
 }
 
-pub async fn serve(url: &str, shutdown: impl Future) -> Result<(), Error> {
-    let client = HQueue::connect(url).await?;
+pub async fn serve(client: &HQueue, shutdown: impl Future) -> Result<(), Error> {
     for name in ["orders", "invoices"] {
         let spec = QueueSpec { name: name.into(), partitions: 4, ttl_seconds: 86_400, ..QueueSpec::default() };
         client.admin().ensure_queue(&spec).await?;

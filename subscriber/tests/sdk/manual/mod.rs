@@ -1,0 +1,70 @@
+//! The examples of `docs/rust.md`. Each is a module here, exactly as it is printed.
+
+mod batch;
+mod jobs;
+mod produce;
+#[allow(dead_code, reason = "its `main` connects to the default port")]
+mod put;
+mod read;
+#[allow(dead_code, reason = "it reads files in the working directory, so it is only compiled")]
+mod secured;
+mod service;
+mod subscribe;
+
+use hqueue::{Listeners, Position, Queue, Scan, Subscription};
+
+use crate::support::{Broker, eventually};
+
+async fn consumed(queue: &Queue, subscriber: &str) {
+    eventually(subscriber, || async { queue.lag(subscriber).await == Ok(0) }).await;
+}
+
+#[test]
+fn the_page_prints_exactly_these_examples() {
+    let blocks = include_str!("../../../../docs/rust.md").split("```rust\n").skip(1);
+    let printed: Vec<&str> = blocks.map(|rest| rest.split_once("```").unwrap().0).collect();
+    let compiled = [
+        include_str!("put.rs"),
+        include_str!("produce.rs"),
+        include_str!("subscribe.rs"),
+        include_str!("batch.rs"),
+        include_str!("jobs.rs"),
+        include_str!("service.rs"),
+        include_str!("read.rs"),
+        include_str!("secured.rs"),
+    ];
+    assert_eq!(printed, compiled);
+}
+
+#[tokio::test]
+async fn the_examples_put_and_consume() {
+    let mut broker = Broker::start().await;
+    let client = broker.connect().await;
+    put::put(&client).await.unwrap();
+    put::put(&client).await.unwrap();
+    produce::produce(&client).await.unwrap();
+    assert_eq!(read::count_paid(&client).await, Ok(101), "the repeated payment is stored once");
+
+    let orders = client.queue("orders").unwrap();
+    read::report(&client).await.unwrap();
+    consumed(&orders, "report").await;
+    subscribe::subscribe(&broker.connect().await, consumed(&orders, "mailer")).await.unwrap();
+    jobs::work(&broker.connect().await, consumed(&orders, "encoder")).await.unwrap();
+
+    let subscription = Subscription::new("search").from(Position::Earliest);
+    let mut indexer = orders.create_subscriber(subscription, Listeners::batch(batch::Indexer)).attach();
+    indexer.start().await.unwrap();
+    client.run(consumed(&orders, "search")).await.unwrap();
+    broker.stop().await;
+}
+
+#[tokio::test]
+async fn the_service_relays_and_stops() {
+    let mut broker = Broker::start().await;
+    let orders = broker.queue("orders", 1).await;
+    orders.put("paid", "order 17").await.unwrap();
+    service::serve(&broker.connect().await, consumed(&orders, "billing")).await.unwrap();
+    let mut invoices = broker.connect().await.queue("invoices").unwrap().queue_scanner(Scan::all()).await.unwrap();
+    assert_eq!(invoices.next().await.unwrap().unwrap().value, "order 17");
+    broker.stop().await;
+}
