@@ -6,6 +6,15 @@
 //!
 //! A claim is durable before its rows are put. Whoever finds an unfinished claim searches the queue for its rows, and repeats the
 //! requests that are missing. They carry the claim's producer id and sequence number, in case the first attempt is still in flight.
+//!
+//! Each queue with new rows repeats these steps independently:
+//!
+//! 1. Read its first rows in id order.
+//! 2. Commit a claim: the row ids, their partitions, the ends of those partitions, and a producer id and sequence number.
+//! 3. Put one request per partition, and one per delayed row.
+//! 4. Delete exactly the stored rows, and the claim once no outcome is unknown.
+//!
+//! No step updates a row, so an old snapshot in the database does not slow the relay.
 
 mod lanes;
 mod message;

@@ -1,4 +1,10 @@
 //! What the broker does with one partition: reading it from a position on, and telling those that wait for its commits.
+//!
+//! Stores filter only by exact topic. `TopicFilter` joins those topics with a reader's other conditions.
+//!
+//! A store passes each committed block to `CommitWaiters`, which looks up its topics and headers in an index of the readers'
+//! filters (`interests`). A reader that is not woken is later given the range of ids that it does not want: before its next
+//! wakeup, by a delayed sweep, or when its status is read. An idle worker moves past that range without reading it.
 
 mod filter;
 mod interests;

@@ -1,4 +1,8 @@
 //! Stores puts, or forwards them to the owner of their partition.
+//!
+//! A put waits for a partition that is being handed over (`patience`), and later puts of the same connection and partition wait
+//! for that put (`put_order`). `publishMany` runs a lane of such puts per partition, and forwards those for one owner together
+//! (`many`). Messages in the binary protocol are forwarded without being decoded.
 
 mod append;
 mod checks;

@@ -2,6 +2,17 @@
 //!
 //! [`Delivery::handle`] takes an [`Event`] and may return an [`Effect`]. [`Delivery::poll`] returns the next [`Action`] for a free
 //! connection. There is no I/O, lock or clock in here: the `SubscriptionWorker` supplies those.
+//!
+//! It tracks only unfinished messages. Ordering by partition, by key or not at all is a policy within it. Under key ordering,
+//! these modules keep one key from delaying the others:
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `parked` | Reduces the backlog of a busy or blocked key to a position, its tail, so that reading can continue past it |
+//! | `rereads` | Chooses the tail to read again |
+//! | `turns` | Lets a key with a small backlog lead the next call |
+//! | `pacer` | Spaces each key's messages for `--rate-per-key` |
+//! | `snapshot` | Stores the tails with the checkpoint |
 
 mod event;
 mod jobs;

@@ -1,4 +1,12 @@
 //! Sends the batches of ready partitions to a subscription's endpoints. It knows a partition only as a [`Source`].
+//!
+//! `EndpointGroup` routes partitions by the health of the endpoints. While calls fail, `inquiry` asks the queue's other owners
+//! when the endpoint last succeeded and how many messages they have counted attempts against, so that the rules for failures hold
+//! for the whole cluster.
+//!
+//! A consumer that attaches with a `workerID` runs jobs. Under key ordering or none, all such consumers take from one ready queue
+//! (`sharing`), and a `Supervisor` follows each push for as long as the consumer holds it. A new owner holds the partition back
+//! briefly (`worker::hold`), and turns the jobs that consumers name into calls in flight (`adoption`).
 
 mod adoption;
 mod batch;

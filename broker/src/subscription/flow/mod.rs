@@ -1,4 +1,7 @@
 //! Flow control: how much may be sent, how fast, and over how many connections.
+//!
+//! The batch size follows the measured handler time, and the number of connections follows the throughput. A broker-wide
+//! `DeliveryBudget` limits the bytes held for delivery. Bodies that do not fit are dropped from memory and read again.
 
 mod batch_size;
 mod burst;

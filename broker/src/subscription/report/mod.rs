@@ -1,4 +1,8 @@
 //! What a subscription tells `status`, `explain`, `attempts`, the metrics and the log.
+//!
+//! Each call leaves one entry in the `CallLog`, and one that did not succeed is also kept in `Failures`. Both are bounded, and
+//! evict from the subscriber with the most entries. `attempts` asks every broker, because a partition may have had several
+//! owners.
 
 mod attempt;
 mod call;

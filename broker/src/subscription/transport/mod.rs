@@ -1,4 +1,10 @@
 //! The ways of getting a batch to a consumer. A transport knows nothing about retries or health.
+//!
+//! In the default webhook format, a call is one POST per message. If one fails, the messages before it are acknowledged, and the
+//! failure applies to the rest.
+//!
+//! On an SDK consumer's stream, each push in flight counts as a connection of its own. A `Link` puts the pushes into frames and
+//! matches the results.
 
 mod attached;
 mod bodies;

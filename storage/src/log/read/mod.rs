@@ -1,4 +1,7 @@
 //! Reads a partition from the tail cache or from the segments.
+//!
+//! It skips the blocks of other partitions and topics by a cached summary of their headers, which also gives lag and statistics.
+//! Small blocks are read a window at a time. A block that is read twice is cached, so retries do not read it again.
 
 mod count;
 mod directories;

@@ -2,6 +2,9 @@
 //!
 //! One thread runs rounds: it writes the group of each waiting queue, commits the journal, and answers. Queues that become ready
 //! meanwhile form the next round. The shared sync is used only while several queues commit at once, because it writes every byte twice.
+//!
+//! The journal is written with direct I/O. A queue that fails to sync its segment keeps its journal files until recovery has
+//! written them back, and the other queues continue in new ones.
 
 pub(super) mod journal;
 

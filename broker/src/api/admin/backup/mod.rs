@@ -1,4 +1,7 @@
 //! Backups of a running standalone broker. The client reads the files and stores them, so the broker writes nothing.
+//!
+//! Each queue's log and delayed messages are pinned together, between two commits, so a release in progress is recovered as after
+//! a crash. If a queue is dropped or grows after the metadata was pinned, the capture is repeated. The index is not copied.
 
 mod capture;
 

@@ -2,6 +2,9 @@
 //!
 //! A removal is durable before a file is touched. It is recorded in a control record or in the header of a new segment, which
 //! may use the reserve, or in the manifest if the disk is too full for either.
+//!
+//! At a size limit, expired messages go first, and then the oldest blocks if the policy allows. Otherwise the put is rejected.
+//! With `keep_unread`, the broker's `subscription::checkpoint::unread` says which blocks are still needed.
 
 mod size_limit;
 mod sweep;

@@ -1,4 +1,8 @@
 //! Writes groups of blocks to the end of a log and publishes them to readers.
+//!
+//! It writes zeros ahead of small groups, because syncing a new file length waits for the file system's journal. A recycled
+//! segment gets a new epoch, so its old bytes are never taken for new ones. Synced data leaves the page cache unless it is being
+//! read.
 
 mod active;
 mod group;
