@@ -31,7 +31,7 @@ enum Command {
         /// JSON files of runs, or `rounds.json` of a page; of a scenario in several, the last one counts
         #[arg(required = true)]
         json: Vec<PathBuf>,
-        /// The page; its pictures, and all rounds as `rounds.json`, go into a folder beside it
+        /// The page, of which only the generated part is replaced; its pictures, and all rounds as `rounds.json`, go into a folder beside it
         #[arg(long, default_value = "docs/benchmarks.md")]
         page: PathBuf,
     },

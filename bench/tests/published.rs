@@ -64,9 +64,16 @@ fn the_published_scenarios_count_every_message() {
         }
     }
 
-    succeed(bench(directory.path()).args(["report", "run.json", "--page", "page.md"]));
-    let page = std::fs::read_to_string(directory.path().join("page.md")).unwrap();
-    assert!(page.contains("| tput-1k, sync | msgs/s, hqueue-sdk over floor |") && page.contains("## Sustained load"), "{page}");
+    let path = directory.path().join("page.md");
+    let generate = || {
+        succeed(bench(directory.path()).args(["report", "run.json", "--page", "page.md"]));
+        std::fs::read_to_string(&path).unwrap()
+    };
+    let page = generate();
+    assert!(page.contains("| | HQueue | Baseline |") && page.contains("## Sustained load"), "{page}");
+    let edited = format!("Before.\n{page}After.\n");
+    std::fs::write(&path, &edited).unwrap();
+    assert_eq!(generate(), edited, "text around the generated part is kept");
 }
 
 #[test]

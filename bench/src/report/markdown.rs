@@ -4,32 +4,35 @@ use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::path::Path;
 
-use super::table::short;
-use super::{Machine, Ratio, Report, ScenarioReport, Summary, all_sides, pictures};
-use crate::failure::{Doing, Outcome};
+use super::sections::SECTIONS;
+use super::{Machine, Report, ScenarioReport, Summary, pictures, results, wording};
+use crate::failure::{Doing, Failure, Outcome};
 
-/// What is said whatever the figures are.
-const PREFACE: &str = include_str!("preface.md");
+const BEGIN: &str = "<!-- `hqueue-bench report` replaces the text from here to the end marker. -->\n";
+const END: &str = "<!-- End of the generated text. -->\n";
 
 /// Writing into a string cannot fail.
 macro_rules! put {
     ($($arg:tt)*) => { let _ = writeln!($($arg)*); };
 }
 
-/// Writes the page, and its pictures and rounds into a folder beside it that is named as it is.
+/// Replaces the generated part of the page, or appends one. Plots and rounds go into a folder with the page's name.
 pub fn write(reports: &[Report], page: &Path) -> Outcome<()> {
+    let environment = environment(reports)?;
+    let old = match std::fs::read_to_string(page) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => "# Benchmarks\n\n".to_owned(),
+        read => read.doing(|| format!("reading {}", page.display()))?,
+    };
+    let (before, rest) = old.split_once(BEGIN).unwrap_or((old.as_str(), END));
+    let (_, after) = rest.split_once(END).ok_or_else(|| Failure::Usage(format!("{} lacks the line {END}", page.display())))?;
     let folder = page.with_extension("");
     std::fs::create_dir_all(&folder).doing(|| format!("making {}", folder.display()))?;
     let rounds = folder.join("rounds.json");
     let json = serde_json::to_vec(reports).map_err(std::io::Error::from);
     json.and_then(|json| std::fs::write(&rounds, json)).doing(|| format!("writing {}", rounds.display()))?;
     let scenarios: Vec<_> = reports.iter().flat_map(|report| &report.scenarios).collect();
-    let mut text = PREFACE.to_owned();
-    environment(&mut text, reports);
-    let peers: Vec<_> = reports.iter().flat_map(|report| &report.peers).map(|peer| peer.name.as_str()).collect();
-    all_sides::write(&mut text, &scenarios, &peers);
-    ratios(&mut text, &scenarios);
-    other_figures(&mut text, &scenarios);
+    let mut text = format!("{before}{BEGIN}{environment}");
+    text.extend(SECTIONS.iter().map(|section| results::section(section, &scenarios)));
     failures(&mut text, &scenarios);
     if let Some(scenario) = scenarios.iter().find(|scenario| scenario.name == "soak") {
         soak(&mut text, scenario);
@@ -42,83 +45,32 @@ pub fn write(reports: &[Report], page: &Path) -> Outcome<()> {
         put!(text, "![{title}]({beside}/{name}.svg)\n");
     }
     put!(text, "[rounds.json]({beside}/rounds.json) has every figure of every round, and each peer setting with its reason.");
-    std::fs::write(page, text).doing(|| format!("writing {}", page.display()))
+    std::fs::write(page, format!("{text}\n{END}{after}")).doing(|| format!("writing {}", page.display()))
 }
 
-/// Names each machine, peer and version once.
-fn environment(text: &mut String, reports: &[Report]) {
+/// Fails unless all runs used one version on one machine.
+fn environment(reports: &[Report]) -> Outcome<String> {
     let machine = |Report { machine, .. }: &Report| {
-        let Machine { cores, processor, memory, kernel, file_system, .. } = machine;
-        format!("{cores} cores of {processor}, {memory}, Linux {kernel}, {file_system}")
+        let Machine { cores, processor, memory, kernel, file_system, hqueue } = machine;
+        let kib = memory.trim_end_matches(" kB").parse::<f64>();
+        let memory = kib.map_or_else(|_| memory.clone(), |kib| format!("{:.0} GiB", kib / 1024.0 / 1024.0));
+        format!("`{hqueue}` on {cores} cores of {processor}, with {memory} of memory, Linux {kernel} and {file_system}")
     };
-    put!(text, "\nMeasured on {}.", distinct(reports.iter().map(machine)).join("; and on "));
+    let machines = distinct(reports.iter().map(machine));
+    let [machine] = machines.as_slice() else {
+        return Err(Failure::Usage(format!("the page needs results of one version on one machine, and these have {machines:?}")));
+    };
+    let mut text = format!("\n## Environment\n\nAll figures are from {machine}.\n");
     let peers = reports.iter().flat_map(|report| &report.peers);
-    let peers = distinct(peers.map(|peer| format!("{} {} (client: {})", peer.name, peer.version, peer.client)));
+    let peers = distinct(peers.map(|peer| format!("| {} | {} | {} |", wording::side(&peer.name), peer.version, peer.client)));
     if !peers.is_empty() {
-        put!(text, "Peers: {}.", peers.join("; "));
+        put!(text, "\n| System | Version | Client |\n|---|---|---|\n{}", peers.join("\n"));
     }
-    put!(text, "\nRun time in minutes, including startup and warm-up:\n");
-    for version in distinct(reports.iter().map(|report| report.machine.hqueue.clone())) {
-        let took = reports.iter().filter(|report| report.machine.hqueue == version).flat_map(|report| &report.took);
-        let each: Vec<_> = took.map(|took| format!("{} {:.1}", took.scenario, took.minutes)).collect();
-        put!(text, "- With {version}: {}", if each.is_empty() { "not recorded".to_owned() } else { each.join(", ") });
-    }
+    Ok(text)
 }
 
 fn distinct(texts: impl Iterator<Item = String>) -> Vec<String> {
     texts.collect::<BTreeSet<_>>().into_iter().collect()
-}
-
-/// The ratios between sides, each once: against the best peer where it is about peers.
-fn ratios(text: &mut String, scenarios: &[&ScenarioReport]) {
-    put!(text, "\n## Ratios\n\nA ratio to a peer is given for the best peer.\n");
-    put!(text, "| Scenario | Ratio | Median (range) | Rounds |\n|---|---|---|---|");
-    for scenario in scenarios {
-        for ratio in hardest(&scenario.ratios).into_iter().filter(|ratio| compares_sides(ratio)) {
-            let median = ratio.median.map_or_else(|| "no figure".to_owned(), short);
-            let range = ratio.least.zip(ratio.most).map(|(least, most)| format!(" ({} to {})", short(least), short(most)));
-            put!(text, "| {} | {} | {median}{} | {} |", scenario.name, ratio.of, range.unwrap_or_default(), ratio.values.len());
-        }
-    }
-}
-
-fn compares_sides(ratio: &Ratio) -> bool {
-    ratio.over.as_ref().is_some_and(|over| *over != ratio.side)
-}
-
-/// The figures that are compared with no other side.
-fn other_figures(text: &mut String, scenarios: &[&ScenarioReport]) {
-    put!(text, "\n## Other figures\n\n| Scenario | Figure | Median |\n|---|---|---|");
-    for scenario in scenarios {
-        let (compared, alone): (Vec<_>, Vec<_>) = hardest(&scenario.ratios).into_iter().partition(|ratio| compares_sides(ratio));
-        let mut seen: Vec<_> = compared.iter().map(|ratio| &ratio.figure).collect();
-        for figure in alone.iter().map(|ratio| &ratio.figure) {
-            if seen.contains(&figure) {
-                continue;
-            }
-            seen.push(figure);
-            let sides = alone.iter().filter(|ratio| ratio.figure == *figure).map(|ratio| &ratio.side);
-            let medians = sides.filter_map(|side| Some(format!("{side}: {}", short(scenario.summary(side, figure)?.median))));
-            put!(text, "| {} | {figure} | {} |", scenario.name, medians.collect::<Vec<_>>().join("; "));
-        }
-    }
-}
-
-/// Of goals that differ only in the peer, the one that is furthest from being met: that of the best peer.
-fn hardest(ratios: &[Ratio]) -> Vec<&Ratio> {
-    let mut hardest: Vec<&Ratio> = Vec::new();
-    for ratio in ratios.iter().filter(|ratio| !ratio.goal.is_empty()) {
-        let same = |other: &&mut &Ratio| {
-            let about = |ratio: &Ratio| (ratio.side.clone(), ratio.figure.clone(), ratio.goal.clone(), ratio.is_over_peer());
-            ratio.is_over_peer() && about(other) == about(ratio)
-        };
-        match hardest.iter_mut().find(same) {
-            Some(other) if ratio.is_harder_than(other) => *other = ratio,
-            Some(_) => {}
-            None => hardest.push(ratio),
-        }
-    }
-    hardest
 }
 
 fn failures(text: &mut String, scenarios: &[&ScenarioReport]) {
@@ -133,15 +85,18 @@ fn failures(text: &mut String, scenarios: &[&ScenarioReport]) {
 }
 
 fn soak(text: &mut String, scenario: &ScenarioReport) {
+    let interval = scenario.settings.get("seconds").and_then(serde_json::Value::as_f64).unwrap_or_default();
+    let seconds = interval * scenario.rounds.len() as f64;
     put!(
         text,
-        "\n## Sustained load\n\n`soak` runs the `tput-1k` load on one broker with a 15 s TTL. Medians of each quarter of the run:\n"
+        "\n## Sustained load\n\nOne broker takes batches of 100 messages of 1 KiB at full speed for {seconds:.0} s (`soak`)."
     );
-    put!(text, "| Figure | 1 | 2 | 3 | 4 |\n|---|---|---|---|---|");
-    for figure in pictures::SOAK_FIGURES {
+    put!(text, "Messages expire after 15 s. These figures are the medians of each quarter of the run.\n");
+    put!(text, "| | First | Second | Third | Fourth |\n|---|---|---|---|---|");
+    for (figure, label) in pictures::SOAK_FIGURES {
         let quarters = scenario.rounds.chunks(scenario.rounds.len().div_ceil(4).max(1));
         let medians = quarters
             .filter_map(|rounds| Summary::of(rounds.iter().filter_map(|round| round.get("hqueue-sdk", figure)).collect()));
-        put!(text, "| {figure} | {} |", medians.map(|summary| short(summary.median)).collect::<Vec<_>>().join(" | "));
+        put!(text, "| {label} | {} |", medians.map(|summary| wording::rounded(summary.median)).collect::<Vec<_>>().join(" | "));
     }
 }

@@ -1,14 +1,16 @@
 //! What comes out: figures of each side, ratios inside each round, a table and JSON.
 
-mod all_sides;
 mod figures;
 mod machine;
 mod markdown;
 mod pictures;
 mod plot;
 mod ratio;
+mod results;
+mod sections;
 mod summary;
 mod table;
+mod wording;
 
 use std::path::Path;
 

@@ -83,21 +83,6 @@ impl Ratio {
         !self.goal.is_empty() || !self.values.is_empty()
     }
 
-    /// Is it a peer's figure that it is divided by?
-    #[must_use]
-    pub fn is_over_peer(&self) -> bool {
-        self.over.as_deref().is_some_and(|over| !["floor", "other", "loopback"].contains(&over))
-    }
-
-    /// Of two with the same goal: is this one further from being met?
-    #[must_use]
-    pub fn is_harder_than(&self, other: &Self) -> bool {
-        match (self.median, other.median) {
-            (Some(own), Some(theirs)) => (own < theirs) == self.goal.starts_with("at least"),
-            (own, theirs) => own.is_some() && theirs.is_none(),
-        }
-    }
-
     #[must_use]
     pub fn of(goal: &Goal, rounds: &[Round]) -> Self {
         let values: Vec<_> = rounds.iter().filter_map(|round| goal.value(round)).collect();

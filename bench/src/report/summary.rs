@@ -1,6 +1,7 @@
 //! Figures over rounds: the middle, and how far they spread.
 
 use super::ScenarioReport;
+use super::figures::OVERLOADED;
 
 /// Of one figure of one side.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -24,6 +25,11 @@ impl ScenarioReport {
     #[must_use]
     pub fn summary(&self, side: &str, figure: &str) -> Option<Summary> {
         Summary::of(self.rounds.iter().filter_map(|round| round.get(side, figure)).collect())
+    }
+
+    /// Whether the side fell behind a fixed rate in at least half of its rounds.
+    pub(super) fn is_overloaded(&self, side: &str) -> bool {
+        self.summary(side, OVERLOADED).is_some_and(|summary| summary.median > 0.0)
     }
 
     /// All sides, in the order of their first appearance.

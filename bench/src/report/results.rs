@@ -1,0 +1,126 @@
+//! The tables of one section of the results page.
+
+use super::figures::HIGHEST_RATE;
+use super::sections::Section;
+use super::summary::sides;
+use super::{Ratio, ScenarioReport, wording};
+
+#[derive(Debug)]
+struct Row<'a> {
+    label: String,
+    scenario: &'a ScenarioReport,
+    figure: &'static str,
+}
+
+/// Returns nothing if none of the section's workloads was measured.
+pub(super) fn section(section: &Section, scenarios: &[&ScenarioReport]) -> String {
+    let rows = rows(section, scenarios);
+    let Some(first) = rows.first() else { return String::new() };
+    let mut sides = sides(&rows.iter().map(|row| row.scenario).collect::<Vec<_>>());
+    sides.sort_by_key(|side| (*side == "floor", !side.starts_with("hqueue")));
+    let columns: Vec<String> = sides.iter().map(|side| wording::side(side).to_owned()).collect();
+    let mut text = format!("\n## {}\n\n{}\n{}\n", section.title, section.introduction, first.method());
+    text.push_str(&table(&columns, &rows, |row| sides.iter().map(|side| row.median(side)).collect()));
+
+    let mut pairs: Vec<String> = rows.iter().flat_map(Row::ratios).map(|(pair, _)| pair).collect();
+    pairs.sort();
+    pairs.dedup();
+    text.push_str(&table(&pairs, &rows, |row| {
+        let ratios = row.ratios();
+        pairs.iter().map(|pair| ratios.iter().find(|(own, _)| own == pair).map(|(_, cell)| cell.clone())).collect()
+    }));
+    text
+}
+
+fn rows<'a>(section: &Section, scenarios: &[&'a ScenarioReport]) -> Vec<Row<'a>> {
+    let mut rows = Vec::new();
+    for (class, note) in [("", ""), (", sync", ""), (", async", ", not synced")] {
+        for &(name, label) in section.workloads {
+            let Some(&scenario) = scenarios.iter().find(|scenario| scenario.name == format!("{name}{class}")) else { continue };
+            for &(figure, suffix) in section.figures {
+                rows.push(Row { label: format!("{label}{note}{suffix}"), scenario, figure });
+            }
+        }
+    }
+    rows
+}
+
+/// Leaves out empty rows, and is empty itself if all are.
+fn table(columns: &[String], rows: &[Row<'_>], cells: impl Fn(&Row<'_>) -> Vec<Option<String>>) -> String {
+    let mut lines = Vec::new();
+    for row in rows {
+        let cells = cells(row);
+        if cells.iter().any(Option::is_some) {
+            let cells: Vec<String> = cells.into_iter().map(Option::unwrap_or_default).collect();
+            lines.push(format!("| {} | {} |\n", row.label, cells.join(" | ")));
+        }
+    }
+    if lines.is_empty() {
+        return String::new();
+    }
+    format!("\n| | {} |\n|---|{}\n{}", columns.join(" | "), "---|".repeat(columns.len()), lines.concat())
+}
+
+impl Row<'_> {
+    fn method(&self) -> String {
+        let count = |side: &str| self.scenario.rounds.iter().filter(|round| round.get(side, self.figure).is_some()).count();
+        let seconds = self.scenario.settings.get("seconds").and_then(serde_json::Value::as_f64);
+        let length =
+            seconds.filter(|_| self.figure != HIGHEST_RATE).map(|seconds| format!(" of {seconds} s")).unwrap_or_default();
+        match self.scenario.sides().into_iter().map(count).max().unwrap_or(0) {
+            1 => format!("These figures are from one round{length}."),
+            rounds => format!("These figures are medians of up to {rounds} rounds{length}."),
+        }
+    }
+
+    fn median(&self, side: &str) -> Option<String> {
+        let median = self.scenario.summary(side, self.figure)?.median;
+        Some(match self.figure {
+            _ if self.scenario.is_overloaded(side) => "overloaded".to_owned(),
+            HIGHEST_RATE if median < 500.0 => "under 500".to_owned(),
+            figure if figure.ends_with(" us") => format!("{} ms", wording::rounded(median / 1000.0)),
+            figure if figure.ends_with(" ms") => format!("{} ms", wording::rounded(median)),
+            _ => wording::rounded(median),
+        })
+    }
+
+    /// The column and the cell of each ratio between two sides that both kept up.
+    fn ratios(&self) -> Vec<(String, String)> {
+        let describe = |ratio: &Ratio| {
+            let (side, over) = (ratio.side.as_str(), ratio.over.as_deref()?);
+            if ratio.figure != self.figure
+                || side == over
+                || self.scenario.is_overloaded(side)
+                || self.scenario.is_overloaded(over)
+            {
+                return None;
+            }
+            Some((format!("{} / {}", wording::side(side), wording::side(over)), wording::ratio(ratio.values.clone())?))
+        };
+        self.scenario.ratios.iter().filter_map(describe).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::sections::SECTIONS;
+    use super::super::{Bound, Figures, Goal, OVERLOADED, Round};
+    use super::*;
+
+    #[test]
+    fn an_overloaded_side_has_neither_a_latency_nor_a_ratio() {
+        let (mut round, figure) = (Round::default(), "age p50 us");
+        round.add("hqueue-sdk", Figures::default().with(figure, 478.0));
+        round.add("redis", Figures::default().with(figure, 956.0));
+        round.add("kafka", Figures::default().with(figure, 9e5).with(OVERLOADED, 1.0));
+        let goals =
+            ["redis", "kafka"].map(|peer| Goal { side: "hqueue-sdk", figure, over: Some((peer, figure)), bound: Bound::None });
+        let scenario = ScenarioReport::new("e2e-fixed, 5000/s, sync", serde_json::json!({}), vec![round; 3], Vec::new(), &goals);
+        let text: String = SECTIONS.iter().map(|each| section(each, &[&scenario])).collect();
+        assert!(text.contains("| 5,000 per second, median | 0.48 ms | 0.96 ms | overloaded |\n"), "{text}");
+        assert!(
+            text.ends_with("| | HQueue / Redis |\n|---|---|\n| 5,000 per second, median | 0.50 (0.50 to 0.50) |\n"),
+            "{text}"
+        );
+    }
+}
