@@ -1,15 +1,22 @@
-//! The blocks of code of a document, and what is done with each.
+//! Turns a page into the steps that its reader takes. A test runs no command and makes no wait that the page does not show.
 //!
-//! | fence | is run as |
+//! | On the page | What the test does |
 //! |---|---|
-//! | `sh` | a script of bash; it has to succeed |
-//! | `console` | the lines behind `$ `, one after the other; the other lines are what they print |
-//! | `hqueue` | lines of `hqueue shell` |
-//! | others | not at all; then it may hold no command |
+//! | An `sh` block | Runs it whole in Bash. Every command must succeed. |
+//! | An `hqueue` block | Runs it in `hqueue shell`. |
+//! | An `output` block | Compares it with what the previous block printed. |
+//! | The words "until it prints" and a code span | Waits for that text from the program that was last left running. |
+//! | Any other block | Checks that it contains no commands. |
 //!
-//! A comment on the line above a fence says otherwise: `<!-- not run: WHY -->`; `<!-- goes on -->`: it runs until the end of the document, and ends with exit code 0
-//! when it is told to; `<!-- exit N -->`: its exit code. Alone on a line, `<!-- run: COMMAND -->` is run and not shown, and `<!-- what goes on ends -->` ends it.
-//! `<!-- file: NAME -->` saves the block in the working directory, as the reader is asked to.
+//! Comments repeat for the test what the page tells the reader in prose:
+//!
+//! | Comment | Meaning |
+//! |---|---|
+//! | `<!-- file: NAME -->` | Save the next block in the working directory. |
+//! | `<!-- goes on -->` | Leave the next block running, as in another terminal. The page must then say what to wait for. |
+//! | `<!-- what goes on ends -->` | Stop everything that was left running. |
+//! | `<!-- exit N -->` | The next block ends with this exit code. |
+//! | `<!-- not run: WHY -->` | Skip the next block. |
 
 use crate::document::Document;
 
@@ -22,26 +29,12 @@ pub(crate) struct Step {
 
 #[derive(Debug)]
 pub(crate) enum What {
-    Script {
-        text: String,
-        code: i32,
-    },
-    /// Commands, each with what it prints.
-    Console {
-        commands: Vec<(String, Vec<String>)>,
-        code: i32,
-    },
-    Shell {
-        text: String,
-        code: i32,
-    },
-    GoesOn {
-        text: String,
-    },
-    File {
-        name: String,
-        text: String,
-    },
+    Script { text: String, code: i32 },
+    Shell { text: String, code: i32 },
+    Output { lines: Vec<String> },
+    GoesOn { text: String },
+    WaitFor { text: String },
+    File { name: String, text: String },
     AllEnd,
 }
 
@@ -50,36 +43,38 @@ pub(crate) fn steps(document: &Document) -> Vec<Step> {
     let lines: Vec<&str> = document.text.lines().collect();
     let mut steps = Vec::new();
     let (mut at, mut mark) = (0, None);
+    let mut prose = String::new();
     while at < lines.len() {
         let (line, text) = (at + 1, lines[at].trim());
+        let place = format!("{}:{line}", document.name);
         at += 1;
-        if let Some(comment) = text.strip_prefix("<!--").and_then(|rest| rest.strip_suffix("-->")) {
-            match comment.trim() {
-                "what goes on ends" => steps.push(Step { line, what: What::AllEnd }),
-                other => match other.strip_prefix("run:") {
-                    Some(command) => {
-                        steps.push(Step { line, what: What::Script { text: command.trim().to_owned(), code: 0 } });
-                    }
-                    None => mark = Some(other),
-                },
-            }
-            continue;
-        }
-        let Some(info) = text.strip_prefix("```") else {
+        if text == "<!-- what goes on ends -->" {
+            steps.push(Step { line, what: What::AllEnd });
+        } else if let Some(comment) = text.strip_prefix("<!--").and_then(|rest| rest.strip_suffix("-->")) {
+            mark = Some(comment.trim());
+        } else if let Some(info) = text.strip_prefix("```") {
+            let length = lines[at..].iter().position(|line| line.trim() == "```").unwrap_or_else(|| panic!("{place}: no end"));
+            let block = &lines[at..at + length];
+            at += length + 1;
+            steps.extend(what(&place, info, mark.take(), block).map(|what| Step { line, what }));
+            prose.clear();
+        } else {
             mark = None;
-            continue;
-        };
-        let length = lines[at..]
-            .iter()
-            .position(|line| line.trim() == "```")
-            .unwrap_or_else(|| panic!("{}:{line}: no end", document.name));
-        let block = &lines[at..at + length];
-        at += length + 1;
-        if let Some(what) = what(&format!("{}:{line}", document.name), info, mark.take(), block) {
-            steps.push(Step { line, what });
+            // A sentence can continue on the next line.
+            prose.extend([text, " "]);
+            if let Some(text) = awaited(&prose) {
+                steps.push(Step { line, what: What::WaitFor { text } });
+                prose.clear();
+            }
         }
     }
     steps
+}
+
+/// The text that the prose tells the reader to wait for.
+fn awaited(prose: &str) -> Option<String> {
+    let (_, rest) = prose.split_once("until it prints `")?;
+    rest.split_once('`').map(|(text, _)| text.to_owned())
 }
 
 fn what(place: &str, info: &str, mark: Option<&str>, block: &[&str]) -> Option<What> {
@@ -104,27 +99,15 @@ fn what(place: &str, info: &str, mark: Option<&str>, block: &[&str]) -> Option<W
     };
     match info {
         "sh" => Some(What::Script { text, code }),
-        "console" => Some(What::Console { commands: commands(place, block), code }),
+        "output" => Some(What::Output { lines: text.lines().map(str::to_owned).collect() }),
         "hqueue" => Some(What::Shell { text, code }),
-        "" => panic!("{place}: say what it is: sh, console, hqueue, text, ..."),
+        "" => panic!("{place}: say what it is: sh, output, hqueue, text, ..."),
         _ => {
             let is_command = |line: &&&str| line.starts_with("hqueue ") || line.starts_with("$ ");
-            assert_eq!(block.iter().find(is_command), None, "{place}: commands stand in sh or console, where they are run");
+            assert_eq!(block.iter().find(is_command), None, "{place}: put commands in an sh block, without a prompt");
             None
         }
     }
-}
-
-fn commands(place: &str, block: &[&str]) -> Vec<(String, Vec<String>)> {
-    let mut commands: Vec<(String, Vec<String>)> = Vec::new();
-    for line in block {
-        match (line.strip_prefix("$ "), commands.last_mut()) {
-            (Some(command), _) => commands.push((command.to_owned(), Vec::new())),
-            (None, Some((_, output))) => output.push((*line).to_owned()),
-            (None, None) => panic!("{place}: a block of console begins with a command behind $"),
-        }
-    }
-    commands
 }
 
 /// Whether something is printed as the document says. Numbers may differ, and widths of columns; a line `…` stands for any lines.

@@ -28,7 +28,6 @@ fn every_command_of_the_documents_does_as_they_say() {
 #[test]
 fn the_readme_and_the_tour_work_in_order() {
     let mut session = Session::start();
-    session.add_python();
     for name in ["README.md", "docs/tour.md"] {
         follow(&Document::read(name), &mut session);
     }
@@ -41,28 +40,31 @@ fn follow(document: &Document, session: &mut Session) {
     }
     let began = Instant::now();
     if !steps.iter().any(starts_a_broker) {
+        assert!(document.text.contains("`hqueue standalone`"), "{}: tell the reader to run `hqueue standalone`", document.name);
         session.start_broker();
     }
-    for step in &steps {
+    if document.text.contains("pip install ./sdk/python") {
+        session.add_python();
+    }
+    let mut printed = String::new();
+    for (index, step) in steps.iter().enumerate() {
         let place = format!("{}:{}", document.name, step.line);
         match &step.what {
-            What::Script { text, code } => {
-                let (ended, printed) = session.run(text);
-                assert_eq!(ended, Some(*code), "{place}: {text}\n{printed}\n{}", session.log());
+            What::Script { text, code } | What::Shell { text, code } => {
+                let (ended, output) =
+                    if matches!(step.what, What::Shell { .. }) { session.shell(text) } else { session.run(text) };
+                assert_eq!(ended, Some(*code), "{place}: {text}\n{output}\n{}", session.log());
+                printed = output;
             }
-            What::Shell { text, code } => {
-                let (ended, printed) = session.shell(text);
-                assert_eq!(ended, Some(*code), "{place}: {text}\n{printed}");
+            What::Output { lines } => {
+                assert!(is_as_said(lines, &printed), "{place}: the block prints\n{printed}\nand not\n{}", lines.join("\n"));
             }
-            What::Console { commands, code } => {
-                for (number, (command, said)) in commands.iter().enumerate() {
-                    let (ended, printed) = session.run(command);
-                    let code = if number + 1 == commands.len() { *code } else { 0 };
-                    assert_eq!(ended, Some(code), "{place}: {command}\n{printed}\n{}", session.log());
-                    assert!(is_as_said(said, &printed), "{place}: {command} prints\n{printed}\nand not\n{}", said.join("\n"));
-                }
+            What::GoesOn { text } => {
+                let waits = matches!(steps.get(index + 1), Some(Step { what: What::WaitFor { .. }, .. }));
+                assert!(waits, "{place}: after this block, tell the reader to wait until it prints `SOMETHING`");
+                session.go_on(text);
             }
-            What::GoesOn { text } => session.go_on(text),
+            What::WaitFor { text } => session.wait_until_it_prints(text),
             What::File { name, text } => session.save(name, text),
             What::AllEnd => session.all_end(),
         }

@@ -4,11 +4,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 /// Documents whose commands are not run from here, and who runs them.
-const ELSEWHERE: [(&str, &str); 5] = [
+const ELSEWHERE: &[(&str, &str)] = &[
     ("README.md", "it is run together with the tour"),
     ("docs/tour.md", "it is run after the README"),
     ("docs/commands.md", "it is made from the table of commands; its examples are those of --help, see help.rs"),
     ("docs/hbase.md", "it needs HBase: tests/hbase"),
+    ("docs/outbox.md", "it needs PostgreSQL: tests/postgres/outbox/guide.rs"),
     ("docs/postgres.md", "it needs PostgreSQL: tests/postgres/manual.rs"),
 ];
 

@@ -28,6 +28,7 @@ fn every_example_of_the_help_works() {
         }
         if GO_ON.contains(&name.as_str()) {
             session.go_on(&in_a_folder_of_its_own(&on_command_line));
+            session.wait_until_it_prints(if name == "subscribe" { "hello world" } else { "serving on" });
             session.all_end();
             session.start_broker();
         } else if name == "skip" {
@@ -105,6 +106,7 @@ fn prepare(session: &mut Session, name: &str) {
         "verify" => script.push_str("mkdir -p hqueue-data/queues\n"),
         "apply" => script.push_str("hqueue definitions > queues.toml\n"),
         "import" => script.push_str("hqueue put q1 --topic t v; hqueue scan q1 --format json > messages.jsonl\n"),
+        "subscribe" => script.push_str("hqueue put q1 --topic greeting 'hello world'\n"),
         "resume" => script.push_str("hqueue pause q1 mailer\n"),
         _ => {}
     }

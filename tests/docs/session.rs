@@ -1,15 +1,14 @@
 //! Where the commands of a document are run: a folder, ports and, unless the document starts one, a broker of their own.
 
-use std::collections::HashSet;
 use std::fs::{self, File};
-use std::net::{Ipv4Addr, TcpStream};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use hqueue_tests::cluster::{fresh_root, shared_zookeeper};
-use hqueue_tests::{Answer, Consumer, PATIENCE, free_port, hqueue, wait, wait_for};
+use hqueue_tests::{Consumer, PATIENCE, free_port, hqueue, wait, wait_for};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tempfile::TempDir;
 
@@ -18,15 +17,16 @@ use crate::document::root;
 /// No command of a document runs for longer, on a machine that is very busy.
 const LIMIT: Duration = Duration::from_secs(120);
 
+/// The exit code that Bash reports for a program without a handler for SIGTERM.
+const ENDED_BY_SIGTERM: i32 = 143;
+
 pub(crate) struct Session {
     folder: TempDir,
     port: u16,
     http: u16,
     /// Consumes everything: 127.0.0.1:9500 of the documents.
     consumer: Consumer,
-    /// Refuses each message once: 127.0.0.1:9501.
-    choosy: Consumer,
-    /// Nothing listens here: 127.0.0.1:9502.
+    /// Nothing listens here: ports 9501 and 9502.
     closed: u16,
     /// For a webhook that a document starts: port 9508.
     webhook: u16,
@@ -45,7 +45,6 @@ impl Session {
             port: free_port(),
             http: free_port(),
             consumer: Consumer::start(),
-            choosy: choosy(),
             closed: free_port(),
             webhook: free_port(),
             zookeeper: None,
@@ -87,24 +86,23 @@ impl Session {
 
     pub(crate) fn start_broker(&mut self) {
         self.go_on("hqueue standalone --data the-broker-of-the-test");
+        self.wait_until_it_prints("serving on");
     }
 
     /// The same command on this machine: our ports, our ZooKeeper.
     fn here(&mut self, text: &str) -> String {
         let mut text = text.to_owned();
-        if text.contains("zk1:2181") {
+        if text.contains(":2181/hqueue") {
             let place = self.zookeeper.get_or_insert_with(|| format!("{}{}", shared_zookeeper().host(), fresh_root()));
-            text = text.replace("zk1:2181,zk2:2181,zk3:2181/hqueue", place);
+            text = text.replace("zk1:2181,zk2:2181,zk3:2181/hqueue", place).replace("127.0.0.1:2181/hqueue", place);
         }
-        text.replace("target/release/hqueue", "hqueue")
-            .replace("127.0.0.1:9508", &format!("127.0.0.1:{}", self.webhook))
+        text.replace("127.0.0.1:9508", &format!("127.0.0.1:{}", self.webhook))
             .replace(", 9508)", &format!(", {})", self.webhook))
-            .replace("any-broker:", "127.0.0.1:")
             .replace("0.0.0.0:9190", "127.0.0.1:9190")
             .replace(":9190", &format!(":{}", self.port))
             .replace(":9191", &format!(":{}", self.http))
             .replace("127.0.0.1:9500", &self.consumer.address())
-            .replace("127.0.0.1:9501", &self.choosy.address())
+            .replace("127.0.0.1:9501", &format!("127.0.0.1:{}", self.closed))
             .replace("127.0.0.1:9502", &format!("127.0.0.1:{}", self.closed))
     }
 
@@ -142,60 +140,53 @@ impl Session {
         (code, printed)
     }
 
-    /// Starts what runs until the end of the document. A broker serves when this returns.
+    /// Starts a program and leaves it running, as in another terminal. It does not wait for the program to be ready.
     pub(crate) fn go_on(&mut self, text: &str) {
         // Bash waits for what it runs, which gets the signal, too.
         let mut command = self.command(&format!("trap : TERM\n{text}"));
-        let log = File::options().create(true).append(true).open(self.folder.path().join("log")).expect("a file");
+        let log = File::create(self.terminal(self.goes_on.len())).expect("a file");
         command.stdout(log.try_clone().expect("a descriptor")).stderr(log);
-        let mut child = command.spawn().expect("bash can be run");
-        let serves = text.contains("standalone") || text.contains("hqueue broker");
-        wait("it runs, and serves if it is a broker", LIMIT, || {
-            let ended = child.try_wait().expect("it is ours");
-            assert!(ended.is_none(), "{text}: {ended:?}: {}", self.log());
-            !serves || TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).is_ok()
-        });
-        self.goes_on.push((text.to_owned(), child));
-        if let Some((queue, name)) = subscriber(text) {
-            wait("it is registered", LIMIT, || {
-                let (_, printed) = self.run(&format!("hqueue list_subscribers {queue} --format json"));
-                let value: serde_json::Value = serde_json::from_str(&printed).unwrap_or_default();
-                let mut subscribers = value["subscribers"].as_array().into_iter().flatten();
-                subscribers.any(|s| s["name"] == name && s["endpoints"].as_array().is_some_and(|e| !e.is_empty()))
-            });
-        }
+        self.goes_on.push((text.to_owned(), command.spawn().expect("bash can be run")));
     }
 
-    /// Ends everything that goes on, the last first, as an operator would.
+    /// Watches the output of the program that was last left running.
+    pub(crate) fn wait_until_it_prints(&mut self, expected: &str) {
+        let last = self.goes_on.len().checked_sub(1).expect("a program is running");
+        let what = format!("{} prints {expected:?}", self.goes_on[last].0);
+        wait(&what, LIMIT, || {
+            let ended = self.goes_on[last].1.try_wait().expect("it is ours");
+            assert!(ended.is_none(), "{what}: {ended:?}: {}", self.log());
+            self.output_of(last).contains(expected)
+        });
+    }
+
+    /// Stops the running programs, the last first. An example's web server need not handle the signal, but HQueue must.
     pub(crate) fn all_end(&mut self) {
         while let Some((text, mut child)) = self.goes_on.pop() {
             signal(&child, Signal::TERM);
             let code = ended(&mut child, &text, LIMIT);
-            assert_eq!(code, Some(0), "{text}: it ends in order: {}", self.log());
+            let stopped = code == Some(0) || (code == Some(ENDED_BY_SIGTERM) && !text.contains("hqueue "));
+            assert!(stopped, "{text}: exit code {code:?}: {}", self.output_of(self.goes_on.len()));
         }
     }
 
+    /// The last lines of each running program.
     pub(crate) fn log(&self) -> String {
-        let log = fs::read(self.folder.path().join("log")).unwrap_or_default();
-        let log = String::from_utf8_lossy(&log).into_owned();
-        let lines: Vec<&str> = log.lines().collect();
-        lines[lines.len().saturating_sub(30)..].join("\n")
+        let tail = |program: usize| {
+            let output = self.output_of(program);
+            let lines: Vec<&str> = output.lines().collect();
+            lines[lines.len().saturating_sub(30)..].join("\n")
+        };
+        (0..self.goes_on.len()).map(tail).collect::<Vec<_>>().join("\n")
     }
-}
 
-fn choosy() -> Consumer {
-    let mut seen = HashSet::new();
-    Consumer::answering(move |messages| {
-        let is_new = messages.first().is_some_and(|message| seen.insert((message.partition, message.id)));
-        Answer::Value(if is_new { -3 } else { 0 })
-    })
-}
+    fn output_of(&self, program: usize) -> String {
+        String::from_utf8_lossy(&fs::read(self.terminal(program)).expect("it was created")).into_owned()
+    }
 
-/// Queue and name of `hqueue subscribe QUEUE --name NAME`.
-fn subscriber(text: &str) -> Option<(&str, &str)> {
-    let (_, rest) = text.split_once("hqueue subscribe ")?;
-    let (_, name) = rest.split_once("--name ")?;
-    Some((rest.split_whitespace().next()?, name.split_whitespace().next()?))
+    fn terminal(&self, program: usize) -> PathBuf {
+        self.folder.path().join(format!("terminal-{program}"))
+    }
 }
 
 fn ended(child: &mut Child, text: &str, limit: Duration) -> Option<i32> {

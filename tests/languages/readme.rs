@@ -2,12 +2,11 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::mpsc;
 
-use hqueue_tests::{Broker, PATIENCE, free_port, wait};
+use hqueue_tests::{Broker, PATIENCE, free_port};
 
 use crate::harness::{Program, example};
 
@@ -22,22 +21,23 @@ fn the_consumer_of_the_readme_prints_at_once() {
     let port = free_port();
     assert!(code.contains("9500"), "{code}");
     let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("consumer.py"), code.replace("9500", &port.to_string())).unwrap();
     // Installs the library and Thrift's compiler.
     drop(example("python", &["setup"]));
-    let idl = root.join("idl/hqueue.thrift");
-    let generated = Command::new("thrift").args(["--gen", "py", "-out"]).arg(folder.path()).arg(idl).status().unwrap();
-    assert!(generated.success());
+    std::os::unix::fs::symlink(root.join("idl"), folder.path().join("idl")).unwrap();
+    let generate = readme.lines().find(|line| line.starts_with("thrift ")).expect("the command that generates code");
+    assert!(Command::new("bash").args(["-c", generate]).current_dir(folder.path()).status().unwrap().success());
+    let consumer = folder.path().join("gen-py/consumer.py");
+    fs::write(&consumer, code.replace("9500", &port.to_string())).unwrap();
     let mut command = Command::new(built(root).join("languages/python/venv/bin/python"));
-    command.arg(folder.path().join("consumer.py"));
+    command.arg(consumer);
     let (_program, stdout) = Program::start(command);
     let (line, lines) = mpsc::channel();
     std::thread::spawn(move || BufReader::new(stdout).lines().map_while(Result::ok).try_for_each(|text| line.send(text)));
-    wait("it listens", PATIENCE, || TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok());
     let broker = Broker::start();
     broker.create("q1", 1);
-    let address = format!("127.0.0.1:{port}");
-    broker.run(&["add_subscriber", "q1", "printer", "--address", &address, "--from", "earliest"]).text();
+    let add = readme.lines().find(|line| line.starts_with("hqueue add_subscriber q1 printer")).expect("the command that adds it");
+    let add = add.replace("9500", &port.to_string());
+    broker.run(&add.split_whitespace().skip(1).collect::<Vec<_>>()).text();
     broker.run(&["put", "q1", "--topic", "greeting", "hello world"]).text();
     assert_eq!(lines.recv_timeout(PATIENCE).unwrap(), "0 b'greeting' b'hello world'");
 }

@@ -15,7 +15,7 @@ fn block(word: &str) -> &'static str {
 }
 
 /// Returns standard output. Background jobs end with the script.
-pub(crate) fn run(script: &str, directory: &Path, url: &str) -> String {
+fn run(script: &str, directory: &Path, url: &str) -> String {
     let programs = [hqueue().to_owned(), Postgres::program("pg_dump")].map(|path| path.parent().unwrap().display().to_string());
     let script = format!("trap 'kill -9 $(jobs -p) 2>/dev/null || true' EXIT\n{script}");
     let mut bash = Command::new("timeout");
@@ -38,16 +38,20 @@ fn poll(broker: &Broker, name: &str, max: &str) -> Vec<String> {
     polled.json_lines().iter().map(|message| message["value"].as_str().unwrap().to_owned()).collect()
 }
 
-#[test]
-fn the_failover_works_when_it_is_pasted_whole() {
+/// Runs a block on an empty database, changing only its addresses. Returns the values of the `paid` messages that it prints.
+pub(crate) fn paste(block: &str) -> Vec<String> {
     let (server, directory) = (Postgres::start(), tempfile::tempdir().unwrap());
-    let mut script = block("kill -9").to_owned();
+    let mut script = block.replace("localhost:5432", &format!("127.0.0.1:{}", server.port()));
     for port in [":9190", ":9191", ":9290", ":9291"] {
         script = script.replace(port, &format!(":{}", free_port()));
     }
-    let printed = run(&script.replace("localhost:5432", &format!("127.0.0.1:{}", server.port())), directory.path(), "");
-    let scanned: Vec<_> = printed.lines().filter_map(|line| line.split_once("\tpaid\t")).map(|(_, value)| value).collect();
-    assert_eq!(scanned, ["before", "after"], "{printed}");
+    let printed = run(&script, directory.path(), "");
+    printed.lines().filter_map(|line| line.split_once("\tpaid\t")).map(|(_, value)| value.to_owned()).collect()
+}
+
+#[test]
+fn the_failover_works_when_it_is_pasted_whole() {
+    assert_eq!(paste(block("kill -9")), ["before", "after"]);
 }
 
 #[test]
@@ -99,9 +103,7 @@ fn subscribers_of_a_standalone_broker_continue_where_they_were() {
     assert_eq!(poll(&old, "audit", "1"), ["a"]);
     old.put("orders", 1, &["c"]);
     old.wait_for_no_lag("orders", "billing");
-    for name in ["billing", "audit"] {
-        old.run(&["pause", "orders", name]).text();
-    }
+    run(&block("hqueue pause").replace("old:9190", &old.address()), directory.path(), "");
     old.put("orders", 0, &["d"]);
 
     let script = block("--positions").replace("old:9190", &old.address()).replace("new:9190", &new.address());
@@ -110,7 +112,6 @@ fn subscribers_of_a_standalone_broker_continue_where_they_were() {
     new.put("orders", 2, &["f"]);
     wait("the backlog and the new messages arrive", PATIENCE, || ["d", "e", "f"].iter().all(|value| consumer.has(value)));
     assert_eq!(sorted(consumer.values()), ["a", "b", "c", "d", "e", "f"]);
-    new.run(&["resume", "orders", "audit"]).text();
     assert_eq!(sorted(poll(&new, "audit", "100")), ["b", "c", "d", "e", "f"]);
     assert_eq!(stored(&new, 0), ["a", "b", "d"]);
 }

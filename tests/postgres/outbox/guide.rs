@@ -3,8 +3,8 @@
 use std::fs;
 use std::process::Command;
 
+use hqueue_tests::Broker;
 use hqueue_tests::postgres::Postgres;
-use hqueue_tests::{Broker, free_port};
 
 use super::rig::{database, put_numbers, relay, script, values, wait_until_relayed};
 use crate::manual;
@@ -19,16 +19,8 @@ pub(super) fn block(word: &str) -> &'static str {
 }
 
 #[test]
-fn the_setup_works() {
-    let (server, directory) = (Postgres::start(), tempfile::tempdir().unwrap());
-    let (url, port, http, setup) = (server.url(), free_port(), free_port(), block("hqueue standalone").trim_end());
-    let script = format!(
-        "DATABASE_URL={url}
-        {setup} --listen 127.0.0.1:{port} --http 127.0.0.1:{http} &
-        psql {url} -c \"SELECT hqueue_outbox.put('orders', 't', 'v')\"
-        until hqueue status --connect 127.0.0.1:{port} | grep 'waiting row'; do sleep 0.2; done"
-    );
-    assert!(manual::run(&script, directory.path(), "").contains("1 waiting row for queue orders"));
+fn the_example_delivers_only_the_committed_message() {
+    assert_eq!(manual::paste(block("ROLLBACK")), ["committed"]);
 }
 
 #[test]
@@ -38,7 +30,7 @@ fn the_sql_examples_work_with_the_listed_privileges() {
     server.sql(block("GRANT USAGE"));
     let broker = Broker::with_flags(&["--outbox", &server.url().replace("hqueue@", "relay@")]);
     broker.create("orders", 1);
-    server.sql(&format!("SET ROLE application; {}", block("BEGIN;")));
+    server.sql(&format!("SET ROLE application; {}", block("region")));
     put_numbers(&server, "ordres", 2);
     server.sql(block("ordres"));
     wait_until_relayed(&server);
