@@ -12,8 +12,7 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
-import java.util.concurrent.ExecutorService;
-import java.util.concurrent.Executors;
+import java.util.concurrent.Executor;
 import java.util.stream.Collectors;
 
 /** Keeps a stream open to each owner of a subscriber's partitions. Thread-safe. */
@@ -35,7 +34,7 @@ final class Attachments {
   private final String label;
   private final Registration registration;
   private final Dispatcher dispatcher;
-  private final ExecutorService threads = Executors.newCachedThreadPool(Threads.named("subscriber"));
+  private final Executor threads;
   private final Set<PushStream> streams = new HashSet<>();
   private final Set<String> attaching = new HashSet<>();
   private final Map<String, Attempts> attempts = new HashMap<>();
@@ -51,6 +50,7 @@ final class Attachments {
     this.queue = queue;
     this.label = label;
     this.dispatcher = dispatcher;
+    threads = queue.client.carriers.threads;
     registration = new Registration(queue, subscription, dispatcher.pool.size, dispatcher.orphans());
   }
 
@@ -110,7 +110,6 @@ final class Attachments {
     detached = true;
     closed = true;
     streams.forEach(PushStream::close);
-    threads.shutdown();
   }
 
   /** Starts the attempts that are due. Returns the time until the next one, or 0 if there is none. */
@@ -168,7 +167,7 @@ final class Attachments {
     } catch (HQueueException | RuntimeException | Error error) {
       synchronized (this) {
         attaching.remove(address);
-        backOff(address, error instanceof HQueueException ? (HQueueException) error : HQueueException.unexpected(error));
+        backOff(address, HQueueException.of(error));
       }
     }
   }
@@ -200,18 +199,12 @@ final class Attachments {
   }
 
   private void serve(PushStream stream) {
-    HQueueException end;
-    try {
-      threads.execute(stream::write);
-      end = stream.read(dispatcher, this::wake);
-    } catch (RuntimeException | Error error) {
-      stream.close();
-      end = HQueueException.unexpected(error);
-    }
-    synchronized (this) {
-      streams.remove(stream);
-      backOff(stream.dialed(), end);
-    }
+    stream.serve(dispatcher, this::wake, reason -> {
+      synchronized (this) {
+        streams.remove(stream);
+        backOff(stream.dialed(), reason);
+      }
+    });
   }
 
   private void backOff(String address, HQueueException error) {

@@ -56,9 +56,8 @@ final class Brokers implements AutoCloseable {
   }
 
   /** Like {@link #call} for publishMany, whose result has an outcome for each batch. */
-  void publish(Encoder.Fields arguments, List<Batch> batches) throws HQueueException {
-    tryInTurn(false, connection -> connection.call("publishMany", arguments, in -> Batch.readOutcomes(in, batches)),
-        value -> batches.stream().map(batch -> batch.error).filter(error -> error != null && error.lacksSession()).findAny().orElse(null));
+  void publish(PublishCall call) throws HQueueException {
+    tryInTurn(false, connection -> connection.call(PublishCall.METHOD, call.arguments(), call::readOutcomes), value -> call.sessionError());
   }
 
   /** {@code errorIn} finds an error inside a result, or returns null. */
@@ -147,11 +146,15 @@ final class Brokers implements AutoCloseable {
 
   /** Takes back a connection that has no unanswered calls. */
   synchronized void release(Connection connection) {
-    if (closed || connection.isClosed() || idle.size() == MAX_IDLE || !connection.address.equals(addresses.get(current))) {
+    if (connection.isClosed() || idle.size() == MAX_IDLE || !isInUse(connection.address)) {
       connection.close();
     } else {
       idle.push(connection);
     }
+  }
+
+  synchronized boolean isInUse(String address) {
+    return !closed && address.equals(addresses.get(current));
   }
 
   /** Moves on to the next broker if the error calls for that. */

@@ -18,9 +18,11 @@ import org.apache.thrift.protocol.TMessageType;
 import org.apache.thrift.protocol.TProtocolException;
 
 /** A framed connection to one broker. One thread may send while another receives. Any I/O failure closes it. */
-final class Connection implements AutoCloseable {
+final class Connection implements Caller, AutoCloseable {
   static final int MAX_REQUEST_BYTES = 16 << 20;
-  private static final int MAX_REPLY_BYTES = 32 << 20;
+  /** Allows for a channel's number. */
+  private static final int MAX_REPLY_BYTES = (32 << 20) + Integer.BYTES;
+  private static final int READ_BYTES = 32 << 10;
   /** A frame up to this size fits into the socket's buffer, so writing it needs no timeout. */
   private static final int SMALL_FRAME_BYTES = 4096;
   /** Checking for a closed connection takes 1 ms, so one that has just been used is trusted. */
@@ -52,7 +54,7 @@ final class Connection implements AutoCloseable {
     this.address = address;
     this.tcp = tcp;
     this.timeoutMs = timeoutMs;
-    in = new DataInputStream(new BufferedInputStream(socket.getInputStream()));
+    in = new DataInputStream(new BufferedInputStream(socket.getInputStream(), READ_BYTES));
     out = socket.getOutputStream();
   }
 
@@ -82,8 +84,8 @@ final class Connection implements AutoCloseable {
     }
   }
 
-  /** {@code result} is null for a void method. */
-  <T> T call(String method, Encoder.Fields arguments, Decoder.Value<T> result) throws HQueueException {
+  @Override
+  public <T> T call(String method, Encoder.Fields arguments, Decoder.Value<T> result) throws HQueueException {
     try {
       send(method, arguments);
       return receive(method, result);
@@ -96,16 +98,7 @@ final class Connection implements AutoCloseable {
 
   /** Sends a call or, if {@code method} is null, a frame of a stream. */
   void send(String method, Encoder.Fields fields) throws HQueueException {
-    Encoder encoder = spareEncoder.get();
-    try {
-      if (encoder == null) {
-        encoder = new Encoder();
-        spareEncoder = new WeakReference<>(encoder);
-      }
-      (method == null ? encoder.frame() : encoder.frame().callHeader(method)).body(fields);
-    } catch (TException error) {
-      throw lost(error);
-    }
+    Encoder encoder = encode(frames -> frames.frame(frame -> (method == null ? frame : frame.callHeader(method, 0)).body(fields)));
     if (encoder.size() > MAX_REQUEST_BYTES) {
       throw new HQueueException(Code.TOO_LARGE, "a request of " + encoder.size() + " bytes exceeds the limit of " + MAX_REQUEST_BYTES);
     }
@@ -123,36 +116,66 @@ final class Connection implements AutoCloseable {
     }
   }
 
+  /** Sends several frames in one write. It has no timeout, so another thread must close the connection if the broker is silent. */
+  void sendFrames(Encoder.Fields frames) throws HQueueException {
+    Encoder encoder = encode(frames);
+    try {
+      encoder.sendTo(out);
+    } catch (IOException error) {
+      throw lost(error);
+    }
+  }
+
+  private Encoder encode(Encoder.Fields frames) throws HQueueException {
+    Encoder encoder = spareEncoder.get();
+    try {
+      if (encoder == null) {
+        encoder = new Encoder();
+        spareEncoder = new WeakReference<>(encoder);
+      }
+      encoder.clear();
+      frames.write(encoder);
+      return encoder;
+    } catch (TException error) {
+      throw lost(error);
+    }
+  }
+
   /** Receives the reply to the oldest unanswered call. */
   <T> T receive(String method, Decoder.Value<T> result) throws HQueueException {
     try {
       Decoder reply = readFrame();
-      TMessage header = reply.protocol().readMessageBegin();
-      if (header.type == TMessageType.EXCEPTION) {
-        TApplicationException error = TApplicationException.readFrom(reply.protocol());
-        throw error.getType() == TApplicationException.UNKNOWN_METHOD
-            ? new HQueueException(Code.UNSUPPORTED, "the broker at " + address + " is too old: it has no method " + method)
-            : new HQueueException(Code.FAILED, method + " failed at " + address + ": " + error.getMessage());
-      }
-      if (header.type != TMessageType.REPLY || !header.name.equals(method)) {
-        throw new TProtocolException("the peer sent something other than the reply to " + method);
-      }
-      boolean hasField = reply.nextField();
-      if (hasField && reply.field() == 1) {
-        HQueueException error = HQueueException.read(reply);
-        if (error.getCode() == Code.UNAUTHENTICATED) {
-          // Only a new connection can present new credentials.
-          close();
-        }
-        throw error;
-      }
-      if (result != null && !hasField) {
-        throw new TProtocolException("the reply to " + method + " has no result");
-      }
-      return result == null ? null : result.read(reply);
+      return readReply(reply.protocol().readMessageBegin(), reply, method, result);
     } catch (TException error) {
       throw lost(error);
+    } catch (HQueueException error) {
+      if (error.getCode() == Code.UNAUTHENTICATED) {
+        // Only a new connection can present new credentials.
+        close();
+      }
+      throw error;
     }
+  }
+
+  /** Reads what follows the header of a reply. */
+  <T> T readReply(TMessage header, Decoder reply, String method, Decoder.Value<T> result) throws HQueueException, TException {
+    if (header.type == TMessageType.EXCEPTION) {
+      TApplicationException error = TApplicationException.readFrom(reply.protocol());
+      throw error.getType() == TApplicationException.UNKNOWN_METHOD
+          ? new HQueueException(Code.UNSUPPORTED, "the broker at " + address + " is too old: it has no method " + method)
+          : new HQueueException(Code.FAILED, method + " failed at " + address + ": " + error.getMessage());
+    }
+    if (header.type != TMessageType.REPLY || !header.name.equals(method)) {
+      throw new TProtocolException("the peer sent something other than the reply to " + method);
+    }
+    boolean hasField = reply.nextField();
+    if (hasField && reply.field() == 1) {
+      throw HQueueException.read(reply);
+    }
+    if (result != null && !hasField) {
+      throw new TProtocolException("the reply to " + method + " has no result");
+    }
+    return result == null ? null : result.read(reply);
   }
 
   /** Receives a frame of a stream. */
@@ -222,11 +245,15 @@ final class Connection implements AutoCloseable {
     return tcp.isClosed();
   }
 
+  HQueueException timedOut(long waitedMs, Exception cause) {
+    return new HQueueException(Code.TIMEOUT, address + " did not answer within " + waitedMs + " ms", cause);
+  }
+
   private HQueueException lost(Exception cause) {
     close();
     if (abandonedAfterMs > 0 || cause instanceof SocketTimeoutException) {
       int waitedMs = abandonedAfterMs > 0 ? abandonedAfterMs : timeoutMs;
-      return new HQueueException(Code.TIMEOUT, address + " did not answer within " + waitedMs + " ms", cause);
+      return timedOut(waitedMs, cause);
     }
     if (cause instanceof SSLHandshakeException) {
       return new HQueueException(Code.UNTRUSTED, address + " rejected the TLS handshake: " + cause.getMessage(), cause);

@@ -31,6 +31,17 @@ final class Decoder {
     return protocol;
   }
 
+  int remainingBytes() {
+    return protocol.getTransport().getBytesRemainingInBuffer();
+  }
+
+  /** Returns a decoder for the rest of the frame that stays valid when the frame's array is reused. */
+  Decoder copyRest() throws TException {
+    byte[] rest = new byte[remainingBytes()];
+    protocol.getTransport().readAll(rest, 0, rest.length);
+    return new Decoder(rest, rest.length);
+  }
+
   /** Moves to the next field of the current struct, whose value must then be read or skipped. Returns false at the struct's end. */
   boolean nextField() throws TException {
     field = protocol.readFieldBegin();

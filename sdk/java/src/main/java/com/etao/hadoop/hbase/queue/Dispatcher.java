@@ -17,6 +17,7 @@ final class Dispatcher {
   private static final int MAX_CONCURRENCY = 256;
   /** How long a message may wait for a thread, or behind the other messages of its push, if the broker can take it back. */
   private static final long SLOW_MS = 200;
+  private static final long SWEEP_MS = SLOW_MS / 4;
 
   /** Its monitor guards the fields below. */
   final ListenerPool pool;
@@ -101,7 +102,8 @@ final class Dispatcher {
   /** One timer serves all pushes, and it runs only while one of them has a time limit ahead of it. */
   private void scheduleSweep() {
     if (!isSweepScheduled) {
-      Threads.after(SLOW_MS / 4, this::sweep);
+      // The sweeps of all subscribers fall due together, so that they share a wake-up of the timer.
+      Threads.after(SWEEP_MS - Threads.nowMs() % SWEEP_MS, this::sweep);
       isSweepScheduled = true;
     }
   }

@@ -21,7 +21,7 @@ import org.apache.thrift.protocol.TProtocol;
 import org.apache.thrift.protocol.TType;
 import org.apache.thrift.transport.TIOStreamTransport;
 
-/** Builds one frame in Thrift's binary protocol. Field numbers come from idl/hqueue.thrift. A null value is an absent field. */
+/** Builds frames in Thrift's binary protocol. Field numbers come from idl/hqueue.thrift. A null value is an absent field. */
 final class Encoder {
   private static final int PREFIX_BYTES = 4;
 
@@ -30,7 +30,7 @@ final class Encoder {
     void write(Encoder out) throws TException;
   }
 
-  /** Exposes the array, so that a frame is sent without another copy. */
+  /** Exposes the array, so that a frame's length can be filled in afterwards. */
   private static final class Buffer extends ByteArrayOutputStream {
     private static final int TAIL_BYTES = 4096;
 
@@ -43,9 +43,8 @@ final class Encoder {
       super.write(bytes, offset, length);
     }
 
-    void sendTo(OutputStream socket) throws IOException {
-      ByteBuffer.wrap(buf).putInt(count - PREFIX_BYTES);
-      socket.write(buf, 0, count);
+    void setLength(int frameStart) {
+      ByteBuffer.wrap(buf).putInt(frameStart, count - frameStart - PREFIX_BYTES);
     }
   }
 
@@ -56,15 +55,25 @@ final class Encoder {
     protocol = new TBinaryProtocol(new TIOStreamTransport(buffer));
   }
 
-  /** Starts a new frame, leaving room for its length. */
-  Encoder frame() throws TException {
+  void clear() {
     buffer.reset();
+  }
+
+  /** Appends a frame. */
+  void frame(Fields content) throws TException {
+    int start = buffer.size();
     protocol.writeI32(0);
+    content.write(this);
+    buffer.setLength(start);
+  }
+
+  Encoder channelHeader(int number) throws TException {
+    protocol.writeI32(number);
     return this;
   }
 
-  Encoder callHeader(String method) throws TException {
-    protocol.writeMessageBegin(new TMessage(method, TMessageType.CALL, 0));
+  Encoder callHeader(String method, int sequenceId) throws TException {
+    protocol.writeMessageBegin(new TMessage(method, TMessageType.CALL, sequenceId));
     return this;
   }
 
@@ -79,7 +88,7 @@ final class Encoder {
   }
 
   void sendTo(OutputStream socket) throws IOException {
-    buffer.sendTo(socket);
+    buffer.writeTo(socket);
   }
 
   Encoder bool(int id, boolean value) throws TException {

@@ -18,6 +18,8 @@ public final class HQueueClient implements Closeable {
   private static final Log LOG = new Log(HQueueClient.class);
 
   final Brokers brokers;
+  final Uplinks uplinks;
+  final Carriers carriers = new Carriers();
   final int retryForMs;
   final long bufferBytes;
   final ListenerPool listeners;
@@ -33,6 +35,7 @@ public final class HQueueClient implements Closeable {
 
   HQueueClient(HQueueBuilder builder, Brokers brokers) {
     this.brokers = brokers;
+    uplinks = new Uplinks(brokers);
     retryForMs = builder.retryForMs;
     bufferBytes = builder.bufferBytes;
     listeners = new ListenerPool(builder.listenerThreads);
@@ -132,9 +135,11 @@ public final class HQueueClient implements Closeable {
     }
     if (only == null) {
       brokers.close();
+      uplinks.close();
       // A subscriber may have started while the producers were closing.
       running(null).forEach(subscriber -> subscriber.beginStop("closed"));
       listeners.close();
+      carriers.threads.close();
     }
     if (failure != null) {
       throw failure;
@@ -173,6 +178,12 @@ public final class HQueueClient implements Closeable {
     }
     caller.ifPresent(waitingListeners::remove);
     return drained;
+  }
+
+  boolean hasManySubscribers() {
+    synchronized (subscribers) {
+      return subscribers.size() > 1;
+    }
   }
 
   void started(HQueueSubscriber subscriber) {

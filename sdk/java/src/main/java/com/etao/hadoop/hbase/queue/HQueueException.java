@@ -104,6 +104,10 @@ public final class HQueueException extends IOException {
     return new HQueueException(Code.FAILED, cause.toString(), cause);
   }
 
+  static HQueueException of(Throwable error) {
+    return error instanceof HQueueException ? (HQueueException) error : unexpected(error);
+  }
+
   static HQueueException bufferFull(long waitedMs) {
     HQueueException error = new HQueueException(Code.TIMEOUT, "the producer's buffer was full for " + waitedMs + " ms");
     error.neverSent = true;
@@ -153,6 +157,11 @@ public final class HQueueException extends IOException {
 
   private boolean isConnectionFailure() {
     return code == Code.UNREACHABLE || code == Code.CONNECTION_LOST || code == Code.TIMEOUT;
+  }
+
+  /** Whether a new connection may do better, if the credential files have been replaced. */
+  boolean rejectsCredentials() {
+    return code == Code.UNAUTHENTICATED || code == Code.FORBIDDEN;
   }
 
   boolean isForeign() {

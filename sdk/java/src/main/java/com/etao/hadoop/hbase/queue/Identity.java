@@ -17,7 +17,7 @@ final class Identity {
     this.createdMs = createdMs;
   }
 
-  static Identity of(Connection connection, String queue) throws HQueueException {
+  static Identity of(Caller connection, String queue) throws HQueueException {
     try {
       return connection.call("identify", out -> out.string(1, queue), Identity::read);
     } catch (HQueueException error) {

@@ -6,8 +6,6 @@ import java.util.Iterator;
 import java.util.LinkedHashSet;
 import java.util.Map;
 import java.util.Set;
-import java.util.concurrent.ExecutorService;
-import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 
 /**
@@ -22,7 +20,7 @@ final class ListenerPool {
   private static final long MAX_RESERVATION_MS = 60_000;
 
   final int size;
-  final ExecutorService threads = Executors.newCachedThreadPool(Threads.named("listener"));
+  final Workers threads = new Workers("listener");
   private final Set<Dispatcher> turns = new LinkedHashSet<>();
   /** The timer that ends each reservation. */
   private final Map<Dispatcher, Future<?>> reservations = new HashMap<>();
@@ -130,6 +128,6 @@ final class ListenerPool {
   }
 
   void close() {
-    threads.shutdown();
+    threads.close();
   }
 }

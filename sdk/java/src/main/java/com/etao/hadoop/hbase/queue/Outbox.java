@@ -1,8 +1,6 @@
 package com.etao.hadoop.hbase.queue;
 
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
-import java.util.concurrent.ExecutorService;
-import java.util.concurrent.Executors;
 import java.util.function.LongSupplier;
 
 /** Accounts for a producer's messages from {@code send} until they are settled: stored, or failed for good. Thread-safe. */
@@ -18,7 +16,6 @@ final class Outbox {
   final Routes routes;
   volatile boolean stopsAtFailure;
   private final HQueue queue;
-  private final ExecutorService threads = Executors.newCachedThreadPool(Threads.named("producer"));
   private final Publisher publisher;
   /** Messages are numbered from 1, in the order in which they are accepted. */
   private long lastNumber;
@@ -27,13 +24,14 @@ final class Outbox {
   private volatile long progressMs = Threads.nowMs();
   private HQueueException unreported;
   private boolean closed;
+  private boolean released;
 
   Outbox(HQueue queue) throws HQueueException {
     this.queue = queue;
     stallTimeoutMs = CONNECT_MARGIN_MS + queue.retryForMs + queue.brokers.dialer.timeoutMs;
     drops = new Drops(queue);
-    routes = new Routes(queue, threads);
-    publisher = new Publisher(queue, this, threads);
+    routes = new Routes(queue, queue.client.uplinks.threads);
+    publisher = new Publisher(queue, this, queue.client.uplinks.threads);
     Exit.retain();
   }
 
@@ -146,12 +144,12 @@ final class Outbox {
     notifyAll();
   }
 
-  /** Fails the remaining messages, and frees the threads and connections. */
+  /** Fails the remaining messages, and frees the connections. */
   synchronized void release() {
-    if (!threads.isShutdown()) {
+    if (!released) {
       publisher.failAll(new HQueueException(Code.CLOSED, "the producer was closed before a broker acknowledged the put"));
       routes.close();
-      threads.shutdown();
+      released = true;
       Exit.release();
     }
     drops.flush();

@@ -9,7 +9,7 @@ import java.util.function.LongSupplier;
 /**
  * Batches puts, and retries them without duplicating or reordering the messages of a partition. Messages that fail are logged. Thread-safe.
  *
- * <p>Futures are completed on the producer's threads, in order within a partition. A callback that blocks delays the later callbacks, so
+ * <p>Futures are completed on the client's threads, in order within a partition. A callback that blocks delays the later callbacks, so
  * use {@code thenAcceptAsync} with your executor for slow work.
  */
 public final class Producer implements AutoCloseable {

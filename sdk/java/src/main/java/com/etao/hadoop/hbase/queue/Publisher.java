@@ -12,6 +12,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.Executor;
+import java.util.function.Consumer;
 
 /** Batches the messages of an outbox, sends them to the owners of their partitions, and retries them. The outbox's lock guards it. */
 final class Publisher {
@@ -119,23 +120,51 @@ final class Publisher {
         requests.add(batch.request(id));
         bytes += batch.bytes;
       }
-      threads.execute(() -> {
-        call(address, batches, requests);
-        // A callback that blocks must not keep the messages in memory.
-        requests.clear();
-        guarded(() -> conclude(owner, batches));
-        outbox.callbacks.run();
-      });
+      start(address, owner, batches, requests, bytes);
       owner.calls++;
     }
   }
 
-  /** Leaves an outcome in each batch. It runs without the lock. */
-  private void call(String address, List<Batch> batches, List<Encoder.Fields> requests) {
+  private void start(String address, Owner owner, List<Batch> batches, List<Encoder.Fields> requests, long bytes) {
+    Uplink link = routes.uplink(address);
+    Consumer<HQueueException> finish = failure -> {
+      try {
+        routes.record(address, link, batches, failure);
+      } catch (RuntimeException | Error error) {
+        batches.forEach(batch -> batch.error = HQueueException.unexpected(error));
+      }
+      guarded(() -> conclude(owner, batches));
+    };
+    if (queue.client.uplinks.servesManyQueues() && link.canShare(bytes)) {
+      link.share(new PublishCall(queue.name, requests, batches, bytes, failure -> finishShared(owner, batches, finish, failure)));
+    } else {
+      PublishCall call = new PublishCall(queue.name, requests, batches, bytes, finish);
+      threads.execute(() -> {
+        link.callAlone(call);
+        outbox.callbacks.run();
+      });
+    }
+  }
+
+  /** This runs on a thread that serves all queues, so it leaves what may block to another: the callbacks, and learning from a failure. */
+  private void finishShared(Owner owner, List<Batch> batches, Consumer<HQueueException> finish, HQueueException failure) {
+    boolean isStored = failure == null && batches.stream().allMatch(batch -> batch.error == null);
+    if (isStored) {
+      finish.accept(null);
+    }
     try {
-      routes.publish(address, requests, batches);
-    } catch (RuntimeException | Error error) {
-      batches.forEach(batch -> batch.error = HQueueException.unexpected(error));
+      threads.execute(() -> {
+        if (!isStored) {
+          finish.accept(failure);
+        }
+        outbox.callbacks.run();
+      });
+    } catch (OutOfMemoryError noThread) {
+      // The outcomes are still visible to flush and get, and the callbacks run after the next call.
+      if (!isStored) {
+        batches.forEach(batch -> batch.error = failure == null ? batch.error : failure);
+        guarded(() -> conclude(owner, batches));
+      }
     }
   }
 

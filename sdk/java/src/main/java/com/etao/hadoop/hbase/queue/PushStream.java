@@ -4,13 +4,13 @@ import java.util.Collections;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
+import java.util.function.Consumer;
 import org.apache.thrift.TException;
 
-/** An attached connection to one broker. One thread reads pushes, and another writes results and heartbeats. */
+/** A subscriber's stream from one broker. */
 final class PushStream implements AutoCloseable {
-  private static final int SILENT_HEARTBEATS = 5;
-
-  private final Connection connection;
+  private final Carrier carrier;
+  private final String dialed;
   /** The broker's advertised address, which may differ from the dialed one. */
   String address = "";
   final Identity identity;
@@ -26,18 +26,14 @@ final class PushStream implements AutoCloseable {
   /** The jobs that the registration named. */
   private final Set<Long> registered;
 
-  private PushStream(Connection connection, Identity identity, Set<Long> registered) {
-    this.registered = registered;
-    this.connection = connection;
+  PushStream(Carrier carrier, String dialed, Identity identity, Set<Long> registered) {
+    this.carrier = carrier;
+    this.dialed = dialed;
     this.identity = identity;
+    this.registered = registered;
   }
 
-  static PushStream attach(Connection connection, Identity identity, Set<Long> registered, Filter filter, Encoder.Fields arguments)
-      throws HQueueException {
-    return connection.call(filter.method("attach"), arguments, new PushStream(connection, identity, registered)::readAttached);
-  }
-
-  private PushStream readAttached(Decoder in) throws TException {
+  PushStream readAttached(Decoder in) throws TException {
     while (in.nextField()) {
       switch (in.field()) {
         case 1: address = in.string(); break;
@@ -50,34 +46,39 @@ final class PushStream implements AutoCloseable {
         default: in.skip();
       }
     }
-    connection.setTimeout((long) SILENT_HEARTBEATS * heartbeatMs);
+    carrier.beginStream(heartbeatMs);
     return this;
   }
 
   String dialed() {
-    return connection.address;
+    return dialed;
   }
 
   boolean leadsTo(String broker) {
-    return broker.equals(address) || broker.equals(connection.address);
+    return broker.equals(address) || broker.equals(dialed);
   }
 
-  /** Reads until the stream ends, and returns why it did. */
-  HQueueException read(Dispatcher dispatcher, Runnable ownersChanged) {
+  /** Starts to pass pushes to the dispatcher. {@code onEnd} is told why the stream has ended. */
+  void serve(Dispatcher dispatcher, Runnable ownersChanged, Consumer<HQueueException> onEnd) {
+    Consumer<HQueueException> finish = reason -> {
+      try {
+        close();
+        dispatcher.lose(replies);
+      } finally {
+        onEnd.accept(farewell == null ? reason : farewell);
+      }
+    };
     try {
       dispatcher.suggestConcurrency(connections);
       if (replies.isWorker) {
         dispatcher.orphans().introduce(replies, registered);
       }
-      while (farewell == null) {
-        connection.receiveFrame(in -> readFrame(in, dispatcher, ownersChanged)).forEach(dispatcher::submit);
-      }
-      return farewell;
-    } catch (HQueueException error) {
-      return farewell == null ? error : farewell;
-    } finally {
-      close();
-      dispatcher.lose(replies);
+      carrier.serve(replies, in -> {
+        readFrame(in, dispatcher, ownersChanged).forEach(dispatcher::submit);
+        return farewell;
+      }, finish);
+    } catch (RuntimeException | Error error) {
+      finish.accept(HQueueException.unexpected(error));
     }
   }
 
@@ -102,23 +103,6 @@ final class PushStream implements AutoCloseable {
     return farewell == null ? pushes : Collections.emptyList();
   }
 
-  /** Writes until the stream ends. */
-  void write() {
-    try {
-      while (!connection.isClosed()) {
-        connection.send(null, replies.nextFrame(heartbeatMs - heartbeatMs / 4));
-      }
-    } catch (HQueueException error) {
-      farewell = farewell == null ? error : farewell;
-    } catch (RuntimeException | Error error) {
-      farewell = HQueueException.unexpected(error);
-    } catch (InterruptedException error) {
-      Thread.currentThread().interrupt();
-    } finally {
-      close();
-    }
-  }
-
   /** Asks the broker to stop pushing, and to close the stream when it has all results. */
   void detach() {
     replies.detach();
@@ -126,7 +110,7 @@ final class PushStream implements AutoCloseable {
 
   @Override
   public void close() {
-    connection.close();
+    carrier.close();
     replies.close();
   }
 }

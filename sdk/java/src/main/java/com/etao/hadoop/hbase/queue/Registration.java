@@ -5,8 +5,6 @@ import java.util.UUID;
 
 /** Opens the streams of one consumer, and remembers which cluster and which queue of that name they belong to. Thread-safe. */
 final class Registration {
-  private static final int TIMEOUT_MS = 5000;
-
   private final HQueue queue;
   private final int maxConcurrency;
   private final String consumerId = newConsumerId();
@@ -33,33 +31,48 @@ final class Registration {
 
   /** Creating a subscriber of many partitions is slow, so an attempt that is the last chance gets the time of an ordinary call. */
   PushStream attach(String address, boolean isLastChance) throws HQueueException {
-    boolean isConfigured = queue.brokers.addresses.contains(address);
-    Dialer dialer = queue.brokers.dialer;
-    Connection connection = (isConfigured ? dialer : dialer.expecting(queue.name, expected)).dial(address);
-    try {
-      connection.setTimeout(isLastChance ? Math.max(TIMEOUT_MS, dialer.timeoutMs) : TIMEOUT_MS);
-      Identity identity = isConfigured ? Identity.of(connection, queue.name) : connection.verified;
-      if (isConfigured) {
-        expected = identity;
+    for (boolean isFirst = true;; isFirst = false) {
+      Carrier carrier = open(address);
+      try {
+        carrier.setTimeout(Math.max(Carrier.ATTACH_TIMEOUT_MS, isLastChance ? queue.brokers.dialer.timeoutMs : 0));
+        return attachOn(carrier, address);
+      } catch (HQueueException | RuntimeException | Error error) {
+        if (!carrier.giveUp(HQueueException.of(error)) || !isFirst) {
+          throw error;
+        }
       }
-      // A broker that is too old for a cluster id also ignores the queue id and the options of a registration.
-      Subscription settings = identity.hasOtherQueueThan(attached) ? subscription.fromEarliest() : subscription;
-      if (identity.clusterId == null && settings.hasOptions()) {
-        settings.create(connection, queue.name);
-      }
-      Map<Long, Encoder.Fields> running = orphans.names();
-      Encoder.Fields registration = out -> {
-        settings.writeRegistration(out, maxConcurrency, queueId);
-        out.string(14, workerId).structs(15, running.values(), fields -> fields);
-      };
-      PushStream stream = PushStream.attach(connection, identity, running.keySet(), settings.filter,
-          out -> out.string(1, queue.name).struct(2, registration).string(3, consumerId));
-      queueId = stream.queueId;
-      attached = identity;
-      return stream;
-    } catch (HQueueException | RuntimeException | Error error) {
-      connection.close();
-      throw error;
     }
+  }
+
+  /** Without a cluster id, a learned address can be verified for only one queue. */
+  private Carrier open(String address) throws HQueueException {
+    boolean isConfigured = queue.brokers.addresses.contains(address);
+    Identity cluster = isConfigured ? Identity.UNKNOWN : expected;
+    Dialer dialer = isConfigured ? queue.brokers.dialer : queue.brokers.dialer.expecting(queue.name, cluster);
+    return queue.client.hasManySubscribers() && (isConfigured || cluster.clusterId != null)
+        ? queue.client.carriers.shared(dialer, address, cluster.clusterId)
+        : queue.client.carriers.dedicated(dialer, address);
+  }
+
+  private PushStream attachOn(Carrier carrier, String address) throws HQueueException {
+    Identity identity = carrier.identify(queue.name);
+    if (queue.brokers.addresses.contains(address)) {
+      expected = identity;
+    }
+    // A broker that is too old for a cluster id also ignores the queue id and the options of a registration. One with channels is not.
+    Subscription settings = identity.hasOtherQueueThan(attached) ? subscription.fromEarliest() : subscription;
+    if (identity.clusterId == null && settings.hasOptions() && carrier instanceof DedicatedCarrier) {
+      settings.create(carrier, queue.name);
+    }
+    Map<Long, Encoder.Fields> running = orphans.names();
+    Encoder.Fields registration = out -> {
+      settings.writeRegistration(out, maxConcurrency, queueId);
+      out.string(14, workerId).structs(15, running.values(), fields -> fields);
+    };
+    PushStream stream = new PushStream(carrier, address, identity, running.keySet());
+    carrier.call(settings.filter.method("attach"), out -> out.string(1, queue.name).struct(2, registration).string(3, consumerId), stream::readAttached);
+    queueId = stream.queueId;
+    attached = identity;
+    return stream;
   }
 }

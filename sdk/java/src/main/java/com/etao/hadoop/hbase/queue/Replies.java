@@ -18,25 +18,42 @@ final class Replies {
   private Integer slotsDue;
   private boolean detachDue;
   private boolean isClosed;
+  private Runnable onDue = this::notifyAll;
+
+  /** For a writer that serves many streams, and so cannot {@link #await} one. The action runs under this object's lock. */
+  synchronized void whenDue(Runnable action) {
+    onDue = action;
+    signalIfDue();
+  }
+
+  synchronized void signalIfDue() {
+    if (isDue()) {
+      onDue.run();
+    }
+  }
+
+  private boolean isDue() {
+    return !names.isEmpty() || !results.isEmpty() || slotsDue != null || detachDue;
+  }
 
   synchronized void name(Encoder.Fields job) {
     names.add(job);
-    notifyAll();
+    onDue.run();
   }
 
   synchronized void report(Encoder.Fields result) {
     results.add(result);
-    notifyAll();
+    onDue.run();
   }
 
   synchronized void setSlots(int slots) {
     slotsDue = slots;
-    notifyAll();
+    onDue.run();
   }
 
   synchronized void detach() {
     detachDue = true;
-    notifyAll();
+    onDue.run();
   }
 
   synchronized void close() {
@@ -44,11 +61,15 @@ final class Replies {
     notifyAll();
   }
 
-  /** Waits for something to send, and returns a heartbeat if there is nothing in time. */
-  synchronized Encoder.Fields nextFrame(long timeoutMs) throws InterruptedException {
-    if (names.isEmpty() && results.isEmpty() && slotsDue == null && !detachDue && !isClosed) {
+  /** Waits for something to send. */
+  synchronized void await(long timeoutMs) throws InterruptedException {
+    if (!isDue() && !isClosed) {
       wait(timeoutMs);
     }
+  }
+
+  /** Returns a heartbeat if there is nothing to send. */
+  synchronized Encoder.Fields nextFrame() {
     // A job must be named before its result, and may have enough ids to fill a frame.
     if (!names.isEmpty()) {
       List<Encoder.Fields> job = Collections.singletonList(names.remove());

@@ -26,7 +26,8 @@ final class Routes implements AutoCloseable {
 
   private final HQueue queue;
   private final Executor executor;
-  private final Map<String, Brokers> links = new ConcurrentHashMap<>();
+  private final Uplinks uplinks;
+  private final Map<String, Uplink> links = new ConcurrentHashMap<>();
   /** When the last call to an owner failed, unless one has succeeded since. */
   private final Map<String, Long> failedMs = new ConcurrentHashMap<>();
   private volatile List<String> owners;
@@ -46,17 +47,15 @@ final class Routes implements AutoCloseable {
   Routes(HQueue queue, Executor executor) throws HQueueException {
     this.queue = queue;
     this.executor = executor;
+    uplinks = queue.client.uplinks;
     locate();
     probe(queue.brokers);
+    uplinks.noteProducer(queue.name);
   }
 
   /** Fails if the broker is too old or the caller may not produce. */
   private void probe(Brokers brokers) throws HQueueException {
-    brokers.callAny("publishMany", arguments(Collections.emptyList()), null);
-  }
-
-  private Encoder.Fields arguments(List<Encoder.Fields> requests) {
-    return out -> out.string(1, queue.name).structs(2, requests, request -> request);
+    brokers.callAny(PublishCall.METHOD, PublishCall.arguments(queue.name, Collections.emptyList()), null);
   }
 
   /** Asks a broker if the count is old: an idle producer gets no replies, so it would not notice added partitions. */
@@ -114,14 +113,15 @@ final class Routes implements AutoCloseable {
     return partition < partitions;
   }
 
-  /** Makes one attempt, and leaves its outcome in each batch. */
-  void publish(String owner, List<Encoder.Fields> requests, List<Batch> batches) {
-    Brokers brokers = links.getOrDefault(owner, queue.brokers);
-    try {
-      brokers.publish(arguments(requests), batches);
-    } catch (HQueueException error) {
+  Uplink uplink(String owner) {
+    return links.getOrDefault(owner, uplinks.configured);
+  }
+
+  /** Learns from an attempt, and gives each batch the error of the whole call, if any. It can block only if something has failed. */
+  void record(String owner, Uplink link, List<Batch> batches, HQueueException error) {
+    if (error != null) {
       // Another call has just closed the link, or the owner has been downgraded. The next attempt takes the configured broker.
-      boolean isLinkGone = brokers != queue.brokers && (error.getCode() == Code.CLOSED || error.getCode() == Code.UNSUPPORTED);
+      boolean isLinkGone = link != uplinks.configured && (error.getCode() == Code.CLOSED || error.getCode() == Code.UNSUPPORTED);
       HQueueException failure = isLinkGone ? new HQueueException(Code.UNREACHABLE, "cannot reach " + owner, error) : error;
       batches.forEach(batch -> batch.error = failure);
     }
@@ -167,9 +167,7 @@ final class Routes implements AutoCloseable {
       failedMs.put(owner, Threads.nowMs());
     }
     // The configured broker has the last word on anything but an overload.
-    Brokers link = error.getCode() == Code.BUSY && !error.needsAnotherBroker() ? null : links.remove(owner);
-    if (link != null) {
-      link.close();
+    if ((error.getCode() != Code.BUSY || error.needsAnotherBroker()) && unlink(owner)) {
       // The owner may also be the configured broker in use.
       queue.brokers.failed(owner, error);
     }
@@ -215,10 +213,9 @@ final class Routes implements AutoCloseable {
   }
 
   private synchronized void setOwners(List<String> current, Identity source) {
-    for (Map.Entry<String, Brokers> link : links.entrySet()) {
-      if (!source.matches(identity) || !current.contains(link.getKey())) {
-        links.remove(link.getKey());
-        link.getValue().close();
+    for (String owner : links.keySet()) {
+      if (!source.matches(identity) || !current.contains(owner)) {
+        unlink(owner);
       }
     }
     failedMs.keySet().retainAll(current);
@@ -231,13 +228,16 @@ final class Routes implements AutoCloseable {
 
   private boolean link(String owner) {
     Identity expected = identity;
-    Brokers link = queue.brokers.learned(owner, queue.name, expected);
+    Uplink link = uplinks.acquire(owner, queue.name, expected);
     try {
-      probe(link);
+      probe(link.brokers);
       if (add(owner, link, expected)) {
         return true;
       }
     } catch (HQueueException error) {
+      if (error.isForeign()) {
+        uplinks.withdraw(link);
+      }
       if (error.isForeign() && Threads.nowMs() >= nextWarningMs) {
         nextWarningMs = Threads.nowMs() + WARN_MS;
         LOG.warn("puts to {} go through the configured broker: {}", queue.name, error.getMessage());
@@ -245,17 +245,26 @@ final class Routes implements AutoCloseable {
         LOG.debug("cannot reach the owner {} directly: {}", owner, error.getMessage());
       }
     }
-    link.close();
+    uplinks.release(link);
     return false;
   }
 
-  private synchronized boolean add(String owner, Brokers link, Identity verified) {
+  /** Returns whether there was a link. */
+  private boolean unlink(String owner) {
+    Uplink link = links.remove(owner);
+    if (link != null) {
+      uplinks.release(link);
+    }
+    return link != null;
+  }
+
+  private synchronized boolean add(String owner, Uplink link, Identity verified) {
     return !closed && verified.matches(identity) && links.putIfAbsent(owner, link) == null;
   }
 
   @Override
   public synchronized void close() {
     closed = true;
-    links.values().forEach(Brokers::close);
+    links.keySet().forEach(this::unlink);
   }
 }

@@ -93,7 +93,7 @@ public final class Subscription {
     return this;
   }
 
-  /** Runs the listeners on this executor instead of the subscriber's own threads. The subscriber does not shut it down. */
+  /** Runs the listeners on this executor instead of the client's threads. The subscriber does not shut it down. */
   public Subscription setExecutor(Executor listenerExecutor) {
     executor = listenerExecutor;
     return this;
@@ -136,7 +136,7 @@ public final class Subscription {
   }
 
   /** Adds the subscriber to the queue, unless it exists. */
-  void create(Connection connection, String queue) throws HQueueException {
+  void create(Caller connection, String queue) throws HQueueException {
     if (!partitionStarts.isEmpty()) {
       throw new HQueueException(Code.INVALID, "a start id per partition cannot be combined with options or pulling: use setStart");
     }

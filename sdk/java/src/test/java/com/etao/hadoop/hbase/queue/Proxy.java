@@ -1,19 +1,35 @@
 package com.etao.hadoop.hbase.queue;
 
+import java.io.DataInputStream;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
+import java.nio.ByteBuffer;
+import java.nio.charset.StandardCharsets;
+import java.util.ArrayList;
 import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.FutureTask;
 
-/** Forwards connections to a broker, and can lose its replies. */
+/** Forwards connections to a broker, and can lose its replies, delay requests or play an older broker. */
 final class Proxy implements AutoCloseable {
+  private static final int CALL_HEADER = 0x80010001;
+
   private final ServerSocket server = new ServerSocket(0, 50, InetAddress.getLoopbackAddress());
   private final List<Socket> sockets = new CopyOnWriteArrayList<>();
+  private final List<Fixtures.Action> held = new ArrayList<>();
+  /** The connections on which each method has been called, outside of channels. */
+  private final Map<String, Set<Socket>> callers = new ConcurrentHashMap<>();
   volatile boolean dropsReplies;
+  /** The broker does not know these methods. */
+  volatile Set<String> hidden = Set.of();
+  /** Requests that contain this text wait for {@link #release}, while later ones pass. */
+  volatile String holds;
 
   Proxy(String target) throws IOException {
     InetSocketAddress broker = Dialer.parse(target);
@@ -21,12 +37,14 @@ final class Proxy implements AutoCloseable {
       while (true) {
         Socket client = server.accept();
         Socket upstream = new Socket(broker.getHostString(), broker.getPort());
+        client.setTcpNoDelay(true);
+        upstream.setTcpNoDelay(true);
         // A connection that follows a cut must not lose its replies.
         synchronized (this) {
           sockets.addAll(List.of(client, upstream));
         }
-        background(() -> pump(client, upstream, false));
-        background(() -> pump(upstream, client, true));
+        background(() -> pumpRequests(client, upstream));
+        background(() -> pumpReplies(upstream, client));
       }
     });
   }
@@ -35,11 +53,58 @@ final class Proxy implements AutoCloseable {
     return "127.0.0.1:" + server.getLocalPort();
   }
 
-  private void pump(Socket from, Socket to, boolean isReply) throws IOException {
+  int connectionsThatCalled(String method) {
+    return callers.getOrDefault(method, Set.of()).size();
+  }
+
+  long openConnections() {
+    return sockets.stream().filter(socket -> !socket.isClosed()).count() / 2;
+  }
+
+  synchronized int heldRequests() {
+    return held.size();
+  }
+
+  synchronized void release() throws Exception {
+    holds = null;
+    for (Fixtures.Action send : held) {
+      send.run();
+    }
+    held.clear();
+  }
+
+  private void pumpRequests(Socket from, Socket to) throws IOException {
+    try (from; to) {
+      for (DataInputStream in = new DataInputStream(from.getInputStream());;) {
+        int length = in.readInt();
+        ByteBuffer frame = ByteBuffer.allocate(4 + length).putInt(length);
+        in.readFully(frame.array(), 4, length);
+        if (length > 8 && frame.getInt() == CALL_HEADER) {
+          String method = new String(frame.array(), 12, frame.getInt(), StandardCharsets.UTF_8);
+          callers.computeIfAbsent(method, absent -> ConcurrentHashMap.newKeySet()).add(from);
+          if (hidden.contains(method)) {
+            frame.put((byte) 'X');
+          }
+        }
+        forward(frame.array(), to);
+      }
+    }
+  }
+
+  private synchronized void forward(byte[] frame, Socket to) throws IOException {
+    String text = holds;
+    if (text != null && Fixtures.text(frame).contains(text)) {
+      held.add(() -> to.getOutputStream().write(frame));
+    } else {
+      to.getOutputStream().write(frame);
+    }
+  }
+
+  private void pumpReplies(Socket from, Socket to) throws IOException {
     try (from; to) {
       byte[] buffer = new byte[65536];
       for (int length; (length = from.getInputStream().read(buffer)) > 0;) {
-        to.getOutputStream().write(buffer, 0, isReply && dropsReplies ? 0 : length);
+        to.getOutputStream().write(buffer, 0, dropsReplies ? 0 : length);
       }
     }
   }

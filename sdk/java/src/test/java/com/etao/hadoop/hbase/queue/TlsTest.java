@@ -1,5 +1,6 @@
 package com.etao.hadoop.hbase.queue;
 
+import static com.etao.hadoop.hbase.queue.Fixtures.await;
 import static com.etao.hadoop.hbase.queue.Fixtures.failure;
 import static com.etao.hadoop.hbase.queue.Fixtures.message;
 import static com.etao.hadoop.hbase.queue.Fixtures.text;
@@ -10,8 +11,12 @@ import com.etao.hadoop.hbase.queue.testing.TestBroker;
 import java.nio.charset.StandardCharsets;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Supplier;
 import java.util.stream.Collectors;
 import javax.net.ssl.SSLContext;
@@ -29,6 +34,34 @@ class TlsTest {
     String output = text(process.getInputStream().readAllBytes());
     assertEquals(0, process.waitFor());
     return output;
+  }
+
+  @Test
+  void sharedConnectionsFollowARotatedToken() throws Exception {
+    Path token = Files.writeString(directory.resolve("admin.token"), auth("init", "--host", "127.0.0.1"));
+    Set<String> seen = ConcurrentHashMap.newKeySet();
+    try (TestBroker broker = new TestBroker("--security", directory.toString())) {
+      broker.start();
+      try (HQueueClient client = HQueueClient.builder().connect(broker.getAddress()).tlsCa(directory.resolve("ca.pem")).tokenFile(token).buildClient()) {
+        List<Producer> producers = new ArrayList<>();
+        List<HQueueSubscriber> subscribers = new ArrayList<>();
+        for (String name : List.of("a", "b", "c", "d", "e")) {
+          Queue queue = client.queue(name);
+          queue.createIfMissing(1, Duration.ofHours(1));
+          producers.add(queue.createProducer());
+          subscribers.add(queue.subscribe(new Subscription("s").setStart("earliest"), message -> seen.add(name + message.getText())));
+        }
+        producers.forEach(producer -> producer.send(message("before")).join());
+        String rotated = auth("rotate", "admin");
+        long pid = ProcessHandle.current().children().filter(child -> child.info().commandLine().orElse("").contains(directory.toString()))
+            .findAny().orElseThrow().pid();
+        assertEquals(0, new ProcessBuilder("sh", "-c", "kill -HUP " + pid).start().waitFor());
+        await(() -> subscribers.stream().allMatch(subscriber -> subscriber.getLastError() != null));
+        Files.writeString(token, rotated);
+        producers.forEach(producer -> producer.send(message("after")));
+        await(() -> seen.size() == 2 * producers.size());
+      }
+    }
   }
 
   @Test
