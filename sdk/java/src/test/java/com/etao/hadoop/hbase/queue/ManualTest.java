@@ -10,8 +10,8 @@ import java.net.URL;
 import java.net.URLClassLoader;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.ArrayList;
 import java.util.List;
-import java.util.Map;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 import javax.tools.ToolProvider;
@@ -21,24 +21,26 @@ import org.junit.jupiter.api.io.TempDir;
 
 /** Compiles the examples of docs/java.md for Java 8, and runs them: the statements as one program, and then the test class. See also SpringBootTest. */
 class ManualTest {
-  private static final String IMPORTS = String.join("", "import com.etao.hadoop.hbase.queue.*; import com.etao.hadoop.hbase.queue.testing.*;",
-      "import java.time.*; import java.util.Collections; import java.util.concurrent.*; import org.junit.jupiter.api.*;",
-      "import org.junit.jupiter.api.extension.*; import static org.junit.jupiter.api.Assertions.*;\n");
-
   @RegisterExtension
   final TestBroker broker = new TestBroker();
 
+  private static List<String> blocks(String language) throws Exception {
+    return Pattern.compile("(?s)```" + language + "\n(.*?)```").matcher(Files.readString(Path.of("../../docs/java.md"))).results()
+        .map(block -> block.group(1)).collect(Collectors.toCollection(ArrayList::new));
+  }
+
   @Test
   void theExamplesWork(@TempDir Path directory) throws Exception {
-    Map<Boolean, String> code = Pattern.compile("(?s)```java\n(.*?)```").matcher(Files.readString(Path.of("../../docs/java.md"))).results()
-        .map(block -> block.group(1)).filter(block -> !block.startsWith("@Configuration"))
-        .collect(Collectors.partitioningBy(block -> block.startsWith("class "), Collectors.joining()));
-    Path source = Files.writeString(directory.resolve("Manual.java"), IMPORTS + code.get(true)
-        + "public class Manual { public static void statements() throws Exception {\n" + code.get(false).replaceAll("broker\\d:9190", broker.getAddress()) + "}\n"
+    List<String> blocks = blocks("java");
+    Path test = Files.writeString(directory.resolve("OrdersTest.java"), blocks.remove(blocks.size() - 1));
+    String imports = blocks.remove(0);
+    blocks.removeIf(block -> block.startsWith("@Configuration"));
+    Path source = Files.writeString(directory.resolve("Manual.java"), imports
+        + "public class Manual { public static void statements() throws Exception {\n" + String.join("", blocks) + "}\n"
         + "public static void test() throws Exception { OrdersTest test = new OrdersTest();"
-        + "try (TestBroker broker = test.broker) { broker.start(); test.storesAnOrder(); } } }");
-    assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, "--release", "8", "-Xlint:-options", source.toString()));
-    broker.createQueue("orders", 8);
+        + "try (AutoCloseable broker = test.broker) { test.broker.start(); test.storesAnOrder(); } } }");
+    assertEquals(0, ToolProvider.getSystemJavaCompiler().run(null, null, null, "--release", "8", "-Xlint:-options", source.toString(), test.toString()));
+    broker.run(blocks("sh").get(0).trim().substring("hqueue ".length()).split(" "));
     ByteArrayOutputStream printed = new ByteArrayOutputStream();
     PrintStream standard = System.out;
     try (URLClassLoader loader = new URLClassLoader(new URL[] {directory.toUri().toURL()}, getClass().getClassLoader())) {
