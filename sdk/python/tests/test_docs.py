@@ -24,7 +24,7 @@ def examples(page):
 def run(code, broker, queue, tmp_path):
     """An example that runs until a signal gets one when it has consumed its queue."""
     file = tmp_path / "example.py"
-    file.write_text("import hqueue_sdk\n" + code.replace("hqueue://127.0.0.1:9190", broker.url))
+    file.write_text(code.replace("hqueue://127.0.0.1:9190", broker.url))
     command = [sys.executable, *(["-m", "pytest", "-q"] if "def test_" in code else []), file]
     environment = os.environ | {"HQUEUE_CONNECT": broker.url}
     with subprocess.Popen(command, cwd=tmp_path, env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as process:
