@@ -2,6 +2,7 @@
 
 Throughput: one process produces keyed 1 KiB messages as fast as it can while another consumes them, and the rate is the consumer's.
 Slow listeners: the share of `concurrency` that a listener of 5 ms reaches on a backlog.
+Many queues (with --queues): one client sends single messages at a fixed rate and consumes them, over N partitions and then over N queues.
 """
 
 import argparse
@@ -10,6 +11,8 @@ import itertools
 import json
 import multiprocessing
 import os
+import statistics
+import struct
 import time
 from collections.abc import Callable, Iterator
 from multiprocessing.synchronize import Event
@@ -20,6 +23,8 @@ from hqueue_sdk.testing import Broker
 PARTITIONS = 4
 CONCURRENCY = 16
 HANDLER_SECONDS = 0.005
+DRAIN_SECONDS = 30
+STAMP = struct.Struct("d")
 VALUE = os.urandom(1024)
 KEYS = [f"key-{n}" for n in range(1000)]
 
@@ -88,6 +93,44 @@ def slow_share(ordering: str, partitions: int, warm_up: float, seconds: float) -
             return meter.rate(warm_up, seconds) / ideal
 
 
+def spread(queues: int, partitions: int, rate: int, warm_up: float, seconds: float) -> dict[str, float]:
+    """Measures the time from when a message is due until its listener runs, and this process's CPU time."""
+    latencies: list[float] = []
+
+    def handle(message: hqueue_sdk.Message) -> None:
+        latencies.append(time.monotonic() - STAMP.unpack_from(message.value)[0])
+
+    def run(duration: float) -> None:
+        latencies.clear()
+        started, count = time.monotonic(), round(rate * duration)
+        for n in range(count):
+            due = started + n / rate
+            if (early := due - time.monotonic()) > 0:
+                time.sleep(early)
+            producers[n % queues].send("t", STAMP.pack(due) + VALUE[STAMP.size :], partition=n % partitions)
+        while len(latencies) < count:
+            if time.monotonic() > started + duration + DRAIN_SECONDS:
+                raise RuntimeError(f"only {len(latencies)} of {count} messages arrived")
+            time.sleep(0.01)
+
+    with Broker() as broker, hqueue_sdk.connect(broker.url, max_concurrency=CONCURRENCY) as client:
+        producers = []
+        for number in range(queues):
+            queue = client.ensure_queue(f"q{number}", partitions=partitions, ttl=3600)
+            queue.subscribe("s", handle, start="earliest")
+            producers.append(queue.producer())
+        run(warm_up)
+        cpu_before = time.process_time()
+        run(seconds)
+        cpu = time.process_time() - cpu_before
+    percentiles = statistics.quantiles(latencies, n=100)
+    return {
+        "p50_ms": round(1e3 * percentiles[49], 2),
+        "p99_ms": round(1e3 * percentiles[98], 2),
+        "cpu_us_per_message": round(1e6 * cpu / len(latencies)),
+    }
+
+
 def produce_kafka(bootstrap: str, topic: str, stop: Event) -> None:
     from confluent_kafka import Producer
 
@@ -137,8 +180,14 @@ def main() -> None:
     parser.add_argument("--warm-up", type=float, default=2, help="seconds before each measurement")
     parser.add_argument("--kafka", metavar="HOST:PORT", help="also measure confluent-kafka against this broker")
     parser.add_argument("--kafka-warm-up", type=float, default=18, help="seconds for Kafka's JVM to warm up")
+    parser.add_argument("--queues", type=int, metavar="N", help="only compare N queues with N partitions of one queue")
+    parser.add_argument("--rate", type=int, default=2000, help="messages per second with --queues")
     options = parser.parse_args()
     times = (options.warm_up, options.seconds)
+    if options.queues:
+        shapes = {"partitions": (1, options.queues), "queues": (options.queues, 1)}
+        print(json.dumps({name: spread(*shape, options.rate, *times) for name, shape in shapes.items()}))
+        return
     results = {
         "messages_per_second": round(hqueue_throughput(*times)),
         "concurrency": CONCURRENCY,

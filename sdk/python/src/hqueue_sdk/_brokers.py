@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Any, TypeVar
 
 from . import _decode, _dialer, _encode, _runtime
+from ._channels import Channels
 from ._connection import Connection
 from ._credentials import Credentials
 from ._errors import (
@@ -21,13 +22,18 @@ from ._errors import (
     needs_another_broker,
 )
 from ._identity import identify
+from ._link import Caller, Link
+from ._multiplexer import Multiplexer
+from ._sharing import Sharing
 from ._target import Identity, Target
 from ._watchdog import PATIENCE_SECONDS, Watchdog
 
 T = TypeVar("T")
+C = TypeVar("C", bound=Caller)
 
 _MAX_CALLS = 64
-"""Calls in flight per broker and client, each on its own connection."""
+"""Calls in flight per broker and client, each on its own connection. Those on a shared connection do not count."""
+_OPEN_CHANNELS_SECONDS = 5
 
 
 class Brokers(_runtime.ForkAware):
@@ -38,6 +44,9 @@ class Brokers(_runtime.ForkAware):
         self.timeout = timeout
         self.connect_timeout = connect_timeout
         self.is_closed = False
+        self.has_many_queues = False
+        """Whether the client has opened producers for more than one queue."""
+        self._first_queue: str | None = None
         self._credentials = credentials
         self._preferred = 0
         super().__init__()
@@ -46,6 +55,12 @@ class Brokers(_runtime.ForkAware):
         self._idle: dict[Target, list[Connection]] = {}
         self._slots: defaultdict[str | None, asyncio.Semaphore] = defaultdict(lambda: asyncio.Semaphore(_MAX_CALLS))
         self._watchdog = Watchdog(self._ping)
+        self._multiplexers = Sharing(Multiplexer, self.timeout, self.note_failure)
+        self._channels = Sharing(Channels, max(_OPEN_CHANNELS_SECONDS, self.connect_timeout))
+
+    def note_producer(self, queue: str) -> None:
+        self._first_queue = self._first_queue or queue
+        self.has_many_queues |= queue != self._first_queue
 
     def target(self, address: str, identity: Identity) -> Target:
         """Returns how to reach an address that was named by a broker with this identity."""
@@ -53,6 +68,26 @@ class Brokers(_runtime.ForkAware):
 
     async def dial(self, target: Target) -> Connection:
         return await _dialer.dial(target, self._credentials, self.connect_timeout)
+
+    async def open_channel(self, target: Target) -> Link:
+        """Returns a connection instead if the broker has no channels. The caller must make a call before it awaits anything else."""
+        found = await self._channels.find(lambda: target, lambda: self.dial(target))
+        return found.open() if isinstance(found, Channels) else found or await self.dial(target)
+
+    async def _find_multiplexer(self, target: Target | None) -> Multiplexer | None:
+        """Returns None for a broker that answers only in order. Its calls use the pool, so that one queue cannot delay another."""
+        while True:
+            found = await self._multiplexers.find(lambda: target or Target(self.addresses[self._preferred]), lambda: self.acquire(target))
+            if not isinstance(found, Multiplexer):
+                if found is not None:
+                    self.release(found)
+                return None
+            if self.is_closed:
+                found.retire()
+            elif not found.needs_probe:
+                return found
+            elif not await found.probe():
+                self._close_idle(found.target)
 
     async def acquire(self, target: Target | None = None) -> Connection:
         """Takes a connection to `target`, or else to the first configured broker that answers."""
@@ -78,8 +113,10 @@ class Brokers(_runtime.ForkAware):
         return None
 
     def _close_idle(self, target: Target) -> None:
-        for connection in self._idle.pop(target, []):
-            connection.close()
+        """A learned address has a target for each queue, and this covers them all."""
+        for each in [each for each in self._idle if each.address == target.address]:
+            for connection in self._idle.pop(each):
+                connection.close()
 
     async def _choose(self) -> Connection:
         """Takes a broker without a ZooKeeper session only if no other answers."""
@@ -136,30 +173,40 @@ class Brokers(_runtime.ForkAware):
     def note_failure(self, target: Target, error: Error) -> None:
         if needs_another_broker(error):
             self._close_idle(target)
+            self._multiplexers.retire(target)
             if target.address == self.addresses[self._preferred]:
                 self._preferred = (self._preferred + 1) % len(self.addresses)
 
     async def use(self, calls: Callable[[Connection], Awaitable[T]], target: Target | None = None) -> T:
+        """Makes calls on a connection of their own."""
+        return await self._use(self.acquire, calls, target)
+
+    async def _acquire_shared(self, target: Target | None) -> Caller:
+        return await self._find_multiplexer(target) or await self.acquire(target)
+
+    async def _use(self, acquire: Callable[[Target | None], Awaitable[C]], calls: Callable[[C], Awaitable[T]], target: Target | None) -> T:
         """Makes calls on one connection. Repeats them only if the broker did nothing, and another broker or new credentials may help."""
         others, may_renew = len(self.addresses) - 1 if target is None else 0, True
         while True:
-            connection = await self.acquire(target)
+            connection = await acquire(target)
             try:
                 return await calls(connection)
             except Error as error:
                 self.note_failure(connection.target, error)
                 if has_code(error, ErrorCode.UNAUTHENTICATED, ErrorCode.FORBIDDEN):
                     # A connection keeps the credentials with which it was opened.
-                    connection.close()
+                    connection.retire()
                     self._close_idle(connection.target)
                 if may_renew and has_code(error, ErrorCode.UNAUTHENTICATED):
+                    self._multiplexers.retire(connection.target)
                     may_renew = False
                 elif others > 0 and not error.maybe_stored and needs_another_broker(error):
                     others -= 1
                 else:
                     raise
             finally:
-                self.release(connection)
+                if isinstance(connection, Connection):
+                    self.release(connection)
 
     async def call(
         self,
@@ -168,15 +215,18 @@ class Brokers(_runtime.ForkAware):
         *arguments: bytes,
         target: Target | None = None,
         errors_in: Callable[[Any], Iterable[Error]] = lambda _: (),
+        may_share: bool = False,
     ) -> Any:
         """Makes one call. `errors_in` lists the errors inside its result."""
 
-        async def call(connection: Connection) -> Any:
+        async def call(connection: Caller) -> Any:
             result = await connection.call(method, returns, arguments, self.timeout)
             for each in errors_in(result):
                 self.note_failure(connection.target, each)
             return result
 
+        if may_share and await self._find_multiplexer(target):
+            return await self._use(self._acquire_shared, call, target)
         slots = self._slots[target.address if target else None]
         try:
             await (asyncio.wait_for(slots.acquire(), self.timeout) if slots.locked() else slots.acquire())
@@ -199,18 +249,18 @@ class Brokers(_runtime.ForkAware):
     async def call_with_retries(self, method: str, returns: _decode.Kind, *arguments: bytes) -> Any:
         return await self.retrying(lambda: self.call(method, returns, *arguments))
 
-    async def owners(self, queue: str) -> list[str]:
+    async def owners(self, queue: str, may_share: bool = False) -> list[str]:
         """Returns the owner of each partition, or an empty string if it has none. Use `locate` for addresses to dial."""
-        return list(await self.call("getQueueLocations", _decode.list_of(_decode.TEXT), _encode.string(1, queue)))
+        return list(await self.call("getQueueLocations", _decode.list_of(_decode.TEXT), _encode.string(1, queue), may_share=may_share))
 
-    async def locate(self, queue: str) -> tuple[Identity, list[str]]:
+    async def locate(self, queue: str, may_share: bool = False) -> tuple[Identity, list[str]]:
         """Returns the identity of a configured broker, and the owner that it names for each partition."""
 
-        async def calls(connection: Connection) -> tuple[Identity, list[str]]:
+        async def calls(connection: Caller) -> tuple[Identity, list[str]]:
             owners = await connection.call("getQueueLocations", _decode.list_of(_decode.TEXT), [_encode.string(1, queue)], self.timeout)
             return await identify(connection, queue, self.timeout), list(owners)
 
-        return await self.retrying(lambda: self.use(calls))
+        return await self.retrying(lambda: self._use(self._acquire_shared, calls, None) if may_share else self.use(calls))
 
     async def subscription(self, queue: str, name: str) -> _decode.Subscription:
         arguments = _encode.string(1, queue) + _encode.string(2, name)
@@ -225,6 +275,7 @@ class Brokers(_runtime.ForkAware):
 
     def close(self) -> None:
         self.is_closed = True
+        self._multiplexers.retire()
         for target in list(self._idle):
             self._close_idle(target)
 

@@ -202,7 +202,9 @@ class _ApplicationException(Struct):
 
 class _Reply(Struct):
     result: Any = None
+    """Field 0, whose type depends on the method."""
     error: Refusal | None = None
+    thrift_spec = _spec(error=(1, struct(Refusal)))
 
 
 S = TypeVar("S", bound=Struct)
@@ -225,6 +227,11 @@ def broker_frame(data: bytes) -> BrokerFrame:
     return _read(data, 0, BrokerFrame(), BrokerFrame.thrift_spec)
 
 
+def sequence_id(data: bytes) -> int:
+    start = 8 + int.from_bytes(data[4:8], "big")
+    return int.from_bytes(data[start : start + 4], "big")
+
+
 def reply(data: bytes, method: str, returns: Kind) -> Any:
     """Returns the result of a call, or raises its error."""
     header = 12 + int.from_bytes(data[4:8], "big")
@@ -235,7 +242,7 @@ def reply(data: bytes, method: str, returns: Kind) -> Any:
         if exception.kind == _UNKNOWN_METHOD:
             raise UnsupportedError(f"the broker is too old for this SDK: it has no method {method}. Upgrade the broker")
         raise BrokerError(exception.message)
-    answer = _read(data, header, _Reply(), _spec(result=(0, returns), error=(1, struct(Refusal))))
+    answer = _read(data, header, _Reply(), ((0, returns[0], "result", returns[1], None), _Reply.thrift_spec[1]))
     if answer.error is not None:
         raise answer.error.public()
     if answer.result is None and returns is not VOID:

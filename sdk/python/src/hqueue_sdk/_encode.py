@@ -69,8 +69,8 @@ def message_id(field: int, value: MessageId | None) -> bytes:
     return b"" if value is None else nested(field, number(1, I64, value.timestamp), number(2, I16, value.sequence))
 
 
-def call(method: str, *arguments: bytes) -> bytes:
-    return frame(_CALL, _sized(method), length(0), *arguments)
+def call(method: str, *arguments: bytes, sequence_id: int = 0) -> bytes:
+    return frame(_CALL, _sized(method), length(sequence_id), *arguments)
 
 
 def frame(*parts: bytes) -> bytes:

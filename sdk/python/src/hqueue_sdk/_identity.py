@@ -1,8 +1,8 @@
 """Checks that an address that a broker named leads to the same cluster. Behind NAT or a port forward, it may lead to another one."""
 
 from . import _decode, _encode
-from ._connection import Connection
 from ._errors import NetworkError, UnsupportedError
+from ._link import Caller
 from ._target import Identity
 
 
@@ -10,7 +10,7 @@ class UnverifiedError(NetworkError):
     """What answers at an address could not be shown to belong to the cluster."""
 
 
-async def identify(connection: Connection, queue: str, timeout: float) -> Identity:
+async def identify(connection: Caller, queue: str, timeout: float) -> Identity:
     arguments = [_encode.string(1, queue)]
     try:
         reply = await connection.call("identify", _decode.struct(_decode.Identified), arguments, timeout)

@@ -2,16 +2,18 @@
 
 import asyncio
 import contextlib
+import contextvars
 import encodings.idna  # noqa: F401 - host names need it, and importing it later would take the import lock
 import logging
 import os
 import selectors
 import signal
 import socket
+from collections import deque
 from collections.abc import Callable, Hashable
 from typing import Any, TypeVar, cast
 
-from ._threads import native
+from ._threads import Action, native
 
 T = TypeVar("T")
 
@@ -50,6 +52,9 @@ class Loop(asyncio.SelectorEventLoop):
         self.set_debug(False)
         self._inodes: dict[int, tuple[int, int] | None] = {}
         self._offloaded: dict[Hashable, asyncio.Future[Any]] = {}
+        self._posted: deque[Action] = deque()
+        self._round = 0
+        self._scheduled_round = -1
 
     def start(self) -> None:
         native("_thread", "start_new_thread")(self._serve, ())
@@ -63,6 +68,23 @@ class Loop(asyncio.SelectorEventLoop):
                 self.run_forever()
             except BaseException as error:  # noqa: BLE001 - every caller of the SDK depends on this thread
                 self.call_exception_handler({"message": "the event loop was interrupted", "exception": error})
+
+    def post(self, action: Action) -> None:
+        """Like `call_soon_threadsafe`, but a burst of actions shares the system call that wakes the I/O thread."""
+        self._posted.append(action)
+        if (current := self._round) != self._scheduled_round:
+            # A new context keeps the caller's variables from living on in the SDK's tasks.
+            self.call_soon_threadsafe(self._run_posted, context=contextvars.Context())
+            # This comes last, so that a signal handler that interrupts this method does not rely on a wake-up that has not happened.
+            self._scheduled_round = current
+
+    def _run_posted(self) -> None:
+        self._round += 1
+        for _ in range(len(self._posted)):
+            try:
+                self._posted.popleft()()
+            except Exception as error:  # noqa: BLE001 - the other actions must still run
+                self.call_exception_handler({"message": "an action on the I/O thread failed", "exception": error})
 
     async def offload(self, function: Callable[..., T], *arguments: Hashable) -> T:
         """Makes a blocking call on a new thread, which equal calls share. An executor would refuse work once the main thread has ended."""

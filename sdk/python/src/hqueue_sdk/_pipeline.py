@@ -53,8 +53,7 @@ class Pipeline:
         _runtime.check_not_finalizing()
         try:
             self.is_awake = True
-            # A new context keeps the sender's variables from living on in the producer's tasks.
-            _runtime.loop().call_soon_threadsafe(self._collect, context=contextvars.Context())
+            _runtime.loop().post(self._collect)
         except BaseException:
             self.is_awake = False
             raise

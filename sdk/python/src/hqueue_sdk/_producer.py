@@ -40,6 +40,7 @@ class BaseProducer(Resource, _runtime.ForkAware):
         self._pipeline = Pipeline(self._queue, self._retry_for, partitions, self)
 
     async def _open(self) -> None:
+        self._queue._brokers.note_producer(self._queue.name)
         await self._queue._brokers.retrying(self._pipeline.routes.count)
         self._queue._client._producers.add(self)
 

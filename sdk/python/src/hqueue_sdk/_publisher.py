@@ -135,7 +135,7 @@ class Publisher:
         self._in_flight.update(batches)
         try:
             outcomes = await self._queue._brokers.call(
-                "publishMany", _OUTCOMES, *self._request(batches), target=owner, errors_in=_errors_in
+                "publishMany", _OUTCOMES, *self._request(batches), target=owner, errors_in=_errors_in, may_share=self._routes.may_share
             )
             results = [outcome.result or outcome.error.public() for outcome in outcomes]
             if len(results) != len(batches):

@@ -7,10 +7,10 @@ from collections.abc import Iterable, Mapping
 from datetime import timedelta
 
 from . import _decode, _encode
-from ._connection import Connection
 from ._encode import BOOL, STRING, STRUCT
 from ._errors import Error, ErrorCode, has_code
 from ._filter import Filter
+from ._link import Link
 from ._message import Position, position_text
 from ._target import Identity
 
@@ -44,7 +44,7 @@ class Registration:
     def _fields(self, is_new_queue: bool) -> bytes:
         return self._common + _encode.string(5, "earliest" if is_new_queue else self._start)
 
-    async def add_subscriber(self, connection: Connection, is_new_queue: bool, timeout: float) -> None:
+    async def add_subscriber(self, connection: Link, is_new_queue: bool, timeout: float) -> None:
         """Creates the subscriber if it is missing. In a queue that has replaced the consumer's, it starts at the first message."""
         no_addresses, from_consumer = _encode.sequence(2, STRING, []), _encode.number(8, BOOL, True)
         options, conditions = _encode.options(6, self._options), self.filter.conditions(9)
@@ -55,7 +55,7 @@ class Registration:
             if not has_code(error, ErrorCode.EXISTS):
                 raise
 
-    async def attach(self, connection: Connection, identity: Identity, running: list[bytes], timeout: float) -> _decode.Attached:
+    async def attach(self, connection: Link, identity: Identity, running: list[bytes], timeout: float) -> _decode.Attached:
         # A broker that is too old for `identify` also ignores the registration's queue id and options.
         is_new_queue = self._created_ms is not None and identity.created_ms not in (None, self._created_ms)
         if self._options and identity.cluster is None:

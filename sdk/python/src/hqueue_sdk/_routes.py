@@ -34,6 +34,12 @@ class Routes:
         self._lacks_owner = False
         self._locate_after = 0.0
         self._count_expires = 0.0
+        self._is_forbidden = False
+
+    @property
+    def may_share(self) -> bool:
+        """A connection is replaced after each forbidden call, which would keep disturbing the other queues on it."""
+        return self._brokers.has_many_queues and not self._is_forbidden
 
     @property
     def needs_recount(self) -> bool:
@@ -41,7 +47,7 @@ class Routes:
         return time.monotonic() >= self._count_expires
 
     async def count(self) -> None:
-        self._names = await self._brokers.owners(self._queue)
+        self._names = await self._brokers.owners(self._queue, self.may_share)
         self.partitions, self._lacks_owner = len(self._names), "" in self._names
         self._count_expires = time.monotonic() + _COUNT_SECONDS
 
@@ -71,6 +77,7 @@ class Routes:
             self._down_until[self._names[partition]] = time.monotonic() + _DOWN_SECONDS
 
     def note_stored(self, result: _decode.Published) -> None:
+        self._is_forbidden = False
         # A lower count comes from a new queue of the same name, or from a broker that has not seen added partitions yet.
         self._count_expires = 0 if result.partitions < self.partitions else time.monotonic() + _COUNT_SECONDS
         self.partitions = max(self.partitions, result.partitions)
@@ -80,6 +87,7 @@ class Routes:
 
     def should_retry(self, owner: Target | None, error: Error) -> bool:
         """Notes a failure. An owner that is unreachable, untrusted or too old may still be reached through a configured broker."""
+        self._is_forbidden |= has_code(error, ErrorCode.FORBIDDEN)
         if has_code(error, ErrorCode.INVALID, ErrorCode.NOT_FOUND):
             self._count_expires = 0
         if owner is None or not (needs_another_broker(error) or isinstance(error, UnsupportedError)):
@@ -93,7 +101,7 @@ class Routes:
 
     async def _locate(self, was_forwarded: bool) -> None:
         with contextlib.suppress(Error):
-            identity, self._names = await self._brokers.locate(self._queue)
+            identity, self._names = await self._brokers.locate(self._queue, self.may_share)
             self._lacks_owner = "" in self._names
             if was_forwarded:
                 self._owners = [self._brokers.target(owner, identity) for owner in self._names]

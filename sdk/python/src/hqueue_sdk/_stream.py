@@ -1,11 +1,10 @@
 """An attached consumer's stream to one broker."""
 
-import time
 from collections.abc import Callable
 
 from . import _decode, _encode, _runtime
-from ._connection import Connection
 from ._encode import BOOL, I32, STRUCT
+from ._link import Link
 from ._push import Push
 
 _SILENT_INTERVALS = 5
@@ -14,7 +13,7 @@ _RESULTS_PER_FRAME = 512
 
 
 class Stream:
-    def __init__(self, connection: Connection, attached: _decode.Attached) -> None:
+    def __init__(self, connection: Link, attached: _decode.Attached) -> None:
         self.address = attached.address
         self.owners = attached.owners
         self.connections = attached.connections
@@ -75,8 +74,7 @@ class Stream:
             self.connection.send(_encode.frame(slots, _encode.sequence(1, STRUCT, results[start : start + _RESULTS_PER_FRAME])))
 
     def _beat(self) -> None:
-        if time.monotonic() - self.connection.last_heard > _SILENT_INTERVALS * self._interval:
-            self.connection.close("the broker has stopped sending heartbeats")
-        elif self.connection.is_open:
+        self.connection.close_if_silent(_SILENT_INTERVALS * self._interval)
+        if self.connection.is_open:
             self.connection.send(_encode.frame())
             _runtime.loop().call_later(0.8 * self._interval, self._beat)

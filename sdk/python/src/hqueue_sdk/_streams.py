@@ -8,7 +8,7 @@ from typing import Protocol
 from . import _decode, _runtime
 from ._brokers import Brokers
 from ._dispatcher import Dispatcher
-from ._errors import Error, NetworkError, is_transient
+from ._errors import Error, ErrorCode, NetworkError, has_code, is_transient
 from ._health import Health
 from ._identity import UnverifiedError, identify
 from ._registration import Registration
@@ -24,6 +24,7 @@ _UNVERIFIED_SECONDS = 5
 class Consumer(Protocol):
     _dispatcher: Dispatcher
 
+    def _is_alone(self) -> bool: ...
     def _on_push(self, stream: Stream, pushed: _decode.Pushed) -> None: ...
     def _on_stream_change(self, stream: Stream) -> None: ...
     def _die(self, error: Error) -> None: ...
@@ -87,13 +88,18 @@ class Streams:
         self._supervisor = None
         self._joining.clear()
 
-    async def _attach(self, address: str, timeout: float = _ATTACH_SECONDS) -> None:
+    async def _attach(self, address: str, timeout: float = _ATTACH_SECONDS, may_renew: bool = True) -> None:
         target = self._brokers.target(address, self._identity)
-        connection = await self._brokers.dial(target)
+        connection = await (self._brokers.dial(target) if self._consumer._is_alone() else self._brokers.open_channel(target))
         try:
             identity = await identify(connection, self._registration.queue, timeout)
             running = self._consumer._dispatcher.orphans.names()
             attached = await self._registration.attach(connection, identity, list(running.values()), timeout)
+        except Error as error:
+            (connection.close if has_code(error, ErrorCode.NOT_FOUND) else connection.retire)()
+            if may_renew and connection.is_reused and has_code(error, ErrorCode.UNAUTHENTICATED, ErrorCode.FORBIDDEN):
+                return await self._attach(address, timeout, may_renew=False)
+            raise
         except BaseException:
             connection.close()
             raise

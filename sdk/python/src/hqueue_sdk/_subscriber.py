@@ -1,6 +1,5 @@
 """An attached consumer: it hands the pushes of its streams to a listener, and drains when it stops."""
 
-import asyncio
 import contextlib
 import contextvars
 import functools
@@ -109,6 +108,9 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
             self._begin_drain()
             raise
 
+    def _is_alone(self) -> bool:
+        return len(self._client._subscribers) <= 1
+
     def _on_stream_change(self, stream: Stream) -> None:
         is_current = self._registration.connections_is_default and stream in self._streams.open
         if is_current and stream.connections:
@@ -135,7 +137,7 @@ class BaseSubscriber(Draining, _runtime.ForkAware):
         self._call_timeout_expires = time.monotonic() + _CALL_TIMEOUT_SECONDS
 
     def _run_push(self, push: Push) -> None:
-        self._start(push, functools.partial(asyncio.get_running_loop().call_soon_threadsafe, self._on_finished, push))
+        self._start(push, functools.partial(_runtime.loop().post, functools.partial(self._on_finished, push)))
 
     def _on_finished(self, push: Push) -> None:
         try:

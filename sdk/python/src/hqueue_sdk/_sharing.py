@@ -1,0 +1,122 @@
+"""Finds or opens the connection that a client's queues share to a broker. Everything here runs on the I/O thread."""
+
+import asyncio
+import copy
+import time
+from collections.abc import Awaitable, Callable
+from typing import ClassVar, Generic, TypeVar
+
+from . import _decode, _runtime
+from ._connection import Connection
+from ._errors import Error, NetworkError, UnsupportedError
+from ._identity import UnverifiedError
+from ._target import Target
+
+_UNSUPPORTED_SECONDS = 60
+"""After this time, a broker that could not share a connection is asked again, since it may have been upgraded."""
+
+_Key = tuple[str, str | None]
+
+
+def _key(target: Target) -> _Key:
+    return target.address, target.expected.cluster if target.expected else None
+
+
+class Shared:
+    """A connection with up to `limit` users at a time."""
+
+    method: ClassVar[str]
+    """The call that makes a connection shareable, and returns the limit."""
+
+    def __init__(self, connection: Connection, limit: int) -> None:
+        self.connection = connection
+        self.target = connection.target
+        self.is_retired = False
+        self._limit = limit
+        connection.receiver = self
+
+    @property
+    def has_room(self) -> bool:
+        raise NotImplementedError
+
+    def deliver(self, frame: memoryview) -> None:
+        raise NotImplementedError
+
+    def on_closed(self, reason: str) -> None:
+        self.is_retired = True
+
+    def retire(self) -> None:
+        """Takes no further users. The connection closes after its last one."""
+        self.is_retired = True
+
+
+S = TypeVar("S", bound=Shared)
+
+
+class Sharing(Generic[S]):
+    """The shared connections of one kind. A broker gets another when they are full, so that no queue waits for room."""
+
+    def __init__(self, kind: type[S], timeout: float, on_failure: Callable[[Target, Error], None] = lambda *_: None) -> None:
+        self._kind = kind
+        self._timeout = timeout
+        self._on_failure = on_failure
+        self._shared: dict[_Key, list[S]] = {}
+        self._opening: dict[_Key, asyncio.Future[Error | None]] = {}
+        self._unsupported_until: dict[_Key, float] = {}
+
+    async def find(self, choose: Callable[[], Target], connect: Callable[[], Awaitable[Connection]]) -> S | Connection | None:
+        """Returns a shared connection with room, which the caller must use before it awaits anything else.
+
+        If the broker cannot share, this returns None, or the ordinary connection on which it said so. `connect` may fail over to another
+        broker, so `choose` is asked again after each wait.
+        """
+        while True:
+            key = _key(target := choose())
+            for each in self._shared.get(key, ()):
+                if not each.is_retired and each.has_room:
+                    return each
+            # Without a cluster id, a learned address is verified for one queue only.
+            if (target.expected and not target.expected.cluster) or self._unsupported_until.get(key, 0) > time.monotonic():
+                return None
+            if key not in self._opening:
+                return await self._open_for_all(key, connect)
+            if error := await asyncio.shield(self._opening[key]):
+                raise copy.copy(error)
+
+    async def _open_for_all(self, key: _Key, connect: Callable[[], Awaitable[Connection]]) -> S | Connection:
+        self._opening[key] = _runtime.loop().create_future()
+        failure = None
+        try:
+            return await self._share(await connect())
+        except Error as error:
+            # The verification names the caller's queue, and may have failed only because of that.
+            failure = None if isinstance(error, UnverifiedError) else copy.copy(error)
+            raise
+        finally:
+            self._opening.pop(key).set_result(failure)
+
+    async def _share(self, connection: Connection) -> S | Connection:
+        key = _key(connection.target)
+        try:
+            limit = await connection.call(self._kind.method, _decode.I32, [], self._timeout)
+            if not connection.is_open:
+                raise connection.failure()
+        except NetworkError as error:
+            error.maybe_stored = False
+            self._on_failure(connection.target, error)
+            raise
+        except Error as error:
+            if isinstance(error, UnsupportedError):
+                now = time.monotonic()
+                self._unsupported_until = {each: until for each, until in self._unsupported_until.items() if until > now}
+                self._unsupported_until[key] = now + _UNSUPPORTED_SECONDS
+            return connection
+        self._shared = {at: kept for at, known in self._shared.items() if (kept := [each for each in known if not each.is_retired])}
+        self._shared.setdefault(key, []).append(shared := self._kind(connection, max(1, limit)))
+        return shared
+
+    def retire(self, target: Target | None = None) -> None:
+        """Retires the connections to one broker, or to all."""
+        for key in [_key(target)] if target else list(self._shared):
+            for each in self._shared.pop(key, ()):
+                each.retire()
