@@ -4,6 +4,8 @@ mod address;
 #[doc(hidden)]
 pub mod backoff;
 pub mod client;
+#[doc(hidden)]
+pub mod deadline;
 pub mod dial;
 pub mod duration;
 pub mod endpoint;

@@ -1,28 +1,49 @@
-//! Bytes on their way to a socket, in pieces that are written together and never copied.
+//! Bytes on their way to a socket, in pieces that are written together. Only tiny ones, such as headers, are copied.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Buf, Bytes};
+use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::AsyncWrite;
 
 /// Pieces handed to one write.
-const PIECES_A_WRITE: usize = 64;
+const PIECES_A_WRITE: usize = 256;
+/// Copying a piece of up to this size costs less than handing it to the kernel separately.
+const TINY_BYTES: usize = 128;
+const TAIL_BYTES: usize = 512;
 
 /// What is still to be written, in order.
 #[derive(Debug, Default)]
 pub(crate) struct Pieces {
     queue: VecDeque<Bytes>,
+    /// The tiny pieces that follow `queue`.
+    tail: BytesMut,
     len: usize,
 }
 
 impl Pieces {
     pub(crate) fn push(&mut self, piece: Bytes) {
-        if !piece.is_empty() {
-            self.len += piece.len();
-            self.queue.push_back(piece);
+        if piece.len() <= TINY_BYTES {
+            return self.push_copy(&piece);
+        }
+        self.end_tail();
+        self.len += piece.len();
+        self.queue.push_back(piece);
+    }
+
+    pub(crate) fn push_copy(&mut self, bytes: &[u8]) {
+        if self.tail.capacity() - self.tail.len() < bytes.len() {
+            self.tail.reserve(TAIL_BYTES);
+        }
+        self.tail.extend_from_slice(bytes);
+        self.len += bytes.len();
+    }
+
+    fn end_tail(&mut self) {
+        if !self.tail.is_empty() {
+            self.queue.push_back(self.tail.split().freeze());
         }
     }
 
@@ -32,11 +53,12 @@ impl Pieces {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.queue.is_empty()
+        self.len == 0
     }
 
     /// Writes once, as much as the socket takes; says how many bytes that were.
     pub(crate) fn poll_write(&mut self, socket: Pin<&mut impl AsyncWrite>, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        self.end_tail();
         let mut slices = [IoSlice::new(&[]); PIECES_A_WRITE];
         let mut used = 0;
         for (slice, piece) in slices.iter_mut().zip(&self.queue) {
@@ -61,6 +83,8 @@ impl Pieces {
             written -= front.len();
             self.queue.pop_front();
         }
+        // An idle connection keeps no buffer.
+        self.tail = BytesMut::new();
     }
 }
 
@@ -72,22 +96,27 @@ impl From<Vec<Bytes>> for Pieces {
     }
 }
 
+impl From<Pieces> for Vec<Bytes> {
+    fn from(mut pieces: Pieces) -> Self {
+        pieces.end_tail();
+        pieces.queue.into()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn a_write_may_end_inside_any_piece() {
-        for written in 0..=9 {
-            let mut pieces = Pieces::default();
-            for piece in ["abc", "", "d", "efghi"] {
-                pieces.push(Bytes::from_static(piece.as_bytes()));
-            }
-            assert_eq!(pieces.len(), 9);
+        let parts = [3, 0, 1, 200, 129, 5].map(|length: u8| Bytes::from_iter(0..length));
+        let all = parts.concat();
+        for written in 0..=all.len() {
+            let mut pieces = Pieces::from(parts.to_vec());
+            pieces.end_tail();
             pieces.advance(written);
-            assert_eq!(pieces.len(), 9 - written);
-            let left: Vec<u8> = pieces.queue.iter().flatten().copied().collect();
-            assert_eq!(left, &b"abcdefghi"[written..]);
+            assert_eq!(pieces.len(), all.len() - written);
+            assert_eq!(Vec::<Bytes>::from(pieces).concat(), all[written..]);
         }
     }
 }

@@ -1,13 +1,15 @@
 //! The way in: a connection to a broker.
 
+use std::collections::HashMap;
 use std::fmt;
 use std::num::NonZeroU16;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use hqueue_coordination::zookeeper::{DEFAULT_SESSION_TIMEOUT, ZooKeeperOptions};
 use hqueue_protocol::client::{ClientOptions, Credentials, RpcClient};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -16,7 +18,7 @@ use crate::background::{BackgroundError, ErrorCallback};
 use crate::cluster::Cluster;
 use crate::error::Error;
 use crate::identity::Identity;
-use crate::subscriber::{Group, Limit};
+use crate::subscriber::{Group, Hub, Limit};
 use crate::url::{self, Way};
 
 /// A broker that answers no ping for this long is left, if there is another.
@@ -37,6 +39,16 @@ pub struct HQueue {
     pub(crate) callback: ErrorCallback,
     pub(crate) subscribers: Arc<Group>,
     pub(crate) limit: Option<Arc<Limit>>,
+    pub(crate) hub: Arc<Hub>,
+    sharing: Arc<Sharing>,
+}
+
+/// What the producers of different queues share.
+#[derive(Debug, Default)]
+struct Sharing {
+    first_queue: OnceLock<String>,
+    /// The clients for owners, by address and cluster id.
+    owners: Mutex<HashMap<(String, String), Weak<RpcClient>>>,
 }
 
 /// How brokers are reached.
@@ -119,8 +131,8 @@ impl HQueue {
             Ok(connected) => connected?,
             Err(_) => return Err(Error::Unreachable(brokers.nobody())),
         };
-        let (callback, subscribers) = Default::default();
-        Ok(Self { client, reader: brokers.client(), brokers, callback, subscribers, limit: None })
+        let (callback, subscribers, hub, sharing) = Default::default();
+        Ok(Self { client, reader: brokers.client(), brokers, callback, subscribers, limit: None, hub, sharing })
     }
 
     /// Calls `callback` when a producer drops messages and, at a limited rate, when a subscriber is disconnected or refused. This applies
@@ -161,12 +173,26 @@ impl HQueue {
         &self.reader
     }
 
+    /// With a second queue, replies may overtake each other, so that one queue cannot delay the other.
+    pub(crate) fn note_queue(&self, name: &str) {
+        if self.sharing.first_queue.get_or_init(|| name.to_owned()) != name {
+            self.client.reorder_replies();
+        }
+    }
+
     /// A client for an address that a broker has named. It uses only connections that lead to the given cluster.
-    pub(crate) fn client_to(&self, address: &str, cluster: Arc<Identity>) -> RpcClient {
+    pub(crate) fn client_to(&self, address: &str, cluster: Arc<Identity>) -> Arc<RpcClient> {
+        let (mut owners, key) = (self.sharing.owners.lock(), cluster.cluster.clone().map(|id| (address.to_owned(), id)));
+        if let Some(shared) = key.as_ref().and_then(|key| owners.get(key)?.upgrade()) {
+            shared.reorder_replies();
+            return shared;
+        }
         let options = ClientOptions { addresses: vec![address.to_owned()], ..self.brokers.options.clone() };
-        let client = RpcClient::new(options).with_credentials(self.brokers.credentials.clone().with_check(cluster));
+        let client = Arc::new(RpcClient::new(options).with_credentials(self.brokers.credentials.clone().with_check(cluster)));
         client.ping_idle_connections();
         client.leave_silent_brokers(SILENCE);
+        owners.retain(|_, client| client.strong_count() > 0);
+        owners.extend(key.map(|key| (key, Arc::downgrade(&client))));
         client
     }
 

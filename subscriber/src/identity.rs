@@ -15,7 +15,7 @@ pub(crate) const WILDCARD: &str = "a broker advertises this wildcard address; st
 pub(crate) struct Identity {
     queue: Vec<u8>,
     /// `None` for a broker that is too old for `identify`.
-    cluster: Option<String>,
+    pub(crate) cluster: Option<String>,
     pub(crate) queue_created_ms: Option<i64>,
 }
 

@@ -42,6 +42,7 @@ impl HQueue {
 
 impl Queue {
     pub(crate) fn new(hqueue: HQueue, name: QueueName) -> Self {
+        hqueue.note_queue(name.as_str());
         Self { hqueue, name: name.as_str().into(), partitions: Arc::default(), refreshing: Arc::default() }
     }
 

@@ -23,6 +23,7 @@ const PRINCIPALS: &[(&str, &str)] = &[
 const RULES: &[(&str, &str)] = &[
     ("monitor operator consumer mailer billing owner root", "getDefinition"),
     ("owner root", "applyDefinition"),
+    ("outsider monitor operator producer consumer mailer billing owner root", "reorderReplies openChannels"),
     (
         "outsider monitor operator producer consumer mailer billing owner root",
         "ping listQueues clusterStatus renew unsubscribe messageScannerGet messageScannerGetList messageScannerReport messageScannerClose",

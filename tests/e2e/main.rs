@@ -45,6 +45,7 @@ mod idle;
 mod import;
 mod isolation;
 mod key_ordering;
+mod many_queues;
 mod memory_limit;
 mod metrics;
 mod monitoring;

@@ -115,6 +115,9 @@ pub(super) async fn consume(broker: SocketAddr, queues: Range<u16>, number: usiz
         let listener = Listener(Arc::clone(intake));
         let wanted = Subscription::new(format!("receiver{number}")).from(Position::Earliest);
         let mut subscriber = queue.create_subscriber(wanted, Listeners::batch(listener));
+        if std::env::var("ATTACH").is_ok() {
+            subscriber = subscriber.attach();
+        } // EXPERIMENT
         subscriber.start().await.map_err(failed("subscribing"))?;
         tasks.spawn(async move {
             // It serves as long as it is not dropped.

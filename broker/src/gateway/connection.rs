@@ -1,10 +1,11 @@
 //! One client connection and its authentication.
 
+use std::future::ready;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use hqueue_protocol::rpc;
-use hqueue_protocol::server::{Call, ReplyFuture, Service, Session};
+use hqueue_protocol::server::{Call, Reply, ReplyFuture, Service, Session, serve_channels};
 
 use super::{ThriftGateway, codec, is, split_origin};
 use crate::api::Caller;
@@ -69,12 +70,46 @@ impl Connection {
         Ok(())
     }
 
-    fn attach(&self, call: &Call) -> ReplyFuture {
-        let (api, caller, session) = (Arc::clone(&self.gateway.api), self.client.clone(), self.session.clone());
-        let handler =
-            move |args| async move { caller.run(args, |_, args| api.attachments().attach(caller.clone(), &session, args)).await };
-        codec::handle::<rpc::Attach, _>(call, handler)
+    fn reorder_replies(&self, call: &Call) -> ReplyFuture {
+        let handler = |args| ready(self.client.check(&args).map(|()| self.session.reorder_replies().into()));
+        codec::handle::<rpc::ReorderReplies, _>(call, handler)
     }
+
+    fn open_channels(&self, call: &Call) -> ReplyFuture {
+        let (gateway, caller) = (Arc::clone(&self.gateway), self.client.clone());
+        let start = |()| {
+            let (limit, serve) = serve_channels(&self.session, move || channel(Arc::clone(&gateway), caller.clone()));
+            self.gateway.api.attachments().scope().spawn_until_stop(serve);
+            limit.into()
+        };
+        codec::handle::<rpc::OpenChannels, _>(call, |args| ready(self.client.check(&args).map(start)))
+    }
+}
+
+/// Returns the handler of a new channel's calls.
+fn channel(gateway: Arc<ThriftGateway>, caller: Caller) -> impl Fn(&Session, &Call) -> ReplyFuture + Send {
+    let slot = gateway.channels.try_reserve(caller.tenant(b""), 1);
+    move |session, call| {
+        if slot.is_none() {
+            session.close();
+            let limit = gateway.channels.share();
+            let refusal = Limit::Connections.busy(Some(call.peer), format!("the limit of {limit} shared streams is reached"));
+            Box::pin(ready(codec::failure(call.protocol, refusal)))
+        } else if is::<rpc::Attach>(&call.method) {
+            attach(&gateway, &caller, session, call)
+        } else if is::<rpc::Identify>(&call.method) {
+            gateway.dispatch(&caller, &call.method, call)
+        } else {
+            Box::pin(ready(Reply::UnknownMethod))
+        }
+    }
+}
+
+fn attach(gateway: &ThriftGateway, caller: &Caller, session: &Session, call: &Call) -> ReplyFuture {
+    let (api, caller, session) = (Arc::clone(&gateway.api), caller.clone(), session.clone());
+    let handler =
+        move |args| async move { caller.run(args, |_, args| api.attachments().attach(caller.clone(), &session, args)).await };
+    codec::handle::<rpc::Attach, _>(call, handler)
 }
 
 /// Lifts the limits on strangers, and charges the connection's requests to its principal, if it has one.
@@ -106,12 +141,16 @@ impl Service for Connection {
         }
         if let Err(refusal) = self.admit() {
             self.session.close();
-            return Box::pin(std::future::ready(codec::failure(call.protocol, refusal)));
+            return Box::pin(ready(codec::failure(call.protocol, refusal)));
         }
         if is::<rpc::Authenticate>(&call.method) {
             return self.authenticate(&call);
         } else if is::<rpc::Attach>(&call.method) {
-            return self.attach(&call);
+            return attach(&self.gateway, &self.client, &self.session, &call);
+        } else if is::<rpc::OpenChannels>(&call.method) {
+            return self.open_channels(&call);
+        } else if is::<rpc::ReorderReplies>(&call.method) {
+            return self.reorder_replies(&call);
         }
         match split_origin(&call.method) {
             (Origin::Client, method) => self.gateway.dispatch(&self.client, method, &call),

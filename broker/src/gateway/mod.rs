@@ -43,6 +43,8 @@ pub struct ThriftGateway {
     /// The connections of authenticated principals.
     connections: Budget,
     connection_memory: Budget,
+    /// The channels of all connections.
+    channels: Budget,
 }
 
 impl ThriftGateway {
@@ -52,6 +54,7 @@ impl ThriftGateway {
             max_message_bytes,
             connections: Budget::new(server.max_connections, Share::ThreeQuarters),
             connection_memory: memory.budget(Use::Connections),
+            channels: Budget::new(server.max_connections, Share::ThreeQuarters),
         }
     }
 
@@ -77,6 +80,7 @@ impl Service for ThriftGateway {
             || is::<rpc::Publish>(method)
             || is::<rpc::PublishMany>(method)
             || is::<rpc::Fetch>(method)
+            || is::<rpc::ReorderReplies>(method)
             || is::<rpc::Commit>(method)
             || is::<rpc::CommitFetched>(method)
     }

@@ -14,17 +14,19 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use super::ClientError;
 use super::check::{Exchange, Handshake};
 use super::credentials::Credentials;
 use super::frame::{self, Arrived};
-use super::{ClientError, MAX_OUTSTANDING};
+use super::window::{MAX_WINDOW, Window};
 use crate::dial::{Dialer, Lease};
-use crate::rpc::{Authenticate, AuthenticateArgs, Method, Renew, Subscribe};
+use crate::rpc::{Authenticate, AuthenticateArgs, Method, Renew, ReorderReplies, Subscribe};
 use crate::tls::{self, Stream};
 use crate::wire::{self, MessageType};
 
 /// Arguments up to this size are copied next to their header so that several calls leave in one write; larger ones are not copied.
 const COPIED_ARGS: usize = 16 * 1024;
+const WRITE_BYTES: usize = 64 * 1024;
 /// With less room than this for what arrives next, more is made: [`READ_ROOM`] or what a frame needs.
 const READ_ROOM_LOW: usize = 4 * 1024;
 const READ_ROOM: usize = 32 * 1024;
@@ -74,7 +76,7 @@ pub(super) struct Connection {
     /// Set once it has carried the id of a scanner or a registration, which only this broker knows.
     is_pinned: AtomicBool,
     requests: mpsc::Sender<Request>,
-    permits: Arc<Semaphore>,
+    window: Arc<Window>,
     given_up: Arc<Notify>,
     is_given_up: AtomicBool,
     task: JoinHandle<()>,
@@ -111,12 +113,18 @@ impl Connection {
     async fn connect(address: &str, dialer: &Dialer, timeout: Duration, limits: ReplyLimits) -> io::Result<Self> {
         let (stream, lease) = dialer.connect_stream(timeout).await?;
         let local = stream.local_addr()?;
-        let (requests, receiver) = mpsc::channel(MAX_OUTSTANDING);
+        let (requests, receiver) = mpsc::channel(MAX_WINDOW);
+        let window = Arc::new(Window::new());
         let given_up = Arc::new(Notify::new());
         let received = Arc::new(parking_lot::Mutex::new(Instant::now()));
-        let task = Task { address: address.to_owned(), limits, received: Arc::clone(&received), outstanding: Mutex::default() };
+        let task = Task {
+            address: address.to_owned(),
+            limits,
+            received: Arc::clone(&received),
+            window: Arc::clone(&window),
+            outstanding: Mutex::default(),
+        };
         let task = tokio::spawn(task.run(stream, receiver, Arc::clone(&given_up)));
-        let permits = Arc::new(Semaphore::new(MAX_OUTSTANDING));
         Ok(Self {
             address: address.to_owned(),
             local,
@@ -126,7 +134,7 @@ impl Connection {
             lease,
             is_pinned: AtomicBool::new(false),
             requests,
-            permits,
+            window,
             given_up,
             is_given_up: AtomicBool::new(false),
             task,
@@ -151,12 +159,12 @@ impl Connection {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.permits.available_permits() == 0
+        self.window.permits.available_permits() == 0
     }
 
     /// Whether it has been unused for so long that a load balancer or NAT may have forgotten it.
     pub(super) fn is_idle(&self) -> bool {
-        self.permits.available_permits() == MAX_OUTSTANDING && self.received.lock().elapsed() > IDLE_AFTER
+        self.window.is_empty() && self.received.lock().elapsed() > IDLE_AFTER
     }
 
     /// New calls use another connection. Those in flight still get their replies.
@@ -166,7 +174,7 @@ impl Connection {
 
     /// Whether to replace it now. Never with a call in flight, which a call on the new connection could overtake.
     pub(super) fn is_expired(&self) -> bool {
-        self.permits.available_permits() == MAX_OUTSTANDING
+        self.window.is_empty()
             && if self.is_pinned.load(Ordering::Relaxed) { self.lease.is_unlisted() } else { self.lease.is_expired() }
     }
 
@@ -186,10 +194,18 @@ impl Connection {
         {
             self.is_pinned.store(true, Ordering::Relaxed);
         }
-        let permit = Arc::clone(&self.permits).acquire_owned().await.map_err(|_| self.unsent())?;
+        let permit = Arc::clone(&self.window.permits).acquire_owned().await.map_err(|_| self.unsent())?;
         let (reply, receiver) = oneshot::channel();
         self.requests.send(Request { method, args, reply, permit }).await.map_err(|_| self.unsent())?;
         Ok(receiver)
+    }
+
+    /// Asks the broker, once, to answer puts in any order.
+    pub(super) async fn reorder_replies(&self) {
+        if !self.window.reorders.load(Ordering::Relaxed) && !self.is_full() && !self.window.reorders.swap(true, Ordering::Relaxed)
+        {
+            drop(self.start(ReorderReplies::NAME, Bytes::from_static(&[0])).await);
+        }
     }
 
     fn unsent(&self) -> ClientError {
@@ -232,7 +248,8 @@ struct Task {
     address: String,
     limits: ReplyLimits,
     received: Arc<parking_lot::Mutex<Instant>>,
-    /// In the order in which they were written, which is the order of the replies. Never locked across an await.
+    window: Arc<Window>,
+    /// In the order in which they were written. Never locked across an await.
     outstanding: Mutex<VecDeque<Outstanding>>,
 }
 
@@ -281,6 +298,10 @@ impl Task {
     async fn write_requests(&self, mut writer: WriteHalf<Stream>, requests: &mut mpsc::Receiver<Request>) -> End {
         let (mut out, mut sequence) = (BytesMut::new(), 0i32);
         while let Some(first) = requests.recv().await {
+            if self.window.reorders.load(Ordering::Relaxed) {
+                // Lets the producers of other queues add their calls to this write.
+                tokio::task::yield_now().await;
+            }
             let mut next = Some(first);
             while let Some(Request { method, args, reply, permit }) = next {
                 sequence = sequence.wrapping_add(1);
@@ -295,7 +316,7 @@ impl Task {
                     }
                     out.clear();
                 }
-                next = if out.len() < COPIED_ARGS { requests.try_recv().ok() } else { None };
+                next = if out.len() < WRITE_BYTES { requests.try_recv().ok() } else { None };
             }
             if let Err(error) = writer.write_all_buf(&mut out).await {
                 return End::Io(error);
@@ -352,10 +373,13 @@ impl Task {
         }
     }
 
-    /// Gives a reply to the call that has waited longest. An error ends the connection.
+    /// Gives a reply to its call. An error ends the connection.
     fn hand_over(&self, frame: &Bytes) -> Result<(), String> {
         let reply = frame::read_reply(frame).map_err(|e| format!("invalid reply: {e}"))?;
-        let call = self.lock().pop_front().ok_or("received an unsolicited reply")?;
+        let (mut calls, is_ordered) = (self.lock(), !self.window.reorders.load(Ordering::Relaxed));
+        let index = calls.iter().position(|call| is_ordered || call.sequence == reply.header.sequence);
+        let call = index.and_then(|index| calls.remove(index)).ok_or("received an unsolicited reply")?;
+        drop(calls);
         if let Err(reason) = wire::reply::check(&reply.header, call.method, call.sequence) {
             self.lock().push_front(call);
             return Err(reason);
@@ -364,6 +388,9 @@ impl Task {
             let reason = wire::reply::exception_text(&reply.body).map_err(|e| format!("an exception cannot be read: {e}"))?;
             Err(ClientError::Exception { address: self.address.clone(), reason })
         } else {
+            if call.method == ReorderReplies::NAME {
+                self.window.widen(&reply.body);
+            }
             Ok(reply.body)
         };
         // Nobody may wait any more: then the reply is dropped.

@@ -1,51 +1,48 @@
 //! A connection that carries frames in both directions, after `attach` or `openStream`.
 
 use std::any::Any;
-use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::future::BoxFuture;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
-use tokio::time::timeout;
+use tokio::io::{AsyncWriteExt, WriteHalf};
 
+use super::channels::{self, Channel, Channels, Incoming};
 use super::check::{Exchange, Handshake};
-use super::frame::{self, Arrived};
+use super::frame;
+use super::frame_io::{self, Guard, SocketReader};
 use super::{ClientError, Credentials};
 use crate::dial::DialOptions;
 use crate::pieces::Pieces;
-use crate::rpc::{Authenticate, AuthenticateArgs, Method};
+use crate::rpc::{Authenticate, AuthenticateArgs, Method, OpenChannels, OpenChannelsArgs};
 use crate::tls::{self, Stream};
 use crate::wire::{self, MessageType};
 
-/// The read buffer grows by at least the first and at most the second, so an announced length takes no memory.
-const READ_ROOM: (usize, usize) = (16 << 10, 2 << 20);
-const MIN_READ: usize = 2 << 10;
 const MAX_HANDSHAKE_REPLY: usize = 1 << 20;
-/// How often a blocked write asks whether to give up.
-const STALL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A stream, as described in `docs/protocol.md`.
 #[derive(Debug)]
 pub struct FrameStream {
-    socket: Stream,
-    received: BytesMut,
+    reader: FrameReader,
+    writer: FrameWriter,
     peer: String,
-    /// Dropped when the stream is.
-    guard: Option<Box<dyn Any + Send>>,
 }
 
 impl FrameStream {
     /// `peer` names the other end in errors.
     #[must_use]
     pub fn new(socket: Stream, peer: String) -> Self {
-        Self { socket, received: BytesMut::new(), peer, guard: None }
+        let (reader, writer) = tokio::io::split(socket);
+        Self { reader: FrameReader(Source::Socket(SocketReader::new(reader))), writer: FrameWriter(Sink::Socket(writer)), peer }
     }
 
-    pub(crate) fn holding(self, guard: impl Any + Send) -> Self {
-        Self { guard: Some(Box::new(guard)), ..self }
+    /// Keeps `value` until the stream is dropped.
+    pub(crate) fn holding(mut self, value: impl Any + Send) -> Self {
+        let (Source::Socket(SocketReader { guard, .. }) | Source::Channel(_, guard)) = &mut self.reader.0;
+        *guard = Some(Box::new(value));
+        self
     }
 
     /// Connects to a broker within `connect_timeout`, and then authenticates.
@@ -79,8 +76,8 @@ impl FrameStream {
         frame::put_call_header(&mut request, method, 1, args.len());
         request.extend_from_slice(&args);
         let exchange = async {
-            write(&mut self.socket, vec![request.freeze()].into(), |_| false).await?;
-            read(&mut self.socket, &mut self.received, MAX_HANDSHAKE_REPLY, Duration::MAX).await
+            self.writer.write(vec![request.freeze().slice(wire::frame::LENGTH_BYTES..)], |_| false).await?;
+            self.reader.read(MAX_HANDSHAKE_REPLY, Duration::MAX).await
         };
         let (exchanged, address) = (exchange.await, || self.peer.clone());
         let lost = |reason| ClientError::Lost { address: address(), reason, sent: true };
@@ -100,11 +97,44 @@ impl FrameStream {
         Ok(reply.body)
     }
 
+    /// Divides the connection into channels, and returns the first. With an older broker it stays whole, and no others can be opened.
+    #[doc(hidden)]
+    pub async fn open_channels(mut self) -> Result<(Self, Channels), ClientError> {
+        match (self.call::<OpenChannels>(&OpenChannelsArgs {}).await, self) {
+            (Err(error), _) if !error.is_unknown_method() => Err(error),
+            (
+                Ok(limit),
+                Self { reader: FrameReader(Source::Socket(reader)), writer: FrameWriter(Sink::Socket(writer)), peer },
+            ) => {
+                let first = channels::connect((reader, writer), peer, usize::try_from(limit).unwrap_or_default());
+                let others = first.siblings();
+                Ok((first.into(), others))
+            }
+            (_, whole) => Ok((whole, Channels::default())),
+        }
+    }
+
+    /// Returns `None` if this is a channel itself.
+    pub(crate) fn accept_channels(self) -> Option<Incoming> {
+        let (Source::Socket(reader), Sink::Socket(writer)) = (self.reader.0, self.writer.0) else { return None };
+        Some(Incoming::start((reader, writer), self.peer))
+    }
+
     /// The connection closes when both halves are dropped.
     #[must_use]
     pub fn split(self) -> (FrameReader, FrameWriter) {
-        let (reader, writer) = tokio::io::split(self.socket);
-        (FrameReader { socket: reader, received: self.received, _guard: self.guard }, FrameWriter(writer))
+        (self.reader, self.writer)
+    }
+}
+
+impl From<Channel> for FrameStream {
+    fn from(channel: Channel) -> Self {
+        let (peer, channel) = (channel.peer().to_owned(), Arc::new(channel));
+        Self {
+            reader: FrameReader(Source::Channel(Arc::clone(&channel), None)),
+            writer: FrameWriter(Sink::Channel(channel)),
+            peer,
+        }
     }
 }
 
@@ -116,80 +146,61 @@ impl Exchange for FrameStream {
 
 /// The receiving half of a [`FrameStream`].
 #[derive(Debug)]
-pub struct FrameReader {
-    socket: ReadHalf<Stream>,
-    received: BytesMut,
-    _guard: Option<Box<dyn Any + Send>>,
+pub struct FrameReader(Source);
+
+#[derive(Debug)]
+enum Source {
+    Socket(SocketReader),
+    Channel(Arc<Channel>, Guard),
 }
 
 impl FrameReader {
     /// The next frame, or `None` once the peer has closed the stream. Fails if no byte arrives for `silence`. Cancel-safe.
     pub async fn read(&mut self, max_bytes: usize, silence: Duration) -> io::Result<Option<Bytes>> {
-        read(&mut self.socket, &mut self.received, max_bytes, silence).await
+        match &mut self.0 {
+            Source::Socket(socket) => socket.read(max_bytes, silence).await,
+            Source::Channel(channel, _) => channel.read(silence).await,
+        }
     }
 }
 
 /// The sending half of a [`FrameStream`].
 #[derive(Debug)]
-pub struct FrameWriter(WriteHalf<Stream>);
+pub struct FrameWriter(Sink);
+
+#[derive(Debug)]
+enum Sink {
+    Socket(WriteHalf<Stream>),
+    Channel(Arc<Channel>),
+}
 
 impl FrameWriter {
     /// Writes the pieces as one frame, without copying them. After each second without progress, asks `give_up`, with how long that has lasted.
     pub async fn write(&mut self, pieces: Vec<Bytes>, give_up: impl Fn(Duration) -> bool) -> io::Result<()> {
+        let socket = match &mut self.0 {
+            Sink::Socket(socket) => socket,
+            Sink::Channel(channel) => return channel.write(pieces, give_up).await,
+        };
         let mut frame = Pieces::default();
-        frame.push(Bytes::copy_from_slice(&wire::frame::length_of(pieces.iter().map(Bytes::len).sum())));
+        frame.push_copy(&wire::frame::length_of(pieces.iter().map(Bytes::len).sum()));
         pieces.into_iter().for_each(|piece| frame.push(piece));
-        write(&mut self.0, frame, give_up).await
+        frame_io::write(socket, &mut frame, move |_, stalled| !stalled.is_zero() && give_up(stalled)).await
+    }
+
+    /// Lets other tasks add to the next frame. A channel does not wait, because its connection gathers the frames of all channels.
+    #[doc(hidden)]
+    pub async fn gather(&self) {
+        if matches!(self.0, Sink::Socket(_)) {
+            tokio::task::yield_now().await;
+        }
     }
 
     /// Tells the peer that no more frames follow. Keep reading until it closes too, or it may lose the last ones.
     pub async fn shutdown(&mut self) -> io::Result<()> {
-        self.0.shutdown().await
-    }
-}
-
-async fn read(
-    socket: &mut (impl AsyncRead + Unpin),
-    received: &mut BytesMut,
-    max_bytes: usize,
-    silence: Duration,
-) -> io::Result<Option<Bytes>> {
-    loop {
-        let missing = match frame::take_frame(received, max_bytes) {
-            Arrived::Frame(frame) => return Ok(Some(frame)),
-            Arrived::Needs(missing) => missing,
-            Arrived::TooLong(_) if tls::is_alert(received) => {
-                return Err(io::Error::other("the peer requires TLS, not plaintext"));
-            }
-            Arrived::TooLong(size) => {
-                return Err(io::Error::other(format!("a frame of {size} bytes is above the limit of {max_bytes}")));
-            }
-        };
-        if received.capacity() - received.len() < missing.clamp(MIN_READ, READ_ROOM.1) {
-            received.reserve(missing.clamp(READ_ROOM.0, READ_ROOM.1));
+        match &mut self.0 {
+            Sink::Socket(socket) => socket.shutdown().await?,
+            Sink::Channel(channel) => channel.shutdown(),
         }
-        let silent = |_| io::Error::new(io::ErrorKind::TimedOut, format!("nothing was received for {silence:?}"));
-        if timeout(silence, socket.read_buf(received)).await.map_err(silent)?? == 0 {
-            return Ok(None);
-        }
-    }
-}
-
-async fn write(socket: &mut (impl AsyncWrite + Unpin), mut pieces: Pieces, give_up: impl Fn(Duration) -> bool) -> io::Result<()> {
-    let mut stalled = Duration::ZERO;
-    loop {
-        let is_written = pieces.is_empty();
-        let step = poll_fn(|cx| match Pin::new(&mut *socket) {
-            socket if is_written => socket.poll_flush(cx),
-            socket => pieces.poll_write(socket, cx).map_ok(drop),
-        });
-        match timeout(STALL_INTERVAL, step).await {
-            Ok(flushed) if is_written => return flushed,
-            Ok(written) => stalled = written.map(|()| Duration::ZERO)?,
-            Err(_) if give_up(stalled + STALL_INTERVAL) => {
-                return Err(io::Error::new(io::ErrorKind::TimedOut, "the peer is not reading"));
-            }
-            Err(_) => stalled += STALL_INTERVAL,
-        }
+        Ok(())
     }
 }

@@ -11,11 +11,13 @@
 //! ```
 
 mod addresses;
+pub(crate) mod channels;
 mod check;
 mod connection;
 mod credentials;
 mod error;
 mod frame;
+mod frame_io;
 mod frame_stream;
 mod health;
 mod legacy;
@@ -23,8 +25,11 @@ mod reload;
 mod rpc_client;
 #[cfg(test)]
 mod tests;
+mod window;
 
 pub use addresses::ChangingAddresses;
+#[doc(hidden)]
+pub use channels::{Channel, Channels};
 #[doc(hidden)]
 pub use check::{ConnectionCheck, Handshake};
 pub use credentials::Credentials;

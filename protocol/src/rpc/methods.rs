@@ -97,6 +97,8 @@ methods! {
     MessageScannerReport = "messageScannerReport" MessageScannerReportArgs(1: id: ScannerID) -> TScanReport;
     Authenticate = "authenticate" AuthenticateArgs(1: token: String) -> ();
     Ping = "ping" PingArgs() -> ();
+    ReorderReplies = "reorderReplies" ReorderRepliesArgs() -> i32;
+    OpenChannels = "openChannels" OpenChannelsArgs() -> i32;
     Publish = "publish" PublishArgs(1: queue_name: Text, 2: request: TPublishRequest) -> TPublishResult;
     ListDelayed = "listDelayed" ListDelayedArgs(1: queue_name: Text, 2: after_handle: String, 3: limit: i32) -> Vec<TDelayedPut>;
     CancelDelayed = "cancelDelayed" CancelDelayedArgs(1: queue_name: Text, 2: handle: String) -> ();

@@ -172,6 +172,8 @@ same_bytes! {
     MessageScannerReport message_scanner_report handle_message_scanner_report MessageScannerReportArgs(id: ScannerID) -> TScanReport;
     Authenticate authenticate handle_authenticate AuthenticateArgs(token: String) -> ();
     Ping ping handle_ping PingArgs() -> ();
+    ReorderReplies reorder_replies handle_reorder_replies ReorderRepliesArgs() -> i32;
+    OpenChannels open_channels handle_open_channels OpenChannelsArgs() -> i32;
     Publish publish handle_publish PublishArgs(queue_name: Text, request: TPublishRequest) -> TPublishResult;
     ListDelayed list_delayed handle_list_delayed
         ListDelayedArgs(queue_name: Text, after_handle: String, limit: i32) -> Vec<TDelayedPut>;

@@ -15,7 +15,7 @@ use super::budget::{FREE_BYTES, Share};
 use super::contention::CONTENDED_STALL_MS;
 use super::handshake::{Established, Probation};
 use super::pace::Pace;
-use super::pipeline::{Limits, Pipeline};
+use super::pipeline::{Limits, Order, Pipeline};
 use super::reply;
 use super::request::{Cut, Head, Input, Request};
 use super::service::{Call, Hurry, Reply, Service};
@@ -159,7 +159,7 @@ impl Connection {
                 self.pipeline.poll(cx);
             }
             first = false;
-            let collected = self.collect(now)?;
+            let collected = self.collect(cx, now)?;
             let written = self.write(cx, now)?;
             let unthrottled = self.update_allowance();
             if !(read || begun || collected || written || unthrottled) {
@@ -284,12 +284,16 @@ impl Connection {
             self.arriving = None;
             self.allowance.request_complete();
             self.is_broker |= request.head.is_forwarded();
-            let overlaps = self.service.overlaps(&request.head.method);
-            if !self.pipeline.may_begin(overlaps, request.args.len()) {
+            let order = match &request.head.method {
+                method if !self.service.overlaps(method) => Order::Exclusive,
+                method if self.watch.reorders() && !self.service.waits(method) => Order::None,
+                _ => Order::Overlapping,
+            };
+            if !self.pipeline.may_begin(order, request.args.len()) {
                 self.parked = Some(request);
                 break;
             }
-            self.begin(request, overlaps);
+            self.begin(request, order);
             begun = true;
         }
         self.note_arrival(now);
@@ -308,7 +312,7 @@ impl Connection {
         }
     }
 
-    fn begin(&mut self, request: Request, overlaps: bool) {
+    fn begin(&mut self, request: Request, order: Order) {
         let Some(dialect) = self.input.dialect() else { return };
         self.shared.counters.request();
         let Request { head, args } = request;
@@ -316,7 +320,7 @@ impl Connection {
         let hurry = if self.service.waits(&head.method) { Hurry::new() } else { Hurry::default() };
         let call = Call { method: head.method.clone(), protocol: dialect.protocol, args, peer: self.peer, hurry: hurry.clone() };
         let reply = self.service.call(call);
-        self.pipeline.begin(head, overlaps, bytes, hurry, reply);
+        self.pipeline.begin(head, order, bytes, hurry, reply);
     }
 
     /// Takes no further request; the reply goes out behind those of the calls under way.
@@ -330,9 +334,9 @@ impl Connection {
     }
 
     /// Appends ready replies to the output; true if a call has finished.
-    fn collect(&mut self, now: u64) -> Result<bool, End> {
+    fn collect(&mut self, cx: &mut Context<'_>, now: u64) -> Result<bool, End> {
         let mut any = false;
-        while let Some((head, reply)) = self.pipeline.pop() {
+        while let Some((head, reply)) = self.pipeline.pop(cx) {
             any = true;
             self.quiet_since = now;
             if let Some(dialect) = self.input.dialect().filter(|_| !head.oneway) {

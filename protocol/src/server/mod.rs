@@ -9,6 +9,7 @@
 //! Memory follows what has arrived, never what was announced. A connection that waits has neither a buffer nor a timer.
 
 mod budget;
+mod channels;
 mod connection;
 mod connections;
 mod contention;
@@ -26,10 +27,13 @@ mod service;
 mod session;
 mod shared;
 mod throttle;
+mod unordered;
 mod upgrade;
 mod watch;
 
 pub use budget::FREE_BYTES;
+#[doc(hidden)]
+pub use channels::serve_channels;
 pub use contention::Contention;
 pub use counters::ServerCounters;
 pub use listen::{Server, Stopped};

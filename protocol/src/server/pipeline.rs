@@ -5,11 +5,21 @@ use std::task::{Context, Poll};
 
 use super::request::Head;
 use super::service::{Hurry, Reply, ReplyFuture};
+use super::unordered::Unordered;
+
+/// How a call relates to the others of its connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Order {
+    Exclusive,
+    Overlapping,
+    None,
+}
 
 #[derive(Debug)]
 pub(super) struct Pipeline {
     calls: VecDeque<Entry>,
-    /// Calls without a reply yet.
+    unordered: Unordered,
+    /// Those of `calls` without a reply yet.
     waiting: usize,
     /// The one that waits overlaps with nothing.
     exclusive: bool,
@@ -55,32 +65,45 @@ impl std::fmt::Debug for Entry {
 
 impl Pipeline {
     pub(super) fn new(limits: Limits) -> Self {
-        Self { calls: VecDeque::new(), waiting: 0, exclusive: false, bytes: 0, patient: 0, limits }
+        Self {
+            calls: VecDeque::new(),
+            unordered: Unordered::default(),
+            waiting: 0,
+            exclusive: false,
+            bytes: 0,
+            patient: 0,
+            limits,
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.calls.is_empty()
+        self.calls.is_empty() && self.unordered.is_empty()
     }
 
     /// Bytes of the arguments of unanswered calls.
     pub(super) fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes + self.unordered.bytes()
     }
 
     /// A method that does not overlap begins when every earlier reply is ready, and nothing begins before its own reply is.
-    pub(super) fn may_begin(&self, overlaps: bool, bytes: usize) -> bool {
-        if self.waiting == 0 {
+    pub(super) fn may_begin(&self, order: Order, bytes: usize) -> bool {
+        if order == Order::None {
+            return self.unordered.may_begin(bytes, self.limits.bytes);
+        } else if self.waiting == 0 {
             return self.calls.len() < self.limits.calls;
         }
         let fits = self.calls.len() < self.limits.calls && self.bytes.saturating_add(bytes) <= self.limits.bytes;
-        fits && overlaps && !self.exclusive
+        fits && order == Order::Overlapping && !self.exclusive
     }
 
     /// `hurry`: of a call that may wait long.
-    pub(super) fn begin(&mut self, head: Head, overlaps: bool, bytes: usize, hurry: Hurry, reply: ReplyFuture) {
+    pub(super) fn begin(&mut self, head: Head, order: Order, bytes: usize, hurry: Hurry, reply: ReplyFuture) {
+        if order == Order::None {
+            return self.unordered.begin(head, bytes, reply);
+        }
         self.waiting += 1;
         self.patient += usize::from(hurry.is_patient());
-        self.exclusive = !overlaps;
+        self.exclusive = order == Order::Exclusive;
         self.bytes += bytes;
         self.calls.push_back(Entry { head, bytes, hurry, state: State::Waiting(reply) });
     }
@@ -129,8 +152,12 @@ impl Pipeline {
         }
     }
 
-    /// The next reply in order, if it is ready.
-    pub(super) fn pop(&mut self) -> Option<(Head, Reply)> {
+    /// The next reply that may leave.
+    pub(super) fn pop(&mut self, cx: &mut Context<'_>) -> Option<(Head, Reply)> {
+        self.pop_in_order().or_else(|| if self.unordered.is_empty() { None } else { self.unordered.next_reply(cx) })
+    }
+
+    fn pop_in_order(&mut self) -> Option<(Head, Reply)> {
         if !matches!(self.calls.front()?.state, State::Ready(_)) {
             return None;
         }

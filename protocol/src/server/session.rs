@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
+use super::unordered::MAX_CALLS;
 use super::watch::Watch;
 use crate::client::FrameStream;
 use crate::tls::{Certificate, Chain, Stream};
@@ -29,6 +30,22 @@ impl Session {
     pub(super) fn new(stream: &Stream, address: SocketAddr, watch: Arc<Watch>) -> Self {
         let peer = Peer { address, is_tls: stream.is_tls(), certificate: stream.peer_certificate(), chain: stream.peer_chain() };
         Self { peer: Arc::new(peer), watch }
+    }
+
+    pub(super) fn for_channel(&self) -> Self {
+        Self { peer: Arc::clone(&self.peer), watch: Arc::new(Watch::new(true)) }
+    }
+
+    pub(super) fn take_upgrade(&self) -> Option<oneshot::Sender<FrameStream>> {
+        self.watch.take_upgrade()
+    }
+
+    /// From the next call on, methods that overlap and do not wait run apart from all others, and are answered as soon as they finish.
+    /// Returns how many of them may be in flight.
+    #[doc(hidden)]
+    pub fn reorder_replies(&self) -> u16 {
+        self.watch.set_reorders();
+        MAX_CALLS
     }
 
     #[must_use]

@@ -38,6 +38,7 @@ pub(super) struct Watch {
     authenticated: AtomicBool,
     client: AtomicU32,
     closed: AtomicBool,
+    reorders: AtomicBool,
     upgrade: Mutex<Option<oneshot::Sender<FrameStream>>>,
 }
 
@@ -49,6 +50,7 @@ impl Watch {
             authenticated: authenticated.into(),
             client: 0.into(),
             closed: false.into(),
+            reorders: false.into(),
             upgrade: Mutex::default(),
         }
     }
@@ -78,6 +80,14 @@ impl Watch {
         self.closed.store(true, Ordering::Release);
         self.take_upgrade();
         self.wake();
+    }
+
+    pub(super) fn reorders(&self) -> bool {
+        self.reorders.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_reorders(&self) {
+        self.reorders.store(true, Ordering::Relaxed);
     }
 
     pub(super) fn set_upgrade(&self, to: oneshot::Sender<FrameStream>) {

@@ -6,6 +6,7 @@ mod dialects;
 mod hostile;
 mod patience;
 mod pipeline;
+mod reordering;
 mod stop;
 mod support;
 mod throttle;

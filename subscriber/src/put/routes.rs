@@ -27,7 +27,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(250);
 const RELINK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Direct connections, by address.
-type Links = HashMap<String, RpcClient>;
+type Links = HashMap<String, Arc<RpcClient>>;
 
 /// The result of a refresh.
 struct Located {
@@ -35,7 +35,7 @@ struct Located {
     /// That of the configured broker, if links are wanted.
     identity: Option<Arc<Identity>>,
     /// For each owner that had no link, a new one or the reason why there is none.
-    links: Vec<(String, Result<RpcClient, String>)>,
+    links: Vec<(String, Result<Arc<RpcClient>, String>)>,
 }
 
 pub(super) struct Routes {
@@ -102,7 +102,7 @@ impl Routes {
     }
 
     pub(super) fn link(&self, partition: i16) -> Option<&RpcClient> {
-        self.links.get(self.owner(partition))
+        self.links.get(self.owner(partition)).map(Arc::as_ref)
     }
 
     /// Chooses a random partition. A batch cannot change its partition once sent, so the owner should be up.
@@ -231,7 +231,7 @@ async fn locate(hqueue: &HQueue, queue: &str) -> Result<Vec<String>, Error> {
     Ok(owners.iter().map(|owner| String::from_utf8_lossy(owner).into_owned()).collect())
 }
 
-async fn link(hqueue: &HQueue, owner: String, identity: &Arc<Identity>) -> (String, Result<RpcClient, String>) {
+async fn link(hqueue: &HQueue, owner: String, identity: &Arc<Identity>) -> (String, Result<Arc<RpcClient>, String>) {
     if is_wildcard(&owner) {
         return (owner, Err(WILDCARD.to_owned()));
     }

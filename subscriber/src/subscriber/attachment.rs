@@ -1,8 +1,7 @@
 //! Keeps a consumer attached to the owners of its partitions.
-//!
-//! The streams run on a thread of their own, so that heartbeats continue even if listeners block the application's runtime.
 
 use std::cell::RefCell;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::consumer::Consumer;
 use super::health::Monitor;
+use super::hub::{Attempt, Connections, Hub};
 use super::owners::Owners;
 use super::stream::{self, Role};
 use crate::error::{Error, ErrorCode};
@@ -44,17 +44,19 @@ pub(super) struct Attachment {
 }
 
 impl Attachment {
-    /// `ready` gets the result of the first attach. The returned future ends with the thread, which `abort` ends at once.
-    pub(super) fn start(self, ready: Ready, abort: CancellationToken) -> Result<impl Future<Output = ()> + use<>, Error> {
+    /// `ready` gets the result of the first attach. The returned future ends with the streams, which `abort` ends at once.
+    pub(super) fn start(
+        self,
+        hub: &Hub,
+        ready: Ready,
+        abort: CancellationToken,
+    ) -> Result<impl Future<Output = ()> + use<>, Error> {
         let (running, ended) = oneshot::channel::<()>();
-        let run = move || {
+        let run = move |connections| async move {
             let _running = running;
-            match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-                Ok(runtime) => _ = runtime.block_on(abort.run_until_cancelled(Supervisor::new(self, ready).run())),
-                Err(error) => _ = ready.send(Err(cannot_start(&error))),
-            }
+            abort.run_until_cancelled(Supervisor::new(self, connections, ready).run()).await;
         };
-        std::thread::Builder::new().name("hqueue-attach".to_owned()).spawn(run).map_err(|error| cannot_start(&error))?;
+        hub.spawn(run).map_err(|error| cannot_start(&error))?;
         Ok(async move { drop(ended.await) })
     }
 }
@@ -80,6 +82,7 @@ impl<E: Into<Error>> From<E> for Ended {
 
 struct Supervisor {
     attachment: Attachment,
+    connections: Rc<Connections>,
     owners: RefCell<Owners>,
     owners_changed: Notify,
     /// That of the configured broker which was reached last.
@@ -91,9 +94,9 @@ struct Supervisor {
 }
 
 impl Supervisor {
-    fn new(attachment: Attachment, ready: Ready) -> Self {
+    fn new(attachment: Attachment, connections: Rc<Connections>, ready: Ready) -> Self {
         let (owners, owners_changed, identity, queue_id) = Default::default();
-        Self { attachment, owners, owners_changed, identity, queue_id, ready: Some(ready).into() }
+        Self { attachment, connections, owners, owners_changed, identity, queue_id, ready: Some(ready).into() }
     }
 
     async fn run(self) {
@@ -139,10 +142,10 @@ impl Supervisor {
     }
 
     /// Connects to a configured broker and adopts its identity, or to a learned address and verifies it.
-    async fn connect(&self, address: &str) -> Result<FrameStream, Ended> {
+    async fn connect(&self, address: &str, attempt: &mut Attempt) -> Result<FrameStream, Ended> {
         let Attachment { brokers, credentials, connect_timeout, args, .. } = &self.attachment;
         let identified = async {
-            let mut stream = FrameStream::connect(address, credentials, *connect_timeout).await?;
+            let mut stream = self.connections.open(address, credentials, *connect_timeout, attempt).await?;
             Identity::of(&mut stream, &args.queue_name).await.map(|identity| (stream, identity))
         };
         if brokers.borrow().iter().any(|configured| configured == address) {
@@ -159,7 +162,8 @@ impl Supervisor {
 
     /// Also returns the ids of the jobs that the registration has named.
     async fn open(&self, address: &str) -> Result<(FrameStream, TAttached, Vec<i64>), Ended> {
-        let (mut stream, mut args) = (self.connect(address).await?, self.attachment.args.clone());
+        let mut attempt = Attempt::default();
+        let (mut stream, mut args) = (self.connect(address, &mut attempt).await?, self.attachment.args.clone());
         args.registration.queue_i_d.clone_from(&self.queue_id.borrow());
         let (registered, running) =
             self.attachment.consumer.orphans.lock().current().map(|(id, job)| (id, job.name.to_wire(id))).unzip();
@@ -170,7 +174,13 @@ impl Supervisor {
                     format!("{address} does not support attached consumers, which require a broker of version 0.1.1 or later");
                 Err(Error::Refused { code: ErrorCode::WrongState, message }.into())
             }
-            attached => Ok((stream, attached?, registered)),
+            attached => {
+                let attached = attached.map_err(Error::from);
+                if attached.as_ref().err().is_none_or(|error| error.code() == Some(ErrorCode::NotFound)) {
+                    attempt.keep_connection();
+                }
+                Ok((stream, attached?, registered))
+            }
         }
     }
 

@@ -219,7 +219,7 @@ impl HQueueSubscriber {
         let (consumer, leave) = (Arc::clone(&running.consumer), running.leave.clone());
         let monitor = Arc::clone(&running.monitor);
         let attachment = Attachment { brokers, credentials, connect_timeout, args, consumer, monitor, leave };
-        running.registration.spawn(running.essential(attachment.start(ready, running.abort.clone())?));
+        running.registration.spawn(running.essential(attachment.start(&self.hqueue.hub, ready, running.abort.clone())?));
         Ok(())
     }
 

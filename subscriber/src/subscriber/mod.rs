@@ -7,6 +7,7 @@ mod endpoint;
 mod frames;
 mod health;
 mod hqueue_subscriber;
+mod hub;
 mod limit;
 mod listening;
 mod orphans;
@@ -26,6 +27,7 @@ mod zookeeper;
 
 pub use self::health::{SubscriberHealth, SubscriberState};
 pub use self::hqueue_subscriber::HQueueSubscriber;
+pub(crate) use self::hub::Hub;
 pub(crate) use self::limit::Limit;
 pub(crate) use self::running::Group;
 pub use self::sequencer::DeliveryOrder;

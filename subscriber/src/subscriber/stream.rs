@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hqueue_protocol::client::{FrameReader, FrameStream, FrameWriter};
+use hqueue_protocol::deadline::Deadline;
 use tokio::sync::Notify;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::consumer::Consumer;
@@ -98,11 +99,12 @@ impl Served {
     }
 
     async fn write(&self, writer: &mut FrameWriter, heartbeat: Duration) -> io::Result<()> {
+        let mut deadline = Deadline::default();
         loop {
-            let is_due = timeout(heartbeat, self.pushes.outbox.has_output.notified()).await.is_err();
+            let is_due = deadline.within(heartbeat, self.pushes.outbox.has_output.notified()).await.is_none();
             if !self.pushes.is_idle() {
                 // Lets quick handlers finish, so that their results share a frame.
-                tokio::task::yield_now().await;
+                writer.gather().await;
             }
             let is_last = self.pushes.is_drained();
             let frames = self.pushes.outbox.take();

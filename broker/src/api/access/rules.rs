@@ -103,6 +103,8 @@ macro_rules! rules {
 // Puts and `publish` are not decoded into argument structs, and go through `Caller::authorize_put`.
 rules! {
     Ping(_: PingArgs) => Authenticated;
+    ReorderReplies(_: ReorderRepliesArgs) => Authenticated;
+    OpenChannels(_: OpenChannelsArgs) => Authenticated;
     Identify(a: IdentifyArgs) => if a.queue_name.is_empty() { Authenticated } else { AnyGrant(&a.queue_name) };
     ListQueues(_: ListQueuesArgs) filtered => Authenticated;
     ClusterStatus(_: ClusterStatusArgs) filtered => Authenticated;

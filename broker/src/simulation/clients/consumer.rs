@@ -59,6 +59,9 @@ impl Consumer {
         running: Option<Vec<TRunningJob>>,
     ) -> Option<FrameStream> {
         let mut stream = FrameStream::new(dialer.connect_stream(PATIENCE).await.ok()?.0, dialer.name().to_owned());
+        if fastrand::bool() {
+            stream = stream.open_channels().await.ok()?.0;
+        }
         // Unlike the default value, an empty struct has no field set.
         let unset: TRegistration = decode(&[0]);
         let (subscriber, worker_i_d) = (Some("s".into()), running.is_some().then(|| id.to_owned()));

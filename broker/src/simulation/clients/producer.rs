@@ -35,7 +35,8 @@ impl Producer {
         while Instant::now() < until {
             match fastrand::u8(..16) {
                 0 => self.change_broker(),
-                1..6 => self.put_pipelined().await,
+                1 => self.client.reorder_replies(),
+                2..6 => self.put_pipelined().await,
                 6..11 => self.put_many().await,
                 _ => self.put_with_retries().await,
             }

@@ -11,6 +11,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use hqueue_protocol::client::{FrameReader, FrameStream, FrameWriter};
+use hqueue_protocol::deadline::Deadline;
 use hqueue_protocol::generated::TRunningJob;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -221,10 +222,11 @@ impl Link {
     }
 
     async fn write(&self, writer: &mut FrameWriter, heartbeat: Duration) -> io::Result<()> {
+        let mut deadline = Deadline::default();
         loop {
-            let is_due = timeout(heartbeat, self.has_output.notified()).await.is_err();
+            let is_due = deadline.within(heartbeat, self.has_output.notified()).await.is_none();
             // One commit wakes many partitions. Letting their senders run first puts them into one frame.
-            tokio::task::yield_now().await;
+            writer.gather().await;
             let (frame, is_last) = self.next_frame();
             if is_due || is_last || !frame.is_heartbeat() {
                 writer.write(frame.encode(), |stalled| self.should_give_up(&frame, stalled)).await?;

@@ -5,7 +5,7 @@ mod pending;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -109,6 +109,7 @@ struct Shared {
     health: Arc<Health>,
     /// Attempts to connect that failed. Whoever waited for one that fails shares its error in place of a further attempt.
     failures: AtomicU64,
+    reorders: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -150,7 +151,17 @@ impl RpcClient {
         let (slot, failures) = (Mutex::default(), AtomicU64::new(0));
         let (credentials, health) = (Credentials::default(), Arc::default());
         let reply_limits = ReplyLimits { max_bytes: max_reply_bytes, large: None };
-        let shared = Shared { addresses, dial, credentials, connect_timeout, reply_limits, slot, health, failures };
+        let shared = Shared {
+            addresses,
+            dial,
+            credentials,
+            connect_timeout,
+            reply_limits,
+            slot,
+            health,
+            failures,
+            reorders: false.into(),
+        };
         Self { shared: Arc::new(shared), call_timeout }
     }
 
@@ -177,6 +188,7 @@ impl RpcClient {
             slot: Mutex::default(),
             health: Arc::clone(&self.shared.health),
             failures: AtomicU64::new(0),
+            reorders: false.into(),
             ..*self.shared
         };
         Self { shared: Arc::new(shared), call_timeout: self.call_timeout }
@@ -195,6 +207,12 @@ impl RpcClient {
     #[doc(hidden)]
     pub fn ping_idle_connections(&self) {
         self.shared.health.pings_idle.store(true, Ordering::Relaxed);
+    }
+
+    /// From now on, lets the broker answer puts in any order, so that one queue cannot delay another. This also applies to clones.
+    #[doc(hidden)]
+    pub fn reorder_replies(&self) {
+        self.shared.reorders.store(true, Ordering::Relaxed);
     }
 
     /// Whether a new call would have to wait for a reply to an earlier one. This is only a hint.
@@ -265,7 +283,13 @@ impl RpcClient {
                     return Err(ClientError::Connect { address: self.shared.addresses.name(), reason });
                 }
             };
-            match timeout_at(deadline, connection.start(method, args.clone())).await {
+            let start = async {
+                if self.shared.reorders.load(Ordering::Relaxed) {
+                    connection.reorder_replies().await;
+                }
+                connection.start(method, args.clone()).await
+            };
+            match timeout_at(deadline, start).await {
                 Ok(Ok(receiver)) => {
                     return Ok(PendingCall {
                         shared: Arc::clone(&self.shared),

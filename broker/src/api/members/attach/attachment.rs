@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use hqueue_metadata::{Connections, EndpointRecord, MetadataError, RegistrationWriter, SubscriptionConfig};
 use hqueue_protocol::client::FrameStream;
 use tokio::sync::oneshot;
@@ -87,7 +88,9 @@ impl Attachment {
             ended.cancel();
             self.withdraw();
         };
-        let (reason, _) = tokio::join!(self.link.run(stream, Some(HEARTBEAT), on_end), ended.run_until_cancelled(supervise));
+        // This gives the supervision a waker of its own, so that it is not polled for every frame.
+        let supervise = FuturesUnordered::from_iter([ended.run_until_cancelled(supervise)]).count();
+        let (reason, _) = tokio::join!(self.link.run(stream, Some(HEARTBEAT), on_end), supervise);
         tracing::info!(queue, subscriber, consumer, reason, "consumer detached");
     }
 

@@ -50,6 +50,10 @@ impl Attachments {
         Self { context: Arc::new(context), enrollment }
     }
 
+    pub fn scope(&self) -> &TaskScope {
+        &self.context.scope
+    }
+
     /// On success, the connection becomes a stream after the reply.
     pub async fn attach(&self, caller: Caller, session: &Session, mut args: rpc::AttachArgs) -> Result<TAttached, Refusal> {
         let AttachContext { metadata, registry, placement, scope, .. } = &*self.context;

@@ -1,0 +1,62 @@
+//! The calls of one connection whose replies leave as soon as they are ready.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+
+use super::request::Head;
+use super::service::{Reply, ReplyFuture};
+
+pub(super) const MAX_CALLS: u16 = 1024;
+/// What a call takes beyond its arguments. So many are allowed that this has to count.
+const CALL_OVERHEAD: usize = 2 << 10;
+
+#[derive(Debug, Default)]
+pub(super) struct Unordered {
+    calls: FuturesUnordered<Running>,
+    bytes: usize,
+}
+
+struct Running {
+    head: Head,
+    bytes: usize,
+    reply: ReplyFuture,
+}
+
+impl Unordered {
+    pub(super) fn is_empty(&self) -> bool {
+        self.calls.is_empty()
+    }
+
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn may_begin(&self, bytes: usize, max_bytes: usize) -> bool {
+        self.is_empty() || (self.calls.len() < MAX_CALLS.into() && self.bytes + bytes <= max_bytes)
+    }
+
+    pub(super) fn begin(&mut self, head: Head, bytes: usize, reply: ReplyFuture) {
+        self.bytes += bytes + CALL_OVERHEAD;
+        self.calls.push(Running { head, bytes: bytes + CALL_OVERHEAD, reply });
+    }
+
+    pub(super) fn next_reply(&mut self, cx: &mut Context<'_>) -> Option<(Head, Reply)> {
+        // Once the task's budget is spent, every call would be polled in vain.
+        let next = std::pin::pin!(tokio::task::unconstrained(self.calls.next()));
+        let Poll::Ready(Some((head, bytes, reply))) = next.poll(cx) else { return None };
+        self.bytes -= bytes;
+        Some((head, reply))
+    }
+}
+
+impl Future for Running {
+    type Output = (Head, usize, Reply);
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let reply = ready!(self.reply.as_mut().poll(cx));
+        Poll::Ready((Head { method: std::mem::take(&mut self.head.method), ..self.head }, self.bytes, reply))
+    }
+}
