@@ -49,7 +49,7 @@ pub(super) fn start_lanes(
     for (index, (part, (selected, former))) in parts.into_iter().zip(selections).enumerate() {
         let PublishPart { partition, options, batch, .. } = part;
         let (requested, transport) = (selected.or(any), Transport::Together(Arc::clone(&outbox)));
-        let lane = lanes.entry(requested).or_default();
+        let lane = lanes.entry(requested).or_insert_with(|| Lane { steps: Vec::with_capacity(1), ..Lane::default() });
         lane.requests.push((index, batch.as_ref().map_or(0, PutBatch::count)));
         if lane.invalid.is_none() {
             let added = batch.map_err(Refusal::from).and_then(|batch| {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use hqueue_coordination::BoxFuture;
 use hqueue_metadata::{Ordering, SubscriptionOptions};
 use hqueue_protocol::client::FrameStream;
+use hqueue_protocol::deadline::Deadline;
 use hqueue_protocol::dial::{Dialer, Lease};
 use hqueue_protocol::rpc::{OpenStream, OpenStreamArgs};
 use parking_lot::Mutex;
@@ -83,7 +84,7 @@ impl Connector for StreamEndpoint {
             *shared = Arc::downgrade(&slot);
             slot
         };
-        Box::new(Lane { endpoint: self, slot, job: None })
+        Box::new(Lane { endpoint: self, slot, job: None, deadline: Deadline::default() })
     }
 
     fn multiplexing(&self) -> Multiplexing {
@@ -101,6 +102,7 @@ struct Lane {
     endpoint: Arc<StreamEndpoint>,
     slot: Arc<Slot>,
     job: Option<Box<Job>>,
+    deadline: Deadline,
 }
 
 impl Lane {
@@ -126,16 +128,16 @@ impl Lane {
         let unread = loop {
             let wait = if is_job { JOB_AFTER } else { left };
             left = left.saturating_sub(wait);
-            match timeout(wait, handle.result()).await {
-                Ok(Ok(result)) => match Report::of(result, call.map_or(0, |call| call.messages)) {
+            match self.deadline.within(wait, handle.result()).await {
+                Some(Ok(result)) => match Report::of(result, call.map_or(0, |call| call.messages)) {
                     Report::Ended { outcome, acknowledged } => return Ok((outcome, acknowledged)),
                     kept @ Report::Kept { .. } => break Some(kept),
                 },
-                Ok(Err(Lost { reason, was_sent: false })) => return Err(Outcome::Unsent(format!("{address}: {reason}"))),
+                Some(Err(Lost { reason, was_sent: false })) => return Err(Outcome::Unsent(format!("{address}: {reason}"))),
                 _ if is_job && handle.is_sent() => break None,
-                Ok(Err(Lost { reason, .. })) => return Err(doubtful(format!("{address} did not answer: {reason}"), false)),
-                Err(_) if !left.is_zero() => {}
-                Err(_) => {
+                Some(Err(Lost { reason, .. })) => return Err(doubtful(format!("{address} did not answer: {reason}"), false)),
+                None if !left.is_zero() => {}
+                None => {
                     // A health check runs no handler, so it is the stream that hangs.
                     if call.is_none() && matches!(opener, Opener::Dialer(_)) {
                         link.abandon();

@@ -24,7 +24,7 @@ const BLOCK_BYTES: usize = 1 << 20;
 const SMALL_BYTES: usize = 4096;
 
 /// Some blocks in the order in which they stand on the disk, and their bytes around the messages.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Group {
     blocks: Vec<GroupBlock>,
     headers: Vec<u8>,
@@ -51,7 +51,7 @@ pub(crate) struct Contribution {
     topics: TopicTable,
     parts: Vec<StoredSlice>,
     receipts: Vec<u8>,
-    /// Small batches that follow one another.
+    /// Small batches that follow one another. The buffer is empty until there is a second one.
     joining: Option<(StoredSlice, BytesMut)>,
     compressing: Option<Compressing>,
     compressed: Option<Vec<u8>>,
@@ -68,17 +68,17 @@ pub(super) struct PartitionOffset {
 pub(crate) fn contributions(mut waiting: Vec<WaitingPart>) -> (Vec<Contribution>, Vec<Answer>) {
     // Stable: the order within a partition stays.
     waiting.sort_by_key(|part| part.partition);
-    let mut made: Vec<Contribution> = Vec::new();
+    let mut made: Vec<Contribution> = Vec::with_capacity(waiting.chunk_by(|a, b| a.partition == b.partition).count());
     let mut answers = Vec::with_capacity(waiting.len());
     for part in waiting {
         answers.push(part.answer);
         match made.last_mut() {
             Some(open) if open.partition == part.partition && open.has_room() && part.compressing.is_none() => {
-                open.add(part.slice, &part.topics)
+                open.add(part.slice, part.topics)
             }
             _ => {
                 let mut open = Contribution::new(part.partition, part.compressing);
-                open.add(part.slice, &part.topics);
+                open.add(part.slice, part.topics);
                 made.push(open);
             }
         }
@@ -107,7 +107,7 @@ impl Contribution {
             count: 0,
             bytes: 0,
             topics: TopicTable::default(),
-            parts: Vec::new(),
+            parts: Vec::with_capacity(1),
             receipts: Vec::new(),
             joining: None,
             compressing,
@@ -127,10 +127,14 @@ impl Contribution {
         self.compressed.as_ref().map_or(self.bytes, Vec::len)
     }
 
-    fn add(&mut self, slice: StoredSlice, topics: &TopicTable) {
+    fn add(&mut self, slice: StoredSlice, topics: TopicTable) {
+        if self.count == 0 {
+            self.topics = topics;
+        } else {
+            self.topics.merge(&topics);
+        }
         self.count += slice.count;
         self.bytes += slice.bytes.len();
-        self.topics.merge(topics);
         if slice.bytes.len() >= SMALL_BYTES {
             self.end_joining();
             self.parts.push(slice);
@@ -138,20 +142,21 @@ impl Contribution {
         }
         match &mut self.joining {
             Some((run, bytes)) => {
+                if bytes.is_empty() {
+                    bytes.reserve(run.bytes.len() + slice.bytes.len());
+                    bytes.extend_from_slice(&run.bytes);
+                }
                 bytes.extend_from_slice(&slice.bytes);
                 run.count += slice.count;
                 run.last = slice.last;
             }
-            None => {
-                let bytes = BytesMut::from(&slice.bytes[..]);
-                self.joining = Some((slice, bytes));
-            }
+            None => self.joining = Some((slice, BytesMut::new())),
         }
     }
 
     fn end_joining(&mut self) {
         if let Some((run, bytes)) = self.joining.take() {
-            self.parts.push(StoredSlice { bytes: bytes.freeze(), ..run });
+            self.parts.push(if bytes.is_empty() { run } else { StoredSlice { bytes: bytes.freeze(), ..run } });
         }
     }
 
@@ -170,6 +175,10 @@ impl Contribution {
 }
 
 impl Group {
+    pub(super) fn with_capacity(blocks: usize) -> Self {
+        Self { blocks: Vec::with_capacity(blocks), headers: Vec::with_capacity(blocks * 2 * FIXED_LEN), len: 0 }
+    }
+
     /// Adds a block at the end of the group, which begins at `start`.
     pub(super) fn add(
         &mut self,

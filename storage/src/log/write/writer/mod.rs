@@ -254,7 +254,7 @@ impl LogWriter {
     fn encode(&mut self, start: LogPosition, control: Option<Vec<u8>>, blocks: Vec<Contribution>, arrival_ms: i64) -> Group {
         self.last_group += 1;
         let place = Place::new(self.log.spec.uid, start.epoch);
-        let mut group = Group::default();
+        let mut group = Group::with_capacity(blocks.len());
         if let Some(body) = control {
             group.add_control(&place, start, body, arrival_ms, self.last_group);
         }
