@@ -109,7 +109,8 @@ pub(super) async fn wait_acknowledged(broker: SocketAddr) -> Outcome<()> {
 /// Subscribes to these queues, as the subscriber with this number.
 pub(super) async fn consume(broker: SocketAddr, queues: Range<u16>, number: usize, intake: &Arc<Intake>) -> Outcome<Hearing> {
     let hqueue = HQueue::connect(&format!("hqueue://{broker}")).await.map_err(failed("connecting"))?;
-    let mut tasks = JoinSet::new();
+    // Only attached subscribers can share a connection.
+    let (mut tasks, shares_streams) = (JoinSet::new(), queues.len() > 1);
     for queue in queues {
         let queue = hqueue.queue(&queue_name(queue)).map_err(failed("opening a queue"))?;
         let listener = Listener(Arc::clone(intake));
@@ -118,6 +119,9 @@ pub(super) async fn consume(broker: SocketAddr, queues: Range<u16>, number: usiz
         if std::env::var("ATTACH").is_ok() {
             subscriber = subscriber.attach();
         } // EXPERIMENT
+        if shares_streams {
+            subscriber = subscriber.attach();
+        }
         subscriber.start().await.map_err(failed("subscribing"))?;
         tasks.spawn(async move {
             // It serves as long as it is not dropped.
