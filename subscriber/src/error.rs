@@ -75,7 +75,8 @@ impl Error {
         }
     }
 
-    /// Whether the broker may have applied the request despite the error.
+    /// Whether no valid reply came, so that the broker may have applied the request. A put that is refused as offline, busy or failed may
+    /// have been stored too.
     #[must_use]
     pub const fn may_have_been_carried_out(&self) -> bool {
         matches!(self, Self::Unknown(_) | Self::Protocol(_))

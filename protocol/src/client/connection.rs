@@ -158,8 +158,8 @@ impl Connection {
         self.requests.is_closed() || self.is_given_up.load(Ordering::Relaxed)
     }
 
-    pub(super) fn is_full(&self) -> bool {
-        self.window.permits.available_permits() == 0
+    pub(super) fn is_crowded(&self) -> bool {
+        self.window.is_crowded()
     }
 
     /// Whether it has been unused for so long that a load balancer or NAT may have forgotten it.
@@ -186,6 +186,15 @@ impl Connection {
         ClientError::Timeout { address: self.address.clone(), after }
     }
 
+    /// Like [`timed_out`](Self::timed_out), but spares the other calls if their replies can overtake the late one.
+    pub(super) fn call_timed_out(&self, after: Duration) -> ClientError {
+        if !self.window.is_widened() || self.received.lock().elapsed() > IDLE_AFTER {
+            return self.timed_out(after);
+        }
+        self.retire();
+        ClientError::Timeout { address: self.address.clone(), after }
+    }
+
     /// Queues a call behind those that were started before. Calls leave in the order in which this returned.
     pub(super) async fn start(&self, method: &'static str, args: Bytes) -> Result<ReplyReceiver, ClientError> {
         if method.contains("Scanner")
@@ -202,8 +211,7 @@ impl Connection {
 
     /// Asks the broker, once, to answer puts in any order.
     pub(super) async fn reorder_replies(&self) {
-        if !self.window.reorders.load(Ordering::Relaxed) && !self.is_full() && !self.window.reorders.swap(true, Ordering::Relaxed)
-        {
+        if !self.window.reorders.load(Ordering::Relaxed) && !self.window.reorders.swap(true, Ordering::Relaxed) {
             drop(self.start(ReorderReplies::NAME, Bytes::from_static(&[0])).await);
         }
     }

@@ -13,6 +13,9 @@ use crate::wire::Protocol;
 /// The most calls in flight, whatever the broker allows.
 pub(super) const MAX_WINDOW: usize = 4096;
 
+/// This many calls in flight keep the broker busy, so more would only wait there.
+const CROWD: usize = 16;
+
 #[derive(Debug)]
 pub(super) struct Window {
     pub(super) permits: Arc<Semaphore>,
@@ -28,6 +31,14 @@ impl Window {
 
     pub(super) fn is_empty(&self) -> bool {
         self.permits.available_permits() == self.size.load(Relaxed)
+    }
+
+    pub(super) fn is_crowded(&self) -> bool {
+        self.permits.available_permits() + CROWD <= self.size.load(Relaxed)
+    }
+
+    pub(super) fn is_widened(&self) -> bool {
+        self.size.load(Relaxed) > MAX_OUTSTANDING
     }
 
     /// Applies the result of `reorderReplies`.

@@ -215,11 +215,11 @@ impl RpcClient {
         self.shared.reorders.store(true, Ordering::Relaxed);
     }
 
-    /// Whether a new call would have to wait for a reply to an earlier one. This is only a hint.
+    /// Whether so many calls are in flight that a new one would mostly wait. This is only a hint.
     #[doc(hidden)]
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.shared.slot.try_lock().is_ok_and(|slot| slot.connection.as_ref().is_some_and(|connection| connection.is_full()))
+        self.shared.slot.try_lock().is_ok_and(|slot| slot.connection.as_ref().is_some_and(|connection| connection.is_crowded()))
     }
 
     /// The same connection with another time for a call.

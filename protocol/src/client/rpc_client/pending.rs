@@ -37,7 +37,7 @@ impl PendingCall {
             Ok(reply) => reply?,
             Err(_) => tokio::select! {
                 biased;
-                reply = timeout_at(deadline, reply) => reply.map_err(|_| connection.timed_out(after))??,
+                reply = timeout_at(deadline, reply) => reply.map_err(|_| connection.call_timed_out(after))??,
                 patience = shared.silence(&connection) => return Err(connection.timed_out(patience)),
             },
         };
