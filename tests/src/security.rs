@@ -127,6 +127,10 @@ impl Client {
     /// Calls any method with binary-encoded arguments, and discards a successful result.
     pub fn call_encoded(&self, method: &'static str, args: Vec<u8>) -> Result<(), ClientError> {
         let reply = RUNTIME.block_on(self.0.call_encoded(method, args.into()))?;
+        if method == rpc::OpenChannels::NAME {
+            // That connection takes no further calls.
+            RUNTIME.block_on(self.0.leave_broker());
+        }
         Ok(rpc::PutMessage::decode_result(Protocol::Binary, &reply).unwrap()?)
     }
 

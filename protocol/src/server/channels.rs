@@ -57,7 +57,12 @@ async fn answer(
         let (dialect, mut output) = (input.dialect()?, Pieces::default());
         let (method, hurry) = (head.method.clone(), Hurry::default());
         let result = handler(&session, &Call { method, protocol: dialect.protocol, args, peer: session.peer(), hurry });
-        reply::encode(&mut output, dialect, &head, result.await);
+        tokio::select! {
+            biased;
+            // An attach that its client has given up could otherwise displace the next attempt.
+            () = channel.closed() => return None,
+            result = result => reply::encode(&mut output, dialect, &head, result),
+        }
         channel.write(output.into(), |_| false).await.ok()?;
         if let Some(to) = session.take_upgrade() {
             return to.send(FrameStream::from(channel).holding(handler)).ok();

@@ -92,6 +92,18 @@ impl Channel {
         .await
     }
 
+    /// Waits until the peer has closed the channel. This cannot run beside a read.
+    pub(crate) async fn closed(&self) {
+        poll_fn(|cx| {
+            let mut state = self.connection.shared.state.lock();
+            let inbox = self.number.get().and_then(|number| state.inboxes.get_mut(number));
+            let Some(inbox) = inbox.filter(|inbox| !inbox.peer_has_closed) else { return Poll::Ready(()) };
+            inbox.reader = Some(cx.waker().clone());
+            Poll::Pending
+        })
+        .await;
+    }
+
     /// Giving up ends the whole connection, which has stalled for all of its channels.
     pub(crate) async fn write(&self, pieces: Vec<Bytes>, give_up: impl Fn(Duration) -> bool) -> io::Result<()> {
         let shared = &self.connection.shared;

@@ -40,6 +40,8 @@ async fn channels_close_separately_and_the_connection_with_the_last() {
     send(&first, "a").await;
     let (far_second, far_first) = (incoming.next().await.unwrap(), incoming.next().await.unwrap());
     drop(second);
+    timeout(SILENCE_STEP, far_second.closed()).await.unwrap();
+    timeout(SILENCE_STEP, far_first.closed()).await.unwrap_err();
     assert_eq!([receive(&far_second).await, receive(&far_second).await], [Some("b".into()), None]);
     send(&far_second, "ignored").await;
     send(&far_first, receive(&far_first).await.unwrap()).await;
