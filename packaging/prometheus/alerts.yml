@@ -14,7 +14,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: Broker {{ $labels.instance }} has no ZooKeeper session
+          summary: Broker {{ $labels.instance }} has no session with ZooKeeper or PostgreSQL
       - alert: HQueueStoreUnreachable
         expr: hqueue_store_reachable == 0
         for: 1m
