@@ -99,7 +99,6 @@ pub(super) fn of_state(s: &SubscriptionStatus) -> Option<String> {
     let backlog = if lag == 1 { "1 message waits".to_owned() } else { format!("{lag} messages wait") };
     let state = match s.state.as_str() {
         "blocked" => format!("blocked by a message after {attempts} attempts, {backlog}; use resume to retry"),
-        "failing" if attempts == 0 => format!("failing on every message, {backlog}"),
         "failing" => format!("failing on every message, attempt {attempts}, {backlog}"),
         "retrying" if attempts > 0 => format!("retrying, attempt {attempts}, {backlog}"),
         "retrying" if lag > 0 => format!("retrying, {backlog}"),
