@@ -4,8 +4,7 @@ mod address;
 #[doc(hidden)]
 pub mod backoff;
 pub mod client;
-#[doc(hidden)]
-pub mod deadline;
+mod deadline;
 pub mod dial;
 pub mod duration;
 pub mod endpoint;

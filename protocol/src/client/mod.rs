@@ -1,7 +1,7 @@
 //! Calling a broker: an async client for framed binary Thrift over TCP or TLS.
 //!
-//! One connection carries many calls. They are written in the order in which they were made and answered in that order, each reply
-//! known by its sequence number. A connection is made by the first call that needs one, and again after it broke.
+//! One connection carries many calls. They are written in the order in which they were made and answered in that order unless the
+//! client allows reordering. A connection is made by the first call that needs one, and again after it broke.
 //!
 //! A connection is one task that owns the socket:
 //!
@@ -36,6 +36,9 @@ pub use credentials::Credentials;
 pub use error::ClientError;
 pub use frame_stream::{FrameReader, FrameStream, FrameWriter};
 pub use rpc_client::{ClientOptions, PendingCall, RpcClient};
+
+#[doc(hidden)]
+pub use crate::deadline::Deadline;
 
 /// Calls of one connection that wait for their replies. A further one waits until another is answered.
 pub const MAX_OUTSTANDING: usize = 64;

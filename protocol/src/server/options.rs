@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use crate::limits::MAX_REQUEST_BYTES;
 
+/// The calls that a connection may have in flight after `reorderReplies`.
+pub(super) const MAX_UNORDERED_CALLS: u16 = 1024;
+
 /// How a server treats its connections. [`Default`] gives what each field's comment says.
 #[derive(Clone, Debug)]
 pub struct ServerOptions {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use tokio::sync::oneshot;
 
-use super::unordered::MAX_CALLS;
+use super::options::MAX_UNORDERED_CALLS;
 use super::watch::Watch;
 use crate::client::FrameStream;
 use crate::tls::{Certificate, Chain, Stream};
@@ -45,7 +45,7 @@ impl Session {
     #[doc(hidden)]
     pub fn reorder_replies(&self) -> u16 {
         self.watch.set_reorders();
-        MAX_CALLS
+        MAX_UNORDERED_CALLS
     }
 
     #[must_use]

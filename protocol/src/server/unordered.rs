@@ -6,10 +6,10 @@ use std::task::{Context, Poll, ready};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
+use super::options::MAX_UNORDERED_CALLS;
 use super::request::Head;
 use super::service::{Reply, ReplyFuture};
 
-pub(super) const MAX_CALLS: u16 = 1024;
 /// What a call takes beyond its arguments. So many are allowed that this has to count.
 const CALL_OVERHEAD: usize = 2 << 10;
 
@@ -35,7 +35,7 @@ impl Unordered {
     }
 
     pub(super) fn may_begin(&self, bytes: usize, max_bytes: usize) -> bool {
-        self.is_empty() || (self.calls.len() < MAX_CALLS.into() && self.bytes + bytes <= max_bytes)
+        self.is_empty() || (self.calls.len() < MAX_UNORDERED_CALLS.into() && self.bytes + bytes <= max_bytes)
     }
 
     pub(super) fn begin(&mut self, head: Head, bytes: usize, reply: ReplyFuture) {

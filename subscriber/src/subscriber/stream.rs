@@ -4,8 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_protocol::client::{FrameReader, FrameStream, FrameWriter};
-use hqueue_protocol::deadline::Deadline;
+use hqueue_protocol::client::{Deadline, FrameReader, FrameStream, FrameWriter};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;

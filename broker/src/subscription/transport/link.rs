@@ -10,8 +10,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 use std::time::Duration;
 
-use hqueue_protocol::client::{FrameReader, FrameStream, FrameWriter};
-use hqueue_protocol::deadline::Deadline;
+use hqueue_protocol::client::{Deadline, FrameReader, FrameStream, FrameWriter};
 use hqueue_protocol::generated::TRunningJob;
 use parking_lot::Mutex;
 use tokio::sync::Notify;

@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use hqueue_coordination::BoxFuture;
 use hqueue_metadata::{Ordering, SubscriptionOptions};
-use hqueue_protocol::client::FrameStream;
-use hqueue_protocol::deadline::Deadline;
+use hqueue_protocol::client::{Deadline, FrameStream};
 use hqueue_protocol::dial::{Dialer, Lease};
 use hqueue_protocol::rpc::{OpenStream, OpenStreamArgs};
 use parking_lot::Mutex;
