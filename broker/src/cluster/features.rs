@@ -18,6 +18,7 @@ pub(super) enum Release {
     Second,
     V0_1_1,
     V0_1_2,
+    V0_1_3,
 }
 
 impl Release {
@@ -25,7 +26,7 @@ impl Release {
     pub(super) fn of_version(version: &str) -> Option<Self> {
         let mut numbers = version.split(['.', '-', '+']).map(|number| number.parse::<u32>().ok());
         let version = [numbers.next()??, numbers.next()??, numbers.next()??];
-        [([0, 1, 2], Self::V0_1_2), ([0, 1, 1], Self::V0_1_1)]
+        [([0, 1, 3], Self::V0_1_3), ([0, 1, 2], Self::V0_1_2), ([0, 1, 1], Self::V0_1_1)]
             .into_iter()
             .find(|(since, _)| version >= *since)
             .map(|found| found.1)
@@ -43,6 +44,7 @@ impl fmt::Display for Release {
             Self::Second => "0.1.0",
             Self::V0_1_1 => "0.1.1",
             Self::V0_1_2 => "0.1.2",
+            Self::V0_1_3 => "0.1.3",
         })
     }
 }
@@ -117,8 +119,9 @@ mod tests {
     #[test]
     fn later_versions_support_everything() {
         for version in [env!("CARGO_PKG_VERSION"), "0.1.10", "0.2.0-rc1", "1.0.0"] {
-            assert_eq!(Release::of_version(version), Some(Release::V0_1_2), "{version}");
+            assert_eq!(Release::of_version(version), Some(Release::V0_1_3), "{version}");
         }
+        assert_eq!(Release::of_version("0.1.2"), Some(Release::V0_1_2));
         assert_eq!(Release::of_version("0.1.1"), Some(Release::V0_1_1));
         assert_eq!(["0.1.0", "", "1", "next"].map(Release::of_version), [None; 4]);
     }
