@@ -9,6 +9,10 @@ use std::str::FromStr;
 pub enum PostgresUrl {}
 
 impl PostgresUrl {
+    pub fn of_outbox(url: &str) -> io::Result<Self> {
+        url.parse()
+    }
+
     pub(crate) fn addresses(&self) -> Vec<String> {
         match *self {}
     }

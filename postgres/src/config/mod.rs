@@ -15,6 +15,14 @@ use tokio_postgres::config::{ChannelBinding, SslNegotiation};
 
 type Environment<'a> = &'a dyn Fn(&str) -> Option<String>;
 
+/// What a URL is used for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Cluster,
+    /// An outbox has a fixed schema, so the settings that select the application's schema are irrelevant.
+    Outbox,
+}
+
 /// A connection URL in libpq's syntax, completed from the `PG*` environment variables.
 ///
 /// `Display` and `Debug` show the user, the hosts, the database and the schema, and never the password.
@@ -71,11 +79,16 @@ impl FromStr for PostgresUrl {
     type Err = UrlError;
 
     fn from_str(url: &str) -> Result<Self, UrlError> {
-        parse::parse(url, &|name| std::env::var(name).ok())
+        parse::parse(url, &|name| std::env::var(name).ok(), Purpose::Cluster)
     }
 }
 
 impl PostgresUrl {
+    /// Parses the URL of an application's database. Unlike [`from_str`](Self::from_str), it accepts any `search_path`.
+    pub fn of_outbox(url: &str) -> Result<Self, UrlError> {
+        parse::parse(url, &|name| std::env::var(name).ok(), Purpose::Outbox)
+    }
+
     /// The parameters, variables and files that libpq would act on, but that have no effect here.
     #[must_use]
     pub fn ignored_settings(&self) -> &[String] {

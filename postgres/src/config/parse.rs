@@ -10,7 +10,7 @@ use percent_encoding::percent_decode_str;
 use tokio_postgres::config::{ChannelBinding, SslNegotiation};
 
 use super::password::Source;
-use super::{Environment, Host, PostgresUrl, SslMode, TlsOptions, UrlError, unsupported};
+use super::{Environment, Host, PostgresUrl, Purpose, SslMode, TlsOptions, UrlError, unsupported};
 
 const DEFAULT_PORT: u16 = 5432;
 const DEFAULT_CONNECTIONS: usize = 9;
@@ -51,8 +51,8 @@ const IGNORED: [&str; 6] =
 #[derive(Default)]
 struct Parameters(HashMap<&'static str, String>);
 
-pub(super) fn parse(url: &str, environment: Environment<'_>) -> Result<PostgresUrl, UrlError> {
-    let mut given = Parameters::of(url.trim())?;
+pub(super) fn parse(url: &str, environment: Environment<'_>, purpose: Purpose) -> Result<PostgresUrl, UrlError> {
+    let mut given = Parameters::of(url.trim(), purpose)?;
     for (name, variable) in PARAMETERS {
         if !given.0.contains_key(name) {
             given.set(name, variable.and_then(environment).unwrap_or_default());
@@ -98,11 +98,14 @@ pub(super) fn parse(url: &str, environment: Environment<'_>) -> Result<PostgresU
         ignored: IGNORED.into_iter().filter(|name| given.0.contains_key(name)).map(str::to_owned).collect(),
     };
     url.ignored.extend(unsupported::check(&url, environment)?);
+    if purpose == Purpose::Cluster {
+        unsupported::check_schema(&url, environment)?;
+    }
     Ok(url)
 }
 
 impl Parameters {
-    fn of(url: &str) -> Result<Self, UrlError> {
+    fn of(url: &str, purpose: Purpose) -> Result<Self, UrlError> {
         let rest = ["postgres://", "postgresql://"].iter().find_map(|scheme| url.strip_prefix(scheme));
         let rest = rest.ok_or_else(|| invalid("it must start with postgres:// or postgresql://"))?;
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -119,15 +122,16 @@ impl Parameters {
         for (name, value) in [("user", user), ("password", password), ("host", &names), ("port", ports), ("dbname", database)] {
             parameters.set(name, decode(value)?);
         }
-        parameters.add_query(query)?;
+        parameters.add_query(query, purpose)?;
         Ok(parameters)
     }
 
-    fn add_query(&mut self, query: &str) -> Result<(), UrlError> {
+    fn add_query(&mut self, query: &str, purpose: Purpose) -> Result<(), UrlError> {
         let may_hold_password = query.contains('@') || query.contains("password=");
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
             let (name, value) = match pair.split_once('=') {
                 Some(("ssl", "true")) => ("sslmode", "require"),
+                Some(("schema" | "currentSchema" | "search_path", _)) if purpose == Purpose::Outbox => continue,
                 Some(("currentSchema", schema)) => ("schema", schema),
                 Some(pair) => pair,
                 None => return Err(invalid(format!("a parameter has no value; {ESCAPE_HINT}"))),

@@ -1,7 +1,11 @@
 use super::*;
 
 fn parse_in(url: &str, environment: &[(&str, &str)]) -> Result<PostgresUrl, UrlError> {
-    parse::parse(url, &|name| environment.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned()))
+    parse::parse(
+        url,
+        &|name| environment.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned()),
+        Purpose::Cluster,
+    )
 }
 
 fn parse(url: &str) -> PostgresUrl {
@@ -122,5 +126,13 @@ fn a_search_path_must_start_with_the_schema() {
             assert!(refused.unwrap_err().to_string().contains("schema=NAME"), "{options}");
         }
         assert_eq!(parse(&format!("{url}&schema=staging")).schema, "staging");
+    }
+}
+
+#[test]
+fn an_outbox_ignores_the_schema_of_its_application() {
+    let environment = |name: &str| (name == "PGOPTIONS").then(|| "-csearch_path=shop".to_owned());
+    for query in ["", "options=-csearch_path%3Dshop", "search_path=shop", "currentSchema=$user"] {
+        assert!(parse::parse(&format!("postgres://a@db?{query}"), &environment, Purpose::Outbox).is_ok(), "{query}");
     }
 }

@@ -62,10 +62,6 @@ pub(super) fn check(url: &PostgresUrl, environment: Environment<'_>) -> Result<V
     }
     check_demands(url, &variable)?;
     let options = settings(url.options.as_deref().unwrap_or_default());
-    check_search_path(url, "options", &options)?;
-    if url.options.is_none() {
-        check_search_path(url, "PGOPTIONS", &settings(&variable("PGOPTIONS").unwrap_or_default()))?;
-    }
     let mut ignored: Vec<_> = IGNORED_VARIABLES.into_iter().filter(|name| variable(name).is_some()).map(str::to_owned).collect();
     let overridden = options.iter().filter(|(name, value)| OVERRIDDEN.contains(&name.as_str()) && value != "remote_apply");
     ignored.extend(overridden.map(|(name, _)| format!("{name} in options")));
@@ -104,7 +100,12 @@ fn unmet(name: &str, reason: &str) -> UrlError {
     UrlError(format!("{name} cannot be honoured, because HQueue {reason}. Remove it to connect without that check"))
 }
 
-fn check_search_path(url: &PostgresUrl, source: &str, settings: &[(String, String)]) -> Result<(), UrlError> {
+/// Fails if a `search_path` suggests that the user expects another schema.
+pub(super) fn check_schema(url: &PostgresUrl, environment: Environment<'_>) -> Result<(), UrlError> {
+    let (source, settings) = match &url.options {
+        Some(options) => ("options", settings(options)),
+        None => ("PGOPTIONS", settings(&environment("PGOPTIONS").unwrap_or_default())),
+    };
     let Some((_, path)) = settings.iter().rfind(|(name, _)| name == "search_path") else { return Ok(()) };
     let first = path.split(',').next().unwrap_or_default().trim();
     let unquoted = first.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
