@@ -33,6 +33,18 @@ tests:
         values: 5x35 6x25
       - series: hqueue_delayed_overdue_seconds{instance="b",queue="q"}
         values: 1x30 120x30
+      - series: hqueue_outbox_active{instance="standby",database="d"}
+        values: 0x60
+      - series: hqueue_outbox_active{instance="b",database="d"}
+        values: 1x29 0x31
+      - series: hqueue_outbox_state{instance="b",database="d",state="displaced"}
+        values: _x30 1x30
+      - series: hqueue_outbox_state{instance="b",database="e",state="failed"}
+        values: _x28 1x32
+      - series: hqueue_outbox_oldest_seconds{instance="b",database="d",queue="q"}
+        values: 1x30 120x30
+      - series: hqueue_outbox_failed_rows{instance="b",database="d",queue="q"}
+        values: 0x30 1x30
       - series: hqueue_certificate_expiry_timestamp_seconds{instance="b",file="broker.pem"}
         values: 1211700x60
       - series: hqueue_security_reload_failed{instance="b"}
@@ -60,6 +72,11 @@ tests:
           - {labels: '{alertname="HQueueDeadLettersExpiring"}', value: 1}
           - {labels: '{alertname="HQueueLogLinesDropped"}', value: 1}
           - {labels: '{alertname="HQueueDelayedMessagesStuck"}', value: 1}
+          - {labels: '{alertname="HQueueOutboxNotRelayed"}', value: 1}
+          - {labels: '{alertname="HQueueOutboxContested"}', value: 1}
+          - {labels: '{alertname="HQueueOutboxRelayFailing"}', value: 1}
+          - {labels: '{alertname="HQueueOutboxRowsWaiting"}', value: 1}
+          - {labels: '{alertname="HQueueOutboxRowsFailed"}', value: 1}
           - {labels: '{alertname="HQueueCertificateExpiring"}', value: 1}
           - {labels: '{alertname="HQueueSecurityReloadFailed"}', value: 1}
           - {labels: '{alertname="HQueueAuthenticationFailing"}', value: 1}

@@ -89,6 +89,36 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Queue {{ $labels.queue }} is not releasing delayed messages on time
+      # The label `database` comes from the URL, so give all brokers the same one.
+      - alert: HQueueOutboxNotRelayed
+        expr: sum by (database) (hqueue_outbox_active) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: No broker relays the outbox in {{ $labels.database }}
+      - alert: HQueueOutboxContested
+        expr: hqueue_outbox_state{state=~"refused|displaced"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Broker {{ $labels.instance }} shares the outbox in {{ $labels.database }} with another installation
+      - alert: HQueueOutboxRelayFailing
+        expr: hqueue_outbox_state{state="failed"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.instance }} cannot relay the outbox in {{ $labels.database }}
+      - alert: HQueueOutboxRowsWaiting
+        expr: hqueue_outbox_oldest_seconds > 60
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: Rows for queue {{ $labels.queue }} are waiting in the outbox in {{ $labels.database }}
+      - alert: HQueueOutboxRowsFailed
+        expr: hqueue_outbox_failed_rows > 0
+        labels: {severity: warning}
+        annotations:
+          summary: The outbox in {{ $labels.database }} has failed rows for queue {{ $labels.queue }}
       - alert: HQueueCertificateExpiring
         expr: hqueue_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         labels: {severity: warning}

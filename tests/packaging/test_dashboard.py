@@ -37,7 +37,8 @@ def scrape(container: Container) -> dict[str, str]:
 
 def queries() -> Iterator[str]:
     """Expressions that have a result only if a panel has a number to show, with the labels of its legend."""
-    for panel in DASHBOARD["panels"]:
+    # An outbox needs PostgreSQL, so tests/postgres/outbox/alerts.rs checks its panels.
+    for panel in (panel for panel in DASHBOARD["panels"] if "outbox" not in panel["title"].lower()):
         for target in panel["targets"]:
             query = target["expr"].replace("$queue", "q").replace("$__rate_interval", "5m")
             yield f"({query}) >= 0"

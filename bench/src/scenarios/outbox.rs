@@ -42,6 +42,7 @@ pub(super) async fn run(bench: &Bench, url: Option<&str>) -> Outcome<Vec<Scenari
     let url = url.ok_or_else(|| Failure::Usage("outbox needs --postgres URL; bench/postgres starts a server".to_owned()))?;
     let script =
         Command::new(&bench.places.hqueue).args(["outbox", "sql"]).output().doing(|| "printing the schema".to_owned())?;
+    let script = String::from_utf8_lossy(&script.stdout);
     let (server, url, mut rounds) = (connect(url).await?, format!("{url}?dbname={DATABASE}"), Rounds::of("outbox"));
     let drop_database = format!("DROP DATABASE IF EXISTS {DATABASE} WITH (FORCE)");
     for _ in 0..bench.rounds {
@@ -49,12 +50,13 @@ pub(super) async fn run(bench: &Bench, url: Option<&str>) -> Outcome<Vec<Scenari
         server.batch_execute(&drop_database).await?;
         server.batch_execute(&format!("CREATE DATABASE {DATABASE}")).await?;
         let client = connect(&url).await?;
-        client.batch_execute(&format!("{}; {TABLE}", String::from_utf8_lossy(&script.stdout))).await?;
+        client.batch_execute(&format!("{script}; {TABLE}")).await?;
         for (side, sql) in [(PLAIN, INSERT), (UNRELAYED, PUT)] {
             rounds.add(side, commit_rate(bench, &url, sql).await.map(|rate| Figures::default().with("commits/s", rate)))?;
         }
         for side in [RELAYED, DUMPED] {
-            client.batch_execute("TRUNCATE hqueue_outbox.messages, hqueue_outbox.claims").await?;
+            // Each side has a new broker, which would refuse the outbox of the previous one.
+            client.batch_execute(&format!("DROP SCHEMA hqueue_outbox CASCADE; {script}")).await?;
             if side == DUMPED {
                 client.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM hqueue_outbox.messages").await?;
             }

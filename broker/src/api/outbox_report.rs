@@ -1,4 +1,4 @@
-//! What this broker's outbox relays report to the status and the metrics.
+//! What this broker's outbox relays report to the status, the metrics and the log.
 #![cfg_attr(not(feature = "postgres"), allow(dead_code))]
 
 use std::sync::Arc;
@@ -12,26 +12,101 @@ use parking_lot::Mutex;
 
 /// Rows that wait this long get a warning even if nothing blocks them.
 const LATE: Duration = Duration::from_secs(60);
+/// A failover or a short outage blocks rows for less than this, which is not worth a log line.
+const LOGGED_AGE: Duration = Duration::from_secs(5);
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug)]
 pub enum RelayState {
+    /// Another broker of this cluster relays.
     Standby,
     Active(Vec<TOutboxBacklog>),
+    /// The broker was started with `--hold-delivery`.
+    Held,
     Failed(String),
+    /// The outbox belongs to another cluster. The text says which, and what to do.
+    Refused(String),
+    /// This session has the lock, and is not that of a member.
+    Displaced(String),
+}
+
+impl RelayState {
+    pub const fn name(&self) -> &'static str {
+        match self {
+            Self::Standby => "standby",
+            Self::Active(_) => "active",
+            Self::Held => "held",
+            Self::Failed(_) => "failed",
+            Self::Refused(_) => "refused",
+            Self::Displaced(_) => "displaced",
+        }
+    }
 }
 
 #[derive(Debug)]
 pub struct OutboxReport {
     pub database: String,
     pub relayed: AtomicU64,
-    pub log_gate: LogGate,
     state: Mutex<RelayState>,
+    state_gate: LogGate,
+    failures_gate: LogGate,
+    schema_gate: LogGate,
 }
 
 impl OutboxReport {
     pub fn set(&self, state: RelayState) {
+        self.log(&state);
         *self.state.lock() = state;
+    }
+
+    fn log(&self, state: &RelayState) {
+        let database = &self.database;
+        let passes = |reason: &str| self.state_gate.pass_reason(reason).is_some();
+        match state {
+            RelayState::Failed(error) if passes(error) => {
+                tracing::warn!(event = "outbox_relay_failed", database, error, "cannot relay the outbox");
+            }
+            RelayState::Refused(reason) if passes(reason) => {
+                tracing::warn!(event = "outbox_refused", database, reason, "not relaying the outbox of another cluster");
+            }
+            RelayState::Displaced(holder) if passes(holder) => {
+                tracing::warn!(event = "outbox_displaced", database, holder, "the outbox is locked from outside this cluster");
+            }
+            RelayState::Active(backlogs) => {
+                let mut stuck = backlogs.iter().filter(|backlog| age(backlog) > LOGGED_AGE);
+                if let Some((backlog, cause)) = stuck.find_map(|backlog| Some((backlog, cause(backlog)?)))
+                    && passes("waiting")
+                {
+                    let TOutboxBacklog { queue, waiting, .. } = backlog;
+                    tracing::warn!(
+                        event = "outbox_rows_waiting",
+                        database,
+                        queue,
+                        rows = waiting,
+                        cause,
+                        "rows wait in the outbox"
+                    );
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub fn warn_of_failures(&self, queue: &str, rows: usize, error: &str) {
+        if self.failures_gate.pass().is_some() {
+            let database = &self.database;
+            tracing::warn!(event = "outbox_rows_failed", database, queue, rows, error, "moving rows to hqueue_outbox.failed");
+        }
+    }
+
+    pub fn warn_of_old_schema(&self) {
+        if self.schema_gate.pass().is_some() {
+            tracing::warn!(
+                event = "outbox_schema_old",
+                database = self.database,
+                "the outbox does not record its cluster: run the script that `hqueue outbox sql` prints"
+            );
+        }
     }
 
     pub fn state(&self) -> RelayState {
@@ -44,8 +119,14 @@ pub struct OutboxReports(Mutex<Vec<Arc<OutboxReport>>>);
 
 impl OutboxReports {
     pub fn add(&self, database: String) -> Arc<OutboxReport> {
-        let (log_gate, state) = (LogGate::new(LOG_INTERVAL), Mutex::new(RelayState::Standby));
-        let report = Arc::new(OutboxReport { database, relayed: AtomicU64::new(0), log_gate, state });
+        let report = Arc::new(OutboxReport {
+            database,
+            relayed: AtomicU64::new(0),
+            state: Mutex::new(RelayState::Standby),
+            state_gate: LogGate::new(LOG_INTERVAL),
+            failures_gate: LogGate::new(LOG_INTERVAL),
+            schema_gate: LogGate::new(LOG_INTERVAL),
+        });
         self.0.lock().push(Arc::clone(&report));
         report
     }
@@ -62,9 +143,16 @@ impl OutboxReports {
 
     pub fn warnings(&self, broker: &str) -> Vec<String> {
         let of = |report: &Arc<OutboxReport>| match report.state() {
-            RelayState::Standby => Vec::new(),
+            // The hold has a warning of its own.
+            RelayState::Standby | RelayState::Held => Vec::new(),
             RelayState::Active(backlogs) => backlogs.into_iter().flat_map(warnings).collect(),
             RelayState::Failed(error) => vec![format!("{broker} cannot relay the outbox in {}: {error}", report.database)],
+            RelayState::Refused(reason) => vec![format!("{broker} does not relay the outbox in {}: {reason}", report.database)],
+            RelayState::Displaced(holder) => vec![format!(
+                "the lock of the outbox in {} is held by {holder}, which is not a broker of this cluster: its messages may be going \
+                 to another installation, such as a restored copy",
+                report.database
+            )],
         };
         self.all().iter().flat_map(of).collect()
     }
@@ -75,13 +163,22 @@ impl OutboxReports {
     }
 }
 
+fn age(backlog: &TOutboxBacklog) -> Duration {
+    Duration::try_from_secs_f64(backlog.oldest_seconds.map_or(0.0, f64::from).ceil()).unwrap_or_default()
+}
+
+/// Why the rows wait, if that deserves a warning.
+fn cause(backlog: &TOutboxBacklog) -> Option<String> {
+    backlog.cause.clone().or_else(|| (age(backlog) > LATE).then(|| "the relay is catching up".to_owned()))
+}
+
 fn warnings(backlog: TOutboxBacklog) -> impl Iterator<Item = String> {
+    let age = age(&backlog);
+    let cause = cause(&backlog);
     let (database, queue) = (backlog.database.unwrap_or_default(), backlog.queue.unwrap_or_default());
     let rows = |count: i64, kind: &str| {
         format!("the outbox in {database} has {count} {kind} row{} for queue {queue}", if count == 1 { "" } else { "s" })
     };
-    let age = Duration::try_from_secs_f64(backlog.oldest_seconds.map_or(0.0, f64::from).ceil()).unwrap_or_default();
-    let cause = backlog.cause.or_else(|| (age > LATE).then(|| "the relay is catching up".to_owned()));
     let waiting = rows(backlog.waiting.unwrap_or(0), "waiting");
     let late = cause.map(|cause| format!("{waiting}, the oldest put {} ago: {cause}", duration::format(age)));
     let failed = backlog.failed.filter(|count| *count > 0).map(|count| rows(count, "failed") + ": see hqueue_outbox.failed");

@@ -80,6 +80,8 @@ impl Feature {
     pub const SUBSCRIBER_STATUS: Self = Self::new("the status of one subscriber", Release::V0_1_2);
     pub const MAX_RUN_TIME: Self = Self::new("the max-run-time option", Release::V0_1_2);
     pub const UNLIMITED_CALLS: Self = Self::new("unlimited calls", Release::V0_1_2);
+    #[cfg(feature = "postgres")]
+    pub const OUTBOX_FINGERPRINTS: Self = Self::new("relays that identify themselves", Release::V0_1_3);
 
     const fn new(name: &'static str, since: Release) -> Self {
         Self { name, since }

@@ -1,7 +1,8 @@
 //! Relays messages from an outbox in an application's PostgreSQL database.
 //!
 //! ```text
-//! relay --holds the lock, polls--> lanes --one step per queue--> read, claim, put, delete
+//! election --takes the lock--> relay --polls--> lanes --one step per queue--> read, claim, put, delete
+//!                             survey --sweeps-----^
 //! ```
 //!
 //! A claim is durable before its rows are put. Whoever finds an unfinished claim searches the queue for its rows, and repeats the
@@ -14,14 +15,18 @@
 //! 3. Put one request per partition, and one per delayed row.
 //! 4. Delete exactly the stored rows, and the claim once no outcome is unknown.
 //!
-//! No step updates a row, so an old snapshot in the database does not slow the relay.
+//! The steps that reach 2 or 4 at the same time share a commit. None of them updates a row, so an old snapshot in the database does not
+//! slow the relay.
 
+mod election;
 mod lanes;
 mod message;
+mod progress;
 mod relay;
 mod request;
 mod search;
 mod step;
+mod survey;
 mod target;
 
 pub use self::relay::start;

@@ -5,11 +5,12 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 use futures_util::{FutureExt, StreamExt, stream};
 use hqueue_postgres::Error;
-use hqueue_postgres::outbox::{Batch, Claim, Row, Session};
+use hqueue_postgres::outbox::{Batch, Claim, Row, Selection, Session};
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::message::Message;
+use super::progress::Progress;
 use super::request::Request;
 use super::search::split_stored;
 use super::target::{Outcome, Target};
@@ -18,8 +19,6 @@ use crate::memory::{Budget, Reservation, Tenant};
 use crate::refusal::Refusal;
 use crate::wire::to_i64;
 
-const FIRST_BATCH_ROWS: i64 = 256;
-const MAX_BATCH_ROWS: i64 = 8192;
 const CONCURRENT_PUTS: usize = 256;
 /// A batch is in memory as the database's reply, as rows and as requests.
 const COPIES: usize = 3;
@@ -29,25 +28,17 @@ const COPIES: usize = 3;
 pub struct Host {
     pub api: Arc<Api>,
     pub broker: Arc<Context>,
+    pub principal: String,
     pub caller: Caller,
     pub memory: Budget,
     pub max_message_bytes: usize,
     pub report: Arc<OutboxReport>,
 }
 
-/// What one step of a queue leaves for the next.
-#[derive(Debug)]
-pub struct Progress {
-    /// The queue has no row up to this id, and cannot get one.
-    pub after: i64,
-    /// A batch that is not known to be stored.
-    pub claim: Option<Claim>,
-    max_rows: i64,
-}
-
-impl Progress {
-    pub const fn new(after: i64, claim: Option<Claim>) -> Self {
-        Self { after, claim, max_rows: FIRST_BATCH_ROWS }
+impl Host {
+    /// The name of the principal, if the broker is secured and does not know it.
+    pub fn unknown_principal(&self) -> Option<&str> {
+        self.broker.access.security()?.policy().by_name(&self.principal).is_none().then_some(&self.principal)
     }
 }
 
@@ -107,27 +98,52 @@ impl Term {
         memory: &mut Reservation,
     ) -> Result<Step, Interruption> {
         let queue = target.queue.name.to_string();
+        let selection = progress.begin_turn();
+        let is_parked_turn = selection.is_delayed == Some(true);
+        if is_parked_turn && progress.parking_cause().is_some() {
+            self.undelay_due(&queue, selection, progress).await?;
+        }
         let rows = loop {
-            let (max_bytes, room) = (to_i64(target.batch_bytes()), to_i64(memory.size() / COPIES));
-            match self.session.read(&queue, progress.after, progress.max_rows, max_bytes, room).await? {
+            let room = to_i64(memory.size() / COPIES);
+            match self.session.read(&queue, selection, to_i64(target.batch_bytes()), room).await? {
                 Batch::Rows(rows) => break rows,
                 Batch::TooLarge(bytes) => self.make_room(memory, bytes).await,
             }
         };
-        progress.after = rows.first().map_or(floor, |first| floor.min(first.id - 1));
+        progress.have_read(rows.first().map_or(floor, |first| floor.min(first.id - 1)), rows.len());
         if rows.is_empty() {
-            return Ok(Step::Empty);
+            // The undelayed rows have not had their turn.
+            return Ok(if is_parked_turn { Step::Moved } else { Step::Empty });
         }
-        progress.max_rows = to_i64(2 * rows.len()).max(FIRST_BATCH_ROWS).min(2 * progress.max_rows).min(MAX_BATCH_ROWS);
         let messages = self.validate(target, rows, self.host.max_message_bytes, memory).await?;
         let rows = target.place(&messages);
-        let positions = target.ends(rows.values().copied().collect()).boxed().await?;
-        let (producer, sequence) = (self.producer.clone(), self.sequence.fetch_add(1, Relaxed));
-        let claim = Claim { producer, sequence, queue, queue_uid: target.queue.uid.to_string(), rows, positions };
-        let (requests, since) = (Request::all_of(&claim, messages), Instant::now());
+        let positions = match target.ends(rows.values().copied().collect()).boxed().await {
+            // It may be only a delayed row that needs the offline partition.
+            Err(refusal) if messages.iter().any(|message| message.row.deliver_at_ms.is_some()) => {
+                progress.park(refusal);
+                return Ok(Step::Moved);
+            }
+            positions => positions?,
+        };
+        let sequence = self.sequence.fetch_add(1, Relaxed);
+        let claim =
+            Claim { producer: self.producer.clone(), sequence, queue, queue_uid: target.queue.uid.to_string(), rows, positions };
+        let requests = Request::all_of(&claim, messages);
+        let since = Instant::now();
         self.session.claim(progress.claim.insert(claim)).await?;
         self.session.confirm(since).await?;
         self.put(target, progress, requests, Vec::new()).await
+    }
+
+    /// Turns the parked rows that are due into undelayed ones, which need no room among the pending messages.
+    async fn undelay_due(&self, queue: &str, selection: Selection, progress: &mut Progress) -> Result<(), Error> {
+        let began = Instant::now();
+        if let Some(first_id) = self.session.undelay_due(queue, selection.after).await? {
+            progress.rewind_undelayed(first_id - 1);
+        }
+        // That has read all parked rows, which may take a tenth of the connection's time.
+        progress.set_min_pause(9 * began.elapsed());
+        Ok(())
     }
 
     async fn resume(&self, target: &Target<'_>, progress: &mut Progress, memory: &mut Reservation) -> Result<Step, Interruption> {
@@ -165,22 +181,37 @@ impl Term {
         requests: Vec<Request>,
         mut stored: Vec<i64>,
     ) -> Result<Step, Interruption> {
-        let (mut failed, mut obstacle) = (Vec::new(), None);
+        let mut failed = Vec::new();
+        let mut obstacle = None;
+        let mut lack_of_room = None;
         let mut outcomes = stream::iter(requests).map(|request| target.put(request)).buffer_unordered(CONCURRENT_PUTS).boxed();
         while let Some((ids, outcome)) = outcomes.next().await {
             match (outcome, ids.as_slice()) {
                 (Outcome::Stored, _) => stored.extend(ids),
                 (Outcome::Unknown(refusal), _) => obstacle = Some(refusal),
+                (Outcome::NoRoom(refusal), _) => {
+                    if let Some(claim) = &mut progress.claim {
+                        for id in &ids {
+                            claim.rows.remove(id);
+                        }
+                    }
+                    lack_of_room = Some(refusal);
+                }
                 (Outcome::Rejected(refusal), [id]) => failed.push((*id, refusal.message)),
                 // The rows are claimed again in smaller batches, until they fit or the faulty one is alone.
-                (Outcome::Rejected(_), _) => progress.max_rows = to_i64(ids.len() / 2),
+                (Outcome::Rejected(_), _) => progress.limit(ids.len() / 2),
             }
         }
         self.fail(target, failed).await?;
+        let relayed = stored.len() as u64;
         if let Some(claim) = &progress.claim {
-            self.session.settle(claim, &stored, obstacle.is_none()).await?;
+            self.session.settle(claim, stored, obstacle.is_none()).await?;
         }
-        self.host.report.relayed.fetch_add(stored.len() as u64, Relaxed);
+        self.host.report.relayed.fetch_add(relayed, Relaxed);
+        match lack_of_room {
+            Some(refusal) => progress.park(refusal),
+            None => progress.have_stored(),
+        }
         progress.claim.take_if(|_| obstacle.is_none());
         Ok(obstacle.map_or(Step::Moved, Step::Blocked))
     }
@@ -206,9 +237,7 @@ impl Term {
 
     async fn fail(&self, target: &Target<'_>, rows: Vec<(i64, String)>) -> Result<(), Error> {
         let Some((_, error)) = rows.first() else { return Ok(()) };
-        if self.host.report.log_gate.pass_reason("failed").is_some() {
-            tracing::warn!(queue = %target.queue.name, rows = rows.len(), error, "moving rows to hqueue_outbox.failed");
-        }
+        self.host.report.warn_of_failures(target.queue.name.as_str(), rows.len(), error);
         self.session.fail(rows).await
     }
 }

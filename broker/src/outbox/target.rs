@@ -20,12 +20,16 @@ use crate::refusal::Refusal;
 use crate::wire::read_id;
 
 const MAX_BATCH_BYTES: u64 = 1 << 20;
+/// What the header `hq-delayed` adds to a pending message: two lengths, its name, a handle and an index.
+const DELAYED_HEADER_BYTES: usize = 8 + 10 + 32 + 2;
 const CONCURRENT_FETCHES: usize = 16;
 
 pub enum Outcome {
     Stored,
     /// The request may have been stored, and must be repeated unchanged.
     Unknown(Refusal),
+    /// The delayed row is not stored, because the queue has too many pending messages.
+    NoRoom(Refusal),
     /// The request is not stored, and repeating it cannot help.
     Rejected(Refusal),
 }
@@ -95,10 +99,12 @@ impl<'a> Target<'a> {
     /// Returns the ids of the request's rows with its outcome.
     pub async fn put(&self, request: Request) -> (Vec<i64>, Outcome) {
         let Request { partition, ids, batch, options, .. } = request;
+        let is_delayed = options.is_delayed();
+        let bytes = batch.byte_len() + if is_delayed { DELAYED_HEADER_BYTES } else { 0 };
         let never_fits = match ids.len() {
-            1 => self.limit_of_owner(partition).is_some_and(|limit| batch.byte_len() as u64 > limit),
+            1 => self.limit_of_owner(partition).is_some_and(|limit| bytes as u64 > limit),
             // The limit was lowered after the claim.
-            _ => batch.byte_len() > 2 * self.batch_bytes(),
+            _ => bytes > 2 * self.batch_bytes(),
         };
         let put = PutRequest { queue: self.queue.name.as_str().as_bytes(), partition: Some(partition), batch };
         let outcome = match self.api.producer().publish(self.context, put, options, None).await {
@@ -106,6 +112,7 @@ impl<'a> Target<'a> {
             Err(refusal) => match refusal.code {
                 TErrorCode::INVALID | TErrorCode::TOO_LARGE => Outcome::Rejected(refusal),
                 TErrorCode::NO_SPACE if never_fits => Outcome::Rejected(refusal),
+                TErrorCode::NO_SPACE if is_delayed => Outcome::NoRoom(refusal),
                 _ => Outcome::Unknown(refusal),
             },
         };

@@ -115,9 +115,10 @@ impl Broker {
         announce(context.router.placement(), &context.scope).await;
         abandoned.disarm();
         #[cfg(feature = "postgres")]
-        for outbox in config.outboxes.iter().filter(|_| !config.hold_delivery) {
+        for outbox in &config.outboxes {
+            let cluster = folder.cluster_id()?.unwrap_or_default();
             let memory = source.memory.budget(crate::memory::Use::Outbox);
-            crate::outbox::start(outbox, &services.api, context, memory, config.max_message_bytes);
+            crate::outbox::start(outbox, &cluster, &services.api, context, memory, config.max_message_bytes);
         }
         source.started.store(true, Ordering::Relaxed);
         tracing::info!(broker = context.identity.name, %address, data = %folder.path().display(), "serving");

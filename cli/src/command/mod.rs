@@ -199,7 +199,7 @@ impl Command {
             Self::Move(command) => command.run().await,
             Self::Balancer(command) => command.run().await,
             Self::Decommission(command) => command.run().await,
-            Self::Outbox(command) => command.run(),
+            Self::Outbox(command) => command.run().await,
             Self::Auth(command) => command.run(),
             Self::Backup(command) => command.run().await,
             Self::Verify(command) => command.run(),

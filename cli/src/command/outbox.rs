@@ -1,36 +1,87 @@
 //! `hqueue outbox`
 
-use std::io::{self, Write};
-
 use clap::{Args, ValueEnum};
 
+use super::postgres_url::{self, ParsedUrl};
 use crate::failure::Failure;
 
-#[cfg(feature = "postgres")]
-const SCHEMA: Option<&str> = Some(hqueue_postgres::outbox::SCHEMA);
-#[cfg(not(feature = "postgres"))]
-const SCHEMA: Option<&str> = None;
-
-/// Print the SQL that lets an application put messages in its PostgreSQL transactions.
+/// Print the SQL of an outbox, or hand an outbox over to another cluster.
 ///
-/// The script creates the schema hqueue_outbox. Add it to the application's migrations, call hqueue_outbox.put(QUEUE, TOPIC, VALUE)
-/// in a transaction, and start a broker with --outbox URL.
+/// `sql` prints the script that creates or upgrades the schema hqueue_outbox. Add it to the application's migrations, call
+/// hqueue_outbox.put(QUEUE, TOPIC, VALUE) in a transaction, and start a broker with --outbox URL. Only the first cluster that relays an
+/// outbox gets its messages, until `hand-over` names another.
 #[derive(Args, Debug)]
 pub(crate) struct Outbox {
     #[arg(value_enum)]
     action: Action,
+    /// For hand-over: the application's database, as in --outbox.
+    #[arg(value_parser = postgres_url::of_outbox)]
+    url: Option<ParsedUrl>,
+    /// For hand-over: the id of the new cluster, which its status shows.
+    cluster: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Action {
     /// Print the script. Running it twice is harmless.
     Sql,
+    /// Make another cluster relay the outbox, and wait until the former one has stopped.
+    HandOver,
 }
 
 impl Outbox {
-    pub(crate) fn run(self) -> Result<(), Failure> {
-        let Action::Sql = self.action;
-        let schema = SCHEMA.ok_or_else(|| Failure::failed("this binary was built without the `postgres` feature"))?;
-        Ok(io::stdout().write_all(schema.as_bytes())?)
+    pub(crate) async fn run(self) -> Result<(), Failure> {
+        match (self.action, self.url, self.cluster) {
+            (Action::Sql, None, _) => actions::print_script(),
+            (Action::Sql, ..) => Err(Failure::usage("sql takes no arguments")),
+            (Action::HandOver, Some(ParsedUrl(url)), Some(cluster)) => {
+                actions::hand_over(url.map_err(Failure::Usage)?, &cluster).await
+            }
+            (Action::HandOver, ..) => {
+                Err(Failure::usage("hand-over needs the URL of the database and the id of the new cluster"))
+            }
+        }
+    }
+}
+
+#[cfg(feature = "postgres")]
+mod actions {
+    use std::io::{self, Write};
+
+    use hqueue_postgres::PostgresUrl;
+    use hqueue_postgres::outbox::{self, Owner, Source};
+
+    use crate::failure::Failure;
+    use crate::stderr::say;
+
+    pub(super) fn print_script() -> Result<(), Failure> {
+        Ok(io::stdout().write_all(outbox::script().as_bytes())?)
+    }
+
+    pub(super) async fn hand_over(url: PostgresUrl, cluster: &str) -> Result<(), Failure> {
+        let source = Source::new(url);
+        let former = match outbox::hand_over(&source, cluster).await.map_err(Failure::failed)? {
+            Owner::Cluster(former) if former != cluster => format!(" instead of {former:?}"),
+            _ => String::new(),
+        };
+        say(format_args!("the outbox in {} belongs to cluster {cluster:?}{former}", source.name()));
+        Ok(())
+    }
+}
+
+#[cfg(not(feature = "postgres"))]
+mod actions {
+    use hqueue_broker::PostgresUrl;
+
+    use crate::failure::Failure;
+
+    const MISSING: &str = "this binary was built without the `postgres` feature";
+
+    pub(super) fn print_script() -> Result<(), Failure> {
+        Err(Failure::failed(MISSING))
+    }
+
+    pub(super) async fn hand_over(_: PostgresUrl, _: &str) -> Result<(), Failure> {
+        Err(Failure::failed(MISSING))
     }
 }

@@ -16,3 +16,8 @@ impl FromStr for ParsedUrl {
         Ok(Self(text.parse::<PostgresUrl>().map_err(|error| error.to_string())))
     }
 }
+
+/// The URL of an application's database.
+pub(super) fn of_outbox(text: &str) -> Result<ParsedUrl, Infallible> {
+    Ok(ParsedUrl(PostgresUrl::of_outbox(text).map_err(|error| error.to_string())))
+}

@@ -11,7 +11,7 @@ use hqueue_broker::{
 use hqueue_protocol::dial::AllowRule;
 use hqueue_protocol::size;
 
-use super::postgres_url::ParsedUrl;
+use super::postgres_url::{self, ParsedUrl};
 use super::security_flags::SecurityFlags;
 use crate::failure::Failure;
 use crate::paths;
@@ -96,6 +96,7 @@ pub(crate) struct Serving {
     /// The form is postgres://USER@HOST:PORT[,HOST:PORT]/DATABASE, and `hqueue outbox sql` prints the schema that it needs. While
     /// no broker has this flag, the messages wait in the database. Can be repeated.
     #[arg(long, value_name = "URL", env = "HQUEUE_OUTBOX", hide_env_values = true, hide_short_help = true)]
+    #[arg(value_parser = postgres_url::of_outbox)]
     outbox: Vec<ParsedUrl>,
     /// With --security, relay an outbox with the grants of this principal.
     ///
@@ -160,6 +161,15 @@ fn namespace(text: &str) -> Result<String, String> {
         return Ok(text.to_owned());
     }
     Err("a namespace has 1 to 128 characters from A-Z, a-z, 0-9 and _, and cannot be hbase or hqueue".to_owned())
+}
+
+/// A running broker only warns about these, because its other work does not depend on them.
+fn check_principals(process: &ProcessOptions) -> Result<(), Failure> {
+    let Some(policy) = process.security.as_ref().map(|security| security.policy()) else { return Ok(()) };
+    match process.outboxes.iter().filter_map(|outbox| outbox.principal.as_ref()).find(|name| policy.by_name(name).is_none()) {
+        Some(name) => Err(Failure::failed(format_args!("--outbox-principal: there is no principal {name:?}"))),
+        None => Ok(()),
+    }
 }
 
 impl Serving {
@@ -235,6 +245,7 @@ impl Serving {
         };
         if self.check {
             process.security = self.security.check(options.advertise.as_deref())?;
+            check_principals(&process)?;
             return Broker::check(options, process).map_err(Failure::failed);
         }
         crate::allocator::fit_to(hqueue_broker::memory_limit(&options, &process));

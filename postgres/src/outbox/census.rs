@@ -13,6 +13,18 @@ const COUNT: &str = "
         UNION ALL SELECT queue, 0, NULL, count(*) FROM hqueue_outbox.failed GROUP BY queue
     ) AS both_tables GROUP BY queue ORDER BY min(oldest), queue LIMIT 1000";
 
+/// Each iteration skips to the next queue in the index.
+const FIRST_ROWS: &str = "
+    WITH RECURSIVE heads (name, id) AS (
+        SELECT $1::text COLLATE \"C\", NULL::int8
+        UNION ALL SELECT head.* FROM heads, LATERAL (
+            SELECT queue, id FROM hqueue_outbox.messages WHERE queue > name AND queue <> '' ORDER BY queue, id LIMIT 1
+        ) AS head
+    )
+    SELECT name, id FROM heads WHERE id IS NOT NULL LIMIT $2";
+/// Bounds the memory for an outbox with very many mistyped names.
+const SWEEP_QUEUES: u16 = 1000;
+
 /// The rows of one queue.
 #[derive(Debug)]
 pub struct Backlog {
@@ -23,17 +35,30 @@ pub struct Backlog {
 }
 
 #[derive(Debug)]
-pub struct Census(Connection);
+pub struct Census {
+    connection: Connection,
+    /// The next sweep starts after this name.
+    swept: String,
+}
 
 impl Census {
     pub async fn open(source: &Source) -> Result<Self, Error> {
-        source.connect().await.map(Self)
+        Ok(Self { connection: source.connect().await?, swept: String::new() })
+    }
+
+    /// Returns queues with the id of their first row, however old it is. If there are many, the next call continues with the others.
+    pub async fn sweep(&mut self) -> Result<Vec<(String, i64)>, Error> {
+        let limit = i64::from(SWEEP_QUEUES);
+        let heads: Vec<(String, i64)> =
+            query(&self.connection, FIRST_ROWS, &[&self.swept, &limit], |row| Ok((row.try_get(0)?, row.try_get(1)?))).await?;
+        self.swept = heads.get(usize::from(SWEEP_QUEUES) - 1).map(|(name, _)| name.clone()).unwrap_or_default();
+        Ok(heads)
     }
 
     /// Counts all failures, and the rows of each given queue above an id. Returns up to 1,000 queues, the longest waiting first.
     pub async fn count(&self, queues: Vec<(String, i64)>) -> Result<Vec<Backlog>, Error> {
         let (names, after): (Vec<_>, Vec<_>) = queues.into_iter().unzip();
-        query(&self.0, COUNT, &[&names, &after], |row| {
+        query(&self.connection, COUNT, &[&names, &after], |row| {
             Ok(Backlog {
                 queue: row.try_get(0)?,
                 waiting: row.try_get(1)?,

@@ -4,16 +4,21 @@
 //! lock therefore cannot change the outbox.
 
 mod census;
+mod group;
+mod locks;
+mod owner;
 mod rows;
+mod script;
 mod session;
 mod source;
 mod watcher;
+mod writes;
 
 pub use census::{Backlog, Census};
-pub use rows::{Batch, Claim, Row};
+pub use locks::{Fingerprint, Holder};
+pub use owner::{Owner, hand_over};
+pub use rows::{Batch, Claim, Row, Selection};
+pub use script::script;
 pub use session::Session;
 pub use source::Source;
 pub use watcher::Watcher;
-
-/// The script that creates the outbox.
-pub const SCHEMA: &str = include_str!("schema.sql");

@@ -36,6 +36,15 @@ impl Row {
     }
 }
 
+/// Which of a queue's rows to read.
+#[derive(Clone, Copy, Debug)]
+pub struct Selection {
+    pub after: i64,
+    /// `None` selects both delayed and undelayed rows.
+    pub is_delayed: Option<bool>,
+    pub max_rows: i64,
+}
+
 /// The result of reading a queue's next rows.
 #[derive(Debug)]
 pub enum Batch {
@@ -45,7 +54,7 @@ pub enum Batch {
 }
 
 /// A batch that is recorded before it is put, so that any relay can repeat the same requests. A queue has at most one.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Claim {
     pub producer: String,
     pub sequence: i64,

@@ -4,10 +4,9 @@ use std::time::Duration;
 
 use crate::config::{Host, PostgresUrl};
 use crate::connection::{Connection, Parameters};
-use crate::error::{Error, ErrorKind};
+use crate::error::Error;
 use crate::server::Server;
 
-const VERSION: &str = "1";
 /// Allows for a scan of a large backlog, and for the statements that wait behind it.
 const DEADLINE: Duration = Duration::from_secs(60);
 
@@ -40,19 +39,6 @@ impl Source {
         let (connection, _) = self.0.connect(None, None).await?;
         connection.batch(SETTINGS).await?;
         Ok(connection)
-    }
-}
-
-pub(super) async fn check_version(connection: &Connection) -> Result<(), Error> {
-    if connection.text("SELECT to_regprocedure('hqueue_outbox.version()')").await?.is_none() {
-        return Err(Error::new(ErrorKind::Missing, "the database has no outbox: run the script that `hqueue outbox sql` prints"));
-    }
-    match connection.text("SELECT hqueue_outbox.version()").await?.unwrap_or_default().as_str() {
-        VERSION => Ok(()),
-        other => Err(Error::new(
-            ErrorKind::Configuration,
-            format!("the outbox has version {other}, and this broker supports version {VERSION}: upgrade the broker"),
-        )),
     }
 }
 

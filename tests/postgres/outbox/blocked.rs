@@ -1,7 +1,7 @@
 //! Rows that cannot be stored now, or ever.
 
 use hqueue_tests::postgres::Postgres;
-use hqueue_tests::security::Security;
+use hqueue_tests::security::{Security, reload};
 use hqueue_tests::{Broker, PATIENCE, run, wait};
 
 use super::guide::block;
@@ -52,6 +52,27 @@ fn a_queue_is_found_among_more_unknown_names_than_are_tracked() {
     wait("the healthy queue has its row", PATIENCE, || values(&broker, "healthy") == numbers(1));
     broker.create("late", 1);
     wait("the late queue has its rows", PATIENCE, || values(&broker, "late") == numbers(2));
+}
+
+#[test]
+fn rows_that_an_administrator_updates_or_restores_are_relayed() {
+    let server = database();
+    let broker = relay(&server);
+    broker.create("orders", 1);
+    broker.run(&["create", "full", "--partitions", "1", "--max-bytes", "100KB"]).text();
+    broker.put("full", 0, &["v".repeat(99_950)]);
+    server.sql("SELECT hqueue_outbox.put(queue, 't', n::text) FROM unnest('{ordres, full, odrers}'::text[]) WITH ORDINALITY u (queue, n)");
+    wait_for_status(&broker, "queue full is full");
+    server.sql(
+        "UPDATE hqueue_outbox.messages SET queue = CASE id WHEN 3 THEN 'still-wrong' ELSE 'orders' END;
+        INSERT INTO hqueue_outbox.messages (id, queue, topic, value) OVERRIDING SYSTEM VALUE VALUES (0, 'orders', 't', '0')",
+    );
+    wait_for_status(&broker, "1 waiting row for queue still-wrong");
+    server.wait_until("SELECT queue FROM hqueue_outbox.messages UNION ALL SELECT queue FROM hqueue_outbox.claims", "still-wrong");
+    let mut relayed = values(&broker, "orders");
+    relayed.sort();
+    assert_eq!(relayed, ["0", "1", "2"]);
+    assert_eq!(values(&broker, "full").len(), 1);
 }
 
 #[test]
@@ -115,4 +136,22 @@ fn the_grants_of_the_principal_limit_the_queues() {
     wait("the status names the grant", PATIENCE, || status("admin").contains("produce:payroll"));
     server.wait_until("SELECT queue FROM hqueue_outbox.messages", "payroll");
     assert!(!status("watcher").contains("payroll"));
+}
+
+#[test]
+fn an_unknown_principal_is_reported_before_any_row_waits() {
+    let server = database();
+    let security = Security::init();
+    let flags = ["--outbox", &server.url(), "--outbox-principal", "shop"];
+    run([&["standalone", "--check", "--security", &security.path("")], &flags[..]].concat(), b"")
+        .refused(1, &["no principal \"shop\""]);
+    let broker = security.broker(&flags);
+    let warns = || security.run(&broker, "admin", &["status"]).text().contains("of --outbox-principal does not exist");
+    wait("the status names the flag", PATIENCE, warns);
+    security.add("shop", &["produce:q"]);
+    reload(&broker);
+    security.client(&broker, "admin").create("q", 1);
+    put_numbers(&server, "q", 1);
+    wait_until_relayed(&server);
+    wait("the warning ends", PATIENCE, || !warns());
 }

@@ -68,6 +68,7 @@ fn nothing_is_lost_repeated_or_reordered() {
         relaying(&brokers);
     });
     wait_until_relayed(&standby);
+    assert!(brokers.iter().all(|broker| !broker.log().contains("outbox_displaced")), "a member was taken for a stranger");
     brokers[1].stop();
     wait("one broker owns the queue", PATIENCE, || owners(&brokers[0], "q").is_some_and(|all| all.iter().all(|o| *o == all[0])));
     assert_eq!(last_numbers(&brokers[0]), standby.sql("SELECT n FROM counters ORDER BY key").lines().collect::<Vec<_>>());

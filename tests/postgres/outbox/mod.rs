@@ -1,9 +1,14 @@
 //! The outbox in an application's database.
 
+mod alerts;
 mod blocked;
+mod commits;
+mod delayed;
 mod guide;
 mod history;
 mod memory;
+mod migration;
+mod owner;
 mod recovery;
 mod rig;
 mod schema;

@@ -3,7 +3,7 @@
 use hqueue_tests::postgres::Postgres;
 use hqueue_tests::{Broker, PATIENCE, wait};
 
-use super::rig::{database, member, numbers, put_numbers, relay, values, wait_for_status, wait_until_relayed};
+use super::rig::{database, member, numbers, put_numbers, relay, values, wait_for_state, wait_for_status, wait_until_relayed};
 
 const KEEP_ROWS: &str = "REVOKE DELETE ON hqueue_outbox.messages FROM hqueue";
 const RELEASE_ROWS: &str = "GRANT DELETE ON hqueue_outbox.messages TO hqueue";
@@ -58,6 +58,7 @@ fn a_held_broker_leaves_the_outbox_alone() {
     put_numbers(&server, "q", 3);
     let held = Broker::with_flags(&["--outbox", &server.url(), "--hold-delivery"]);
     held.create("q", 1);
+    wait_for_state(&held, "held");
     let broker = relay(&server);
     broker.create("q", 1);
     wait_until_relayed(&server);

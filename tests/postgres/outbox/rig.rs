@@ -8,6 +8,8 @@ use hqueue_tests::{Broker, PATIENCE, Setup, run, wait};
 
 use crate::cluster::setup;
 
+pub(super) const VERSION_1: &str = include_str!("../../compat/fixtures/outbox/v1.sql");
+
 pub(super) fn script() -> String {
     run(["outbox", "sql"], b"").text().to_owned()
 }
@@ -53,6 +55,12 @@ pub(super) fn wait_until_relayed(server: &Postgres) {
 #[track_caller]
 pub(super) fn wait_for_status(broker: &Broker, text: &str) {
     wait(&format!("the status has {text:?}"), PATIENCE, || broker.run(&["status"]).text().contains(text));
+}
+
+#[track_caller]
+pub(super) fn wait_for_state(broker: &Broker, state: &str) {
+    let label = format!("state=\"{state}\"");
+    wait(&format!("the relay is {state}"), PATIENCE, || broker.metrics().sum("hqueue_outbox_state", &[&label]) > 0.0);
 }
 
 /// A connection that stays open between statements.

@@ -14,9 +14,12 @@ pub(super) fn outbox_metrics(registry: &mut Registry, outboxes: &OutboxReports) 
         return;
     }
     let (active, relayed) = (Level::default(), Count::default());
+    let states = Level::default();
     for report in reports {
+        let state = report.state();
+        states.get_or_create(&[("database", label(&report.database)), ("state", state.name().to_owned())]).set(1);
         let labels = [("database", label(&report.database))];
-        active.get_or_create(&labels).inc_by(matches!(report.state(), RelayState::Active(_)).into());
+        active.get_or_create(&labels).inc_by(matches!(state, RelayState::Active(_)).into());
         relayed.get_or_create(&labels).inc_by(report.relayed.load(Relaxed));
     }
     let (waiting, oldest, blocked, failed) = (Level::default(), Seconds::default(), Level::default(), Level::default());
@@ -31,6 +34,7 @@ pub(super) fn outbox_metrics(registry: &mut Registry, outboxes: &OutboxReports) 
         }
     }
     registry.register("outbox_active", "1 while this broker relays the outbox", active);
+    registry.register("outbox_state", "1 for the state of this broker's relay", states);
     registry.register("outbox_relayed_rows", "Rows that were stored and deleted", relayed);
     registry.register("outbox_waiting_rows", "Committed rows that are not stored yet", waiting);
     registry.register("outbox_oldest_seconds", "The age of the oldest waiting row", oldest);
