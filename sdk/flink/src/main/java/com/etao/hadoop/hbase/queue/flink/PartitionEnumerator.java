@@ -10,7 +10,9 @@ import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.TimeUnit;
 import java.util.stream.Collectors;
+import org.apache.flink.api.connector.source.SourceEvent;
 import org.apache.flink.api.connector.source.SplitEnumerator;
 import org.apache.flink.api.connector.source.SplitEnumeratorContext;
 import org.apache.flink.api.connector.source.SplitsAssignment;
@@ -27,8 +29,7 @@ final class PartitionEnumerator implements SplitEnumerator<PartitionSplit, Enume
   private final Fetcher fetcher;
   private final List<PartitionSplit> unassigned;
   private int partitions;
-  /** The count in the last {@link PartitionsAssigned}. */
-  private int announced;
+  private Settlement settlement;
 
   PartitionEnumerator(SourceSettings settings, SplitEnumeratorContext<PartitionSplit> context, EnumeratorState state) throws HQueueException {
     this.settings = settings;
@@ -48,7 +49,7 @@ final class PartitionEnumerator implements SplitEnumerator<PartitionSplit, Enume
         throw new UncheckedIOException("cannot start reading queue " + settings.endpoint.queue + ": " + error.getMessage(), error);
       }
     }
-    announced = partitions;
+    settlement = new Settlement(partitions);
     if (settings.stop == null) {
       context.callAsync(fetcher::origins, this::discovered, 0, settings.discoveryInterval.toMillis());
     }
@@ -66,11 +67,6 @@ final class PartitionEnumerator implements SplitEnumerator<PartitionSplit, Enume
   }
 
   private void discovered(List<Bookmark> origins, Throwable error) {
-    // Announcing one interval after the assignment gives a reader that was idle the time to hold the watermark back itself.
-    if (announced < partitions) {
-      announced = partitions;
-      context.registeredReaders().keySet().forEach(this::announce);
-    }
     if (error != null) {
       LOG.warn("cannot look for added partitions of queue {}: {}", settings.endpoint.queue, error.toString());
       return;
@@ -79,6 +75,18 @@ final class PartitionEnumerator implements SplitEnumerator<PartitionSplit, Enume
       unassigned.add(new PartitionSplit(origins.get(partitions), PartitionSplit.UNBOUNDED));
     }
     context.registeredReaders().keySet().forEach(this::assign);
+    if (settlement.update(origins.size(), context.currentParallelism(), nowMs())) {
+      context.registeredReaders().keySet().forEach(this::announce);
+    }
+  }
+
+  @Override
+  public void handleSourceEvent(int subtask, SourceEvent event) {
+    settlement.ready(subtask, (ReaderReady) event, nowMs());
+  }
+
+  private static long nowMs() {
+    return TimeUnit.NANOSECONDS.toMillis(System.nanoTime());
   }
 
   @Override
@@ -92,7 +100,7 @@ final class PartitionEnumerator implements SplitEnumerator<PartitionSplit, Enume
   }
 
   private void announce(int subtask) {
-    context.sendEventToSourceReader(subtask, new PartitionsAssigned(announced));
+    context.sendEventToSourceReader(subtask, settlement.state());
   }
 
   private void assign(int subtask) {

@@ -36,6 +36,7 @@ final class QueueReader<T> implements SourceReader<T, PartitionSplit> {
   private final Queue queue;
   private final Prefetcher prefetcher;
   private final Committer committer;
+  private final EventTime eventTime;
   private final Counter records;
   private final Counter bytes;
   private final Counter losses;
@@ -46,8 +47,7 @@ final class QueueReader<T> implements SourceReader<T, PartitionSplit> {
   private final Deque<Fetched> replies = new ArrayDeque<>();
   /** The split whose reply is being emitted, or null. */
   private SplitEmitter<T> current;
-  private int assignedPartitions;
-  private boolean hasNewSplits;
+  private boolean hasNewAssignment;
   private boolean hasAllSplits;
 
   QueueReader(SourceSettings settings, MessageDeserializer<T> deserializer, SourceReaderContext context) throws HQueueException {
@@ -57,6 +57,7 @@ final class QueueReader<T> implements SourceReader<T, PartitionSplit> {
     Fetcher fetcher = queue.createFetcher(settings.scan());
     prefetcher = new Prefetcher(settings, fetcher);
     committer = new Committer(settings, fetcher, context.metricGroup());
+    eventTime = new EventTime(settings.watermarkDelay, splits.values(), context::sendSourceEventToCoordinator);
     records = context.metricGroup().getIOMetricGroup().getNumRecordsInCounter();
     bytes = context.metricGroup().getIOMetricGroup().getNumBytesInCounter();
     losses = context.metricGroup().counter("dataLosses");
@@ -70,8 +71,10 @@ final class QueueReader<T> implements SourceReader<T, PartitionSplit> {
 
   @Override
   public InputStatus pollNext(ReaderOutput<T> output) throws IOException {
-    if (hasNewSplits) {
+    if (hasNewAssignment) {
+      hasNewAssignment = false;
       createOutputs(output);
+      eventTime.update(output);
     }
     if (current == null) {
       return beginReply(output);
@@ -89,6 +92,7 @@ final class QueueReader<T> implements SourceReader<T, PartitionSplit> {
       throw new IOException("cannot deserialize message " + message.getId() + " in partition " + message.getPartition() + " of queue "
           + settings.endpoint.queue, error);
     }
+    eventTime.afterMessage(current);
     return InputStatus.MORE_AVAILABLE;
   }
 
@@ -99,7 +103,6 @@ final class QueueReader<T> implements SourceReader<T, PartitionSplit> {
         split.output = output.createOutputForSplit(split.snapshot().splitId());
       }
     }
-    hasNewSplits = false;
   }
 
   private InputStatus beginReply(ReaderOutput<T> output) throws IOException {
@@ -111,10 +114,8 @@ final class QueueReader<T> implements SourceReader<T, PartitionSplit> {
       current = splits.get(reply.getNext().getPartition());
       checkForLoss(reply, current.snapshot());
       current.begin(reply);
+      eventTime.beforeReply(output, current, reply);
       return InputStatus.MORE_AVAILABLE;
-    }
-    if (splits.isEmpty() && assignedPartitions > 0) {
-      output.markIdle();
     }
     return splits.isEmpty() && hasAllSplits ? InputStatus.END_OF_INPUT : InputStatus.NOTHING_AVAILABLE;
   }
@@ -130,10 +131,8 @@ final class QueueReader<T> implements SourceReader<T, PartitionSplit> {
       splits.remove(split.next.getPartition());
       finished.add(split.next);
       output.releaseOutputForSplit(split.splitId());
-    } else if (split.next.getPartition() >= reply.getPartitionCount()) {
-      current.output.markIdle();
-    } else if (settings.watermarkDelay != null && (hasAllSplits || reply.getPartitionCount() <= assignedPartitions)) {
-      current.emitWatermark(reply, settings.watermarkDelay);
+    } else {
+      eventTime.afterReply(current, reply);
     }
     current = null;
   }
@@ -164,7 +163,7 @@ final class QueueReader<T> implements SourceReader<T, PartitionSplit> {
         throw new IllegalStateException("a restored source cannot change between bounded and unbounded: start it without its state");
       }
       splits.put(split.next.getPartition(), new SplitEmitter<>(split));
-      hasNewSplits = true;
+      hasNewAssignment = true;
     }
     prefetcher.add(added);
     prefetcher.wakeReader();
@@ -179,7 +178,8 @@ final class QueueReader<T> implements SourceReader<T, PartitionSplit> {
 
   @Override
   public void handleSourceEvents(SourceEvent event) {
-    assignedPartitions = ((PartitionsAssigned) event).count;
+    eventTime.assign((PartitionsAssigned) event);
+    hasNewAssignment = true;
     prefetcher.start();
     prefetcher.wakeReader();
   }

@@ -2,22 +2,24 @@ package com.etao.hadoop.hbase.queue.flink;
 
 import com.etao.hadoop.hbase.queue.Fetched;
 import com.etao.hadoop.hbase.queue.Message;
-import java.time.Duration;
 import java.util.List;
-import org.apache.flink.api.common.eventtime.Watermark;
 import org.apache.flink.api.connector.source.SourceOutput;
 import org.apache.flink.util.Collector;
 
-/** Emits the records and watermarks of one split, and knows how far it has got. */
+/** Emits the records of one split, and knows how far it has got. */
 final class SplitEmitter<T> implements Collector<T> {
   /** Null until the reader is first polled with this split. */
   SourceOutput<T> output;
+  /** How long the split's watermark may need to reach the job's. */
+  long readyInMs = EventTime.NOT_READY;
   private PartitionSplit split;
   /** The reply that is being emitted, or null, and how many of its messages are done. */
   private Fetched reply;
   private int emitted;
   private long timestamp;
   private long remaining;
+  private boolean hasRecords;
+  private boolean isAbsent;
 
   SplitEmitter(PartitionSplit split) {
     this.split = split;
@@ -51,9 +53,31 @@ final class SplitEmitter<T> implements Collector<T> {
     return done;
   }
 
-  /** Ids rise, so no later message is older than the next id. At the end of the partition, only a put in flight can be older than the fetch. */
-  void emitWatermark(Fetched done, Duration delay) {
-    output.emitWatermark(new Watermark(Math.max(split.next.getId().getTimestamp() - 1, done.getCaughtUpMs() - delay.toMillis())));
+  short partition() {
+    return split.next.getPartition();
+  }
+
+  boolean hasRecords() {
+    return hasRecords;
+  }
+
+  boolean isAbsent() {
+    return isAbsent;
+  }
+
+  /** A queue that was created again may lack the partition, which then must not hold event time back. */
+  void markAbsent() {
+    isAbsent = true;
+    hasRecords = false;
+    readyInMs = EventTime.NOT_READY;
+    output.markIdle();
+  }
+
+  void markPresent() {
+    if (isAbsent) {
+      isAbsent = false;
+      output.markActive();
+    }
   }
 
   /** Records the split's backlog, and returns by how much it has grown. */
@@ -66,6 +90,7 @@ final class SplitEmitter<T> implements Collector<T> {
   @Override
   public void collect(T record) {
     output.collect(record, timestamp);
+    hasRecords = true;
   }
 
   @Override

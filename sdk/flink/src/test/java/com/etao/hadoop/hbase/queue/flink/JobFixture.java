@@ -32,6 +32,9 @@ import org.junit.jupiter.api.extension.RegisterExtension;
 
 /** Gives each test a broker of its own, and cancels its jobs. Most jobs copy the queue {@code in} to the queue {@code out}. */
 abstract class JobFixture {
+  /** Tags the source test and the sink test that also run on the other lines of Flink. */
+  static final String EVERY_VERSION = "every-version";
+
   @RegisterExtension
   final TestBroker broker = new TestBroker();
   final List<JobClient> jobs = new ArrayList<>();
