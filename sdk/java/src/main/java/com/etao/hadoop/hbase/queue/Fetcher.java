@@ -126,6 +126,14 @@ public final class Fetcher {
     }
   }
 
+  /**
+   * Shows that a pull subscriber has a consumer for this partition, without moving it. Unless the partition's owner has had a heartbeat or an
+   * advancing commit within a minute, {@code hqueue status} reports a backlog as waiting for one.
+   */
+  public void heartbeat(String subscriber, short partition) throws HQueueException {
+    peek(Bookmark.origin(0, partition), "latest", subscriber);
+  }
+
   private void commitPartition(Subscription subscription, Bookmark bookmark) throws HQueueException {
     Encoder.Fields arguments = out -> out.string(1, queue.name).string(2, subscription.name).i16(3, bookmark.getPartition()).id(4, bookmark.getId());
     try {

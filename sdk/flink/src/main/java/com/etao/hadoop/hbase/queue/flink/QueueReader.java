@@ -36,6 +36,7 @@ final class QueueReader<T> implements SourceReader<T, PartitionSplit> {
   private final Queue queue;
   private final Prefetcher prefetcher;
   private final Committer committer;
+  private final Heartbeat heartbeat;
   private final EventTime eventTime;
   private final Counter records;
   private final Counter bytes;
@@ -62,6 +63,7 @@ final class QueueReader<T> implements SourceReader<T, PartitionSplit> {
     bytes = context.metricGroup().getIOMetricGroup().getNumBytesInCounter();
     losses = context.metricGroup().counter("dataLosses");
     context.metricGroup().setPendingRecordsGauge(pendingRecords::get);
+    heartbeat = new Heartbeat(settings, fetcher);
   }
 
   @Override
@@ -163,6 +165,7 @@ final class QueueReader<T> implements SourceReader<T, PartitionSplit> {
         throw new IllegalStateException("a restored source cannot change between bounded and unbounded: start it without its state");
       }
       splits.put(split.next.getPartition(), new SplitEmitter<>(split));
+      heartbeat.add(split.next.getPartition());
       hasNewAssignment = true;
     }
     prefetcher.add(added);
@@ -203,7 +206,7 @@ final class QueueReader<T> implements SourceReader<T, PartitionSplit> {
 
   @Override
   public void close() throws Exception {
-    try (queue; committer) {
+    try (queue; committer; heartbeat) {
       prefetcher.close();
     }
   }
