@@ -16,6 +16,7 @@ public final class HQueueSink<T> implements Sink<T> {
   private HQueueSink(HQueueEndpoint endpoint, MessageSerializer<T> serializer) {
     this.endpoint = Objects.requireNonNull(endpoint, "endpoint");
     this.serializer = Objects.requireNonNull(serializer, "serializer");
+    endpoint.check();
   }
 
   public static <T> HQueueSink<T> of(HQueueEndpoint endpoint, MessageSerializer<T> serializer) {

@@ -2,6 +2,7 @@ package com.etao.hadoop.hbase.queue.flink;
 
 import java.io.IOException;
 import java.time.Duration;
+import java.util.Arrays;
 import java.util.List;
 import java.util.Objects;
 import org.apache.flink.api.common.serialization.DeserializationSchema;
@@ -82,7 +83,7 @@ public final class HQueueSource<T> implements Source<T, PartitionSplit, Enumerat
     return new StateSerializer<>(EnumeratorState::write, EnumeratorState::read);
   }
 
-  /** Collects the settings of a source. Later changes do not affect a source that has been built. */
+  /** Collects the settings of a source, and throws {@link IllegalArgumentException} for invalid ones. Later changes do not affect a source that has been built. */
   public static final class Builder {
     private final SourceSettings settings;
 
@@ -95,35 +96,38 @@ public final class HQueueSource<T> implements Source<T, PartitionSplit, Enumerat
      * {@code subscriber} for the committed position of {@link #subscriber the subscriber}.
      */
     public Builder start(String position) {
-      settings.start = Objects.requireNonNull(position, "position");
+      settings.start = SourceSettings.AT_SUBSCRIBER.equals(position) ? position : Checks.position(position);
       return this;
     }
 
     /** Makes the source bounded. It ends before this position, which is {@code latest} or in the past when the job first starts. */
     public Builder stop(String position) {
-      settings.stop = Objects.requireNonNull(position, "position");
+      settings.stop = Checks.position(position);
       return this;
     }
 
     /** Commits to this pull subscriber after each checkpoint, and creates it if it is missing. */
     public Builder subscriber(String name) {
-      settings.subscriber = Objects.requireNonNull(name, "name");
+      settings.subscriber = Checks.name("subscriber", name);
       return this;
     }
 
     /** Reads only these topics, and those that {@link #topicPrefixes} selects. */
     public Builder topics(String... topics) {
-      settings.topics = topics.clone();
+      settings.topics = Arrays.stream(topics).map(topic -> Checks.topic("topic", topic)).toArray(String[]::new);
       return this;
     }
 
     public Builder topicPrefixes(String... prefixes) {
-      settings.topicPrefixes = prefixes.clone();
+      settings.topicPrefixes = Arrays.stream(prefixes).map(prefix -> Checks.topic("topic prefix", prefix)).toArray(String[]::new);
       return this;
     }
 
     /** Reads only messages whose header has this value. All such conditions must hold. */
     public Builder match(String header, String value) {
+      if (header.isEmpty()) {
+        throw new IllegalArgumentException("a header in the filter has no name");
+      }
       settings.headers.put(header, Objects.requireNonNull(value, "value"));
       return this;
     }
@@ -159,6 +163,7 @@ public final class HQueueSource<T> implements Source<T, PartitionSplit, Enumerat
       if (settings.start.equals(SourceSettings.AT_SUBSCRIBER) && settings.subscriber == null) {
         throw new IllegalArgumentException("starting at the subscriber's position requires the name of a subscriber");
       }
+      settings.endpoint.check();
       return new HQueueSource<>(settings.copy(), type, deserializer);
     }
 

@@ -15,6 +15,7 @@ public interface MessageSerializer<T> extends Serializable {
 
   /** Encodes the record as the value of a message without a key. */
   static <T> MessageSerializer<T> ofValue(String topic, SerializationSchema<T> schema) {
+    Checks.topic("topic", topic);
     return new MessageSerializer<>() {
       private static final long serialVersionUID = 1;
 

@@ -3,6 +3,7 @@ package com.etao.hadoop.hbase.queue.flink;
 import com.etao.hadoop.hbase.queue.Bookmark;
 import com.etao.hadoop.hbase.queue.Fetcher;
 import com.etao.hadoop.hbase.queue.HQueueException;
+import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import com.etao.hadoop.hbase.queue.Queue;
 import java.io.IOException;
 import java.io.UncheckedIOException;
@@ -16,6 +17,7 @@ import org.apache.flink.api.connector.source.SourceEvent;
 import org.apache.flink.api.connector.source.SplitEnumerator;
 import org.apache.flink.api.connector.source.SplitEnumeratorContext;
 import org.apache.flink.api.connector.source.SplitsAssignment;
+import org.apache.flink.runtime.execution.SuppressRestartsException;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
@@ -46,7 +48,9 @@ final class PartitionEnumerator implements SplitEnumerator<PartitionSplit, Enume
       try {
         createInitialSplits();
       } catch (HQueueException error) {
-        throw new UncheckedIOException("cannot start reading queue " + settings.endpoint.queue + ": " + error.getMessage(), error);
+        RuntimeException failure = new UncheckedIOException("cannot start reading queue " + settings.endpoint.queue + ": " + error.getMessage(), error);
+        // A restart would send the same settings.
+        throw error.getCode() == Code.INVALID || error.getCode() == Code.TOO_LARGE ? new SuppressRestartsException(failure) : failure;
       }
     }
     settlement = new Settlement(partitions);

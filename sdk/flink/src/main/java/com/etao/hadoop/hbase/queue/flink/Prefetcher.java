@@ -16,6 +16,7 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.Collectors;
 import java.util.stream.Stream;
+import org.apache.flink.runtime.execution.SuppressRestartsException;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
 
@@ -65,7 +66,12 @@ final class Prefetcher implements AutoCloseable {
   /** Returns the waiting replies, if any. */
   synchronized List<Fetched> take() throws IOException {
     if (failure != null) {
-      throw new IOException("cannot read queue " + settings.endpoint.queue + ": " + failure.getMessage(), failure);
+      IOException error = new IOException("cannot read queue " + settings.endpoint.queue + ": " + failure.getMessage(), failure);
+      if (failure instanceof HQueueException && ((HQueueException) failure).getCode() == Code.TOO_LARGE) {
+        // The filter exceeds a limit, and would do so after a restart too.
+        throw new SuppressRestartsException(error);
+      }
+      throw error;
     }
     List<Fetched> taken = replies;
     replies = List.of();

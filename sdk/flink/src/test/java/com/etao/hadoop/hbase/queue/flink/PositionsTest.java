@@ -3,15 +3,22 @@ package com.etao.hadoop.hbase.queue.flink;
 import static org.junit.jupiter.api.Assertions.assertArrayEquals;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
+import com.etao.hadoop.hbase.queue.Fetcher;
+import com.etao.hadoop.hbase.queue.HQueueException;
 import com.etao.hadoop.hbase.queue.Message;
 import com.etao.hadoop.hbase.queue.Queue;
+import com.etao.hadoop.hbase.queue.Scan;
 import java.time.Instant;
 import java.util.HexFormat;
 import java.util.List;
+import java.util.Map;
+import java.util.concurrent.Callable;
+import java.util.stream.IntStream;
 import java.util.stream.Stream;
 import org.apache.flink.api.common.serialization.SimpleStringSchema;
 import org.apache.flink.core.execution.JobClient;
 import org.apache.flink.core.io.SimpleVersionedSerializer;
+import org.apache.flink.streaming.api.environment.StreamExecutionEnvironment;
 import org.junit.jupiter.api.Test;
 
 /** Where the source starts and stops, what it selects, and what it commits. */
@@ -75,9 +82,64 @@ class PositionsTest extends JobFixture {
   @Test
   void badSettingsAreExplained() throws Exception {
     assertFails("requires the name of a subscriber", () -> source().start("subscriber").build(new SimpleStringSchema()));
+    assertFails("yesteryear", () -> source().start("yesteryear"));
     assertFails("cannot start reading queue in", () -> readAll(source()));
+  }
+
+  @Test
+  void aSettingThatOnlyTheBrokerRejectsCausesNoRestarts() throws Exception {
     broker.createQueue("in", 1);
-    assertFails("yesteryear", () -> readAll(source().start("yesteryear")));
+    broker.createQueue("out", 1);
+    String[] prefixes = IntStream.range(0, 101).mapToObj(Integer::toString).toArray(String[]::new);
+    for (Map.Entry<String, HQueueSource.Builder> mistake : Map.of("is in the future", source().start("2200-01-01T00:00:00Z"),
+        "101 topic prefixes", source().topicPrefixes(prefixes)).entrySet()) {
+      // With checkpoints, Flink restarts for ever by default.
+      StreamExecutionEnvironment environment = Cluster.shared().environment(1, null).enableCheckpointing(1000);
+      read(environment, mistake.getValue()).sinkTo(sink());
+      assertFails(mistake.getKey(), () -> submit(environment).getJobExecutionResult().get());
+    }
+  }
+
+  @Test
+  void theBuilderAcceptsThePositionsThatTheBrokerAccepts() throws Exception {
+    Fetcher fetcher = broker.createQueue("in", 1).createFetcher(new Scan());
+    String positions = "earliest|Latest| NOW |earlist|newest||-10m|10m|-10|-m|--5s|-0|-1h30m|-1h 30m|-1.5d|-2 weeks|-1h, 5 mins|-PT5M|-50ms|-10x|-1y"
+        + "|-10 minuts|-01:30:00|10 minutes ago|1700000000000|1700000000|1700000000123456|202601242306|20260124|0|5:0|1700000000000:12|14:05|1:2:3"
+        + "|2020-03-29T02:30:00Z|2020-03-29t02:30z|2020-03-29T02:30:00.123-02:30|2020-03-29 02:30:00 UTC|2020-03-29 02:30:00 -0200|20200329T023000Z"
+        + "|2020-03-29T02:30:00+01:00[Europe/Paris]|2020-03-29T02:30:00|2020-03-29 02:30:00|2020-03-29|2020-02-30T00:00:00Z|2020-03-29T25:00:00Z";
+    for (String position : positions.split("\\|")) {
+      assertEquals(succeeds(() -> fetcher.locate(position)), succeeds(() -> source().stop(position)), position);
+    }
+  }
+
+  private static boolean succeeds(Callable<?> action) throws Exception {
+    try {
+      action.call();
+      return true;
+    } catch (HQueueException | IllegalArgumentException rejected) {
+      return false;
+    }
+  }
+
+  @Test
+  void aRunningJobIsTheConsumerOfItsSubscriberWithoutCheckpoints() throws Exception {
+    Queue in = broker.createQueue("in", 3);
+    Queue out = broker.createQueue("out", 1);
+    put(in, 0, "a");
+    JobClient job = copy(source().subscriber("job"), 2, null);
+    awaitTexts(out, "a");
+    // A broker that has restarted knows of no consumer, like one that has heard nothing for a minute.
+    broker.kill();
+    broker.start();
+    await(() -> broker.run("status", "in", "--format", "json").contains("\"state\":\"active\""));
+    broker.run("status", "--check");
+    assertEquals(1, in.getLag("job").getMessages());
+
+    job.cancel().get();
+    await(() -> job.getJobStatus().get().isTerminalState());
+    broker.kill();
+    broker.start();
+    assertFails("status --check failed", () -> broker.run("status", "--check"));
   }
 
   @Test

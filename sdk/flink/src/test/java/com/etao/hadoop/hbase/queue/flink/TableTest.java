@@ -13,9 +13,12 @@ import java.nio.file.Path;
 import java.time.Instant;
 import java.util.ArrayList;
 import java.util.List;
+import java.util.stream.Stream;
+import org.apache.flink.table.api.TableResult;
 import org.apache.flink.table.api.bridge.java.StreamTableEnvironment;
 import org.apache.flink.types.Row;
 import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
 
@@ -77,6 +80,55 @@ class TableTest extends JobFixture {
     assertFails("does not enforce a PRIMARY KEY", () -> select("SELECT * FROM t"));
     declare(broker, "n INT", "'format' = 'debezium-json'");
     assertFails("requires the metadata column", () -> select("INSERT INTO t VALUES (1)"));
+  }
+
+  @Test
+  void invalidOptionsAreRejectedWhenTheJobIsPlanned() {
+    declare(broker, "line STRING", "'format' = 'raw'");
+    // Each row has an option, its value and a part of the error.
+    for (String row : List.of("scan.start|earlist|'scan.start': invalid position", "scan.stop|subscriber|'scan.stop'",
+        "scan.start|subscriber|the name of a subscriber", "scan.subscriber|my job|'scan.subscriber'", "scan.topics|a,,b|'scan.topics'",
+        "scan.topic-prefixes|" + "x".repeat(256) + "|'scan.topic-prefixes'", "scan.match|region=eu|'scan.match'",
+        "scan.discovery-interval|0 s|'scan.discovery-interval'", "scan.parallelism|0|'scan.parallelism'", "sink.parallelism|0|'sink.parallelism'",
+        "sink.topic||'sink.topic'", "connect|localhost|is not a broker's HOST:PORT", "queue|a/b|the queue name", "tls-ca||'tls-ca'",
+        "token-file|token|never sent in plaintext")) {
+      String[] parts = row.split("\\|");
+      String table = "t /*+ OPTIONS('%s' = '%s') */".formatted(parts[0], parts[1]);
+      if (!row.startsWith("sink.")) {
+        assertFails(parts[2], () -> tables.explainSql("SELECT * FROM " + table));
+      }
+      if (!row.startsWith("scan.")) {
+        assertFails(parts[2], () -> tables.explainSql("INSERT INTO " + table + " VALUES ('v')"));
+      }
+    }
+    // The files have to exist only where the job runs.
+    tables.explainSql("INSERT INTO t /*+ OPTIONS('tls-ca' = 'absent.pem', 'token-file' = 'absent') */ VALUES ('v')");
+  }
+
+  @Test
+  void topicsAreSeparatedByCommasOrSemicolonsOutsideQuotes() throws Exception {
+    broker.createQueue("q", 1).put(Stream.of("a", "b", "a,b", "c", "d.1", "e.1", "other").map(topic -> new Message(topic, topic)).toList());
+    declare(broker, "line STRING", "'format' = 'raw', 'scan.topic-prefixes' = 'd.,e.'");
+    assertEquals("[+I[a], +I[b], +I[c], +I[d.1], +I[e.1]]", select("SELECT * FROM t /*+ OPTIONS('scan.topics' = 'a, b;c') */").toString());
+    assertEquals("[+I[a,b], +I[c], +I[d.1]]",
+        select("SELECT * FROM t /*+ OPTIONS('scan.topics' = 'c,\"a,b\"', 'scan.topic-prefixes' = '[d., x]') */").toString());
+  }
+
+  @Test
+  @Tag(EVERY_VERSION)
+  void theSourceAndTheSinkHaveTheirOwnParallelism() throws Exception {
+    Queue queue = broker.createQueue("q", 2);
+    Queue out = broker.createQueue("out", 1);
+    put(queue, 0, "a");
+    put(queue, 1, "b");
+    declare(broker, "line STRING", "'format' = 'raw', 'scan.parallelism' = '2', 'sink.parallelism' = '3'");
+    TableResult result = tables.executeSql("INSERT INTO t /*+ OPTIONS('queue' = 'out') */ SELECT UPPER(line) FROM t");
+    result.await();
+    List<Integer> parallelisms = new ArrayList<>();
+    Cluster.shared().flink.getExecutionGraph(result.getJobClient().orElseThrow().getJobID()).get().getVerticesTopologically()
+        .forEach(vertex -> parallelisms.add(vertex.getParallelism()));
+    assertEquals(List.of(2, 1, 3), parallelisms);
+    assertEquals(List.of("A", "B"), sorted(texts(out)));
   }
 
   @Test

@@ -13,6 +13,7 @@ import org.apache.flink.table.connector.sink.DynamicTableSink;
 import org.apache.flink.table.connector.sink.SinkV2Provider;
 import org.apache.flink.table.connector.sink.abilities.SupportsWritingMetadata;
 import org.apache.flink.table.data.RowData;
+import org.apache.flink.table.factories.FactoryUtil;
 import org.apache.flink.table.types.DataType;
 
 /** Plans an insert into a table as an {@link HQueueSink}. */
@@ -38,9 +39,9 @@ final class QueueTableSink implements DynamicTableSink, SupportsWritingMetadata 
     if (!format.getChangelogMode().equals(ChangelogMode.insertOnly()) && !Arrays.asList(columns).contains(Metadata.KEY)) {
       throw new ValidationException("writing a changelog requires the metadata column `key`, which keeps the changes of a row in order");
     }
-    String topic = options.getOptional(TableOptions.SINK_TOPIC).orElse(options.get(TableOptions.QUEUE));
+    String topic = TableOptions.sinkTopic(options);
     RowSerializer serializer = new RowSerializer(format.createRuntimeEncoder(context, physicalType), DataType.getFieldCount(physicalType), columns, topic);
-    return SinkV2Provider.of(HQueueSink.of(TableOptions.endpoint(options), serializer));
+    return SinkV2Provider.of(HQueueSink.of(TableOptions.endpoint(options), serializer), TableOptions.parallelism(options, FactoryUtil.SINK_PARALLELISM));
   }
 
   @Override

@@ -3,6 +3,7 @@ package com.etao.hadoop.hbase.queue.flink.table;
 import com.etao.hadoop.hbase.queue.flink.HQueueSource;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import org.apache.flink.api.common.eventtime.WatermarkStrategy;
 import org.apache.flink.api.common.serialization.DeserializationSchema;
 import org.apache.flink.api.connector.source.Boundedness;
@@ -20,6 +21,7 @@ import org.apache.flink.table.connector.source.abilities.SupportsReadingMetadata
 import org.apache.flink.table.connector.source.abilities.SupportsSourceWatermark;
 import org.apache.flink.table.connector.source.abilities.SupportsWatermarkPushDown;
 import org.apache.flink.table.data.RowData;
+import org.apache.flink.table.factories.FactoryUtil;
 import org.apache.flink.table.types.DataType;
 
 /** Plans a scan of a table as an {@link HQueueSource}. */
@@ -46,12 +48,9 @@ final class QueueTableSource implements ScanTableSource, SupportsReadingMetadata
 
   @Override
   public ScanRuntimeProvider getScanRuntimeProvider(ScanContext context) {
-    HQueueSource.Builder builder = TableOptions.source(options);
-    if (hasIdWatermarks) {
-      builder.idWatermarks(options.get(TableOptions.WATERMARK_DELAY));
-    }
-    HQueueSource<RowData> source =
-        builder.build(context.createTypeInformation(producedType), new RowDeserializer(format.createRuntimeDecoder(context, physicalType), columns));
+    HQueueSource<RowData> source = TableOptions.source(options, hasIdWatermarks)
+        .build(context.createTypeInformation(producedType), new RowDeserializer(format.createRuntimeDecoder(context, physicalType), columns));
+    Integer parallelism = TableOptions.parallelism(options, FactoryUtil.SOURCE_PARALLELISM);
     return new DataStreamScanProvider() {
       @Override
       public DataStream<RowData> produceDataStream(ProviderContext provider, StreamExecutionEnvironment environment) {
@@ -63,6 +62,11 @@ final class QueueTableSource implements ScanTableSource, SupportsReadingMetadata
       @Override
       public boolean isBounded() {
         return source.getBoundedness() == Boundedness.BOUNDED;
+      }
+
+      @Override
+      public Optional<Integer> getParallelism() {
+        return Optional.ofNullable(parallelism);
       }
     };
   }
