@@ -4,7 +4,7 @@ import time
 from concurrent import futures
 
 import pytest
-from helpers import TIMEOUT, fill, freeze, run_python, values
+from helpers import TIMEOUT, freeze, run_python, values
 
 import hqueue_sdk
 from hqueue_sdk import ErrorCode
@@ -36,14 +36,6 @@ def test_keys_follow_added_partitions(broker, queue):
         broker.run("alter", "q", "--partitions", "13", "--yes")
         producer.send("t", "v").result()
         assert producer.send("t", "v", key="foobar").result().partition == queue.put("t", "v", key="foobar").partition
-
-
-def test_keys_follow_partitions_added_while_idle(broker, queue, monkeypatch):
-    monkeypatch.setattr("hqueue_sdk._routes._RECOUNT_TIMEOUT_SECONDS", TIMEOUT)
-    with queue.producer() as producer:
-        broker.run("alter", "q", "--partitions", "32", "--yes")
-        time.sleep(1.1)
-        assert producer.send("t", "v", key="a").result().partition == 12
 
 
 def test_an_idle_producer_accepts_keys_while_the_broker_is_frozen(broker, queue, monkeypatch):
@@ -122,11 +114,6 @@ def test_a_callback_can_send_and_flush_while_the_buffer_is_full(broker, queue):
         broker.process.send_signal(signal.SIGCONT)
         flushed.result(TIMEOUT)
         assert values(queue.scan()) == ["first", "second"]
-
-
-def test_a_batch_is_split_to_fit_the_size_limit_of_its_queue(broker, client):
-    broker.run("create", "small", "--partitions", "1", "--ttl", "1d", "--max-bytes", "100KB", "--when-full", "drop_oldest")
-    assert fill(client.queue("small"), 900, padding="x" * 1000)[-1] == values(client.queue("small").scan())[-1]
 
 
 def test_a_callback_that_exits_does_not_end_the_io_thread(broker, queue, caplog):

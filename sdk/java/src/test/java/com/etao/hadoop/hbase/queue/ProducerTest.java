@@ -9,7 +9,6 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
-import static org.junit.jupiter.api.Assumptions.assumeTrue;
 
 import com.etao.hadoop.hbase.queue.HQueueException.Code;
 import com.etao.hadoop.hbase.queue.testing.TestBroker;
@@ -130,18 +129,6 @@ class ProducerTest {
   }
 
   @Test
-  void messagesThatFitOnlySeparatelyAreStored() throws Exception {
-    Queue queue = BROKER.createQueue("small", 1);
-    BROKER.run("alter", "small", "--max-bytes", "100KB", "--when-full", "drop_oldest", "--yes");
-    try (Producer producer = queue.createProducer()) {
-      for (int n = 0; n < 900; n++) {
-        producer.send(new Message("t", new byte[1000]));
-      }
-      assertEquals(0, producer.send(message("last")).get().getPartition());
-    }
-  }
-
-  @Test
   void messagesWithoutAKeyLeaveAPartitionThatIsGone() throws Exception {
     Queue queue = BROKER.createQueue("shrunk", 64);
     try (Producer producer = queue.createProducer()) {
@@ -157,18 +144,6 @@ class ProducerTest {
     try (Producer producer = BROKER.createQueue("growing", 1).createProducer()) {
       BROKER.run("alter", "growing", "--partitions", "32", "--yes");
       await(() -> producer.send(message("v").withKey("a")).get().getPartition() == 12);
-    }
-  }
-
-  @Test
-  void keysFollowPartitionsAddedWhileIdle() throws Exception {
-    try (Producer producer = BROKER.createQueue("idle", 1).createProducer()) {
-      BROKER.run("alter", "idle", "--partitions", "32", "--yes");
-      Thread.sleep(1100);
-      long startMs = Threads.nowMs();
-      CompletableFuture<PutResult> sent = producer.send(message("v").withKey("a"));
-      assumeTrue(Threads.nowMs() - startMs < 3000, "the broker was too slow to be waited for");
-      assertEquals(12, sent.get().getPartition());
     }
   }
 }

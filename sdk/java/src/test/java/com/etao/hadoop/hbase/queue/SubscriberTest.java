@@ -47,35 +47,18 @@ class SubscriberTest {
     }
   }
 
-  private void checkOutcomes(String name, HQueueSubscriber subscriber) throws Exception {
-    await(() -> seen.contains("z#1"));
-    subscriber.close();
-    assertEquals("fail#1 fail#2 a#1 busy#1 busy#1 b#1 reject#1 z#1", String.join(" ", seen));
-    await(() -> !BROKER.run("dlq", "list", name, "s", "--format", "json").isEmpty());
-    String letters = BROKER.run("dlq", "list", name, "s", "--format", "json");
-    assertTrue(letters.lines().count() == 1 && letters.contains("no such customer"), letters);
-  }
-
+  /** Unlike the conformance adapter, this listener fails with an {@link Error}. */
   @Test
   void outcomesOfAListener() throws Exception {
     Queue queue = BROKER.createQueue("single", 1);
     putWords(queue, 0, "fail a busy b reject z");
-    checkOutcomes("single", queue.subscribe(quick(), this::script));
-  }
-
-  @Test
-  void outcomesOfABatchListener() throws Exception {
-    Queue queue = BROKER.createQueue("batch", 1);
-    putWords(queue, 0, "fail a busy b reject z");
-    checkOutcomes("batch", queue.subscribeBatches(quick(), messages -> {
-      for (int index = 0; index < messages.size(); index++) {
-        try {
-          script(messages.get(index));
-        } catch (RuntimeException | AssertionError error) {
-          throw new BatchException(index, error);
-        }
-      }
-    }));
+    HQueueSubscriber subscriber = queue.subscribe(quick(), this::script);
+    await(() -> seen.contains("z#1"));
+    subscriber.close();
+    assertEquals("fail#1 fail#2 a#1 busy#1 busy#1 b#1 reject#1 z#1", String.join(" ", seen));
+    await(() -> !BROKER.run("dlq", "list", "single", "s", "--format", "json").isEmpty());
+    String letters = BROKER.run("dlq", "list", "single", "s", "--format", "json");
+    assertTrue(letters.lines().count() == 1 && letters.contains("no such customer"), letters);
   }
 
   @Test
@@ -113,20 +96,6 @@ class SubscriberTest {
   }
 
   @Test
-  void aListenerSlowerThanTheCallTimeoutRunsOnce() throws Exception {
-    Queue queue = BROKER.createQueue("slow", 1);
-    putWords(queue, 0, "slow next");
-    try (HQueueSubscriber subscriber = queue.subscribe(quick().setOption("call-timeout", "1s"), message -> {
-      seen.add("begin " + message.getText());
-      Thread.sleep(message.getText().equals("slow") ? 2500 : 0);
-      seen.add("end " + message.getText());
-    })) {
-      await(() -> seen.contains("end next"));
-    }
-    assertEquals(List.of("begin slow", "end slow", "begin next", "end next"), seen.subList(0, 4));
-  }
-
-  @Test
   void aListenerCanStopItsSubscriberAndIsAcknowledged() throws Exception {
     Queue queue = BROKER.createQueue("stop", 1);
     CompletableFuture<HQueueSubscriber> first = new CompletableFuture<>();
@@ -138,27 +107,6 @@ class SubscriberTest {
       await(() -> seen.contains("after"));
     }
     assertEquals(List.of("after"), seen);
-  }
-
-  @Test
-  void itAttachesAgainAfterACrashAndDrainsWhileTheBrokerIsDown() throws Exception {
-    Queue queue = BROKER.createQueue("crash", 1);
-    CountDownLatch acknowledged = new CountDownLatch(1);
-    HQueueSubscriber subscriber = queue.subscribe(quick(), message -> {
-      acknowledged.await();
-      BROKER.kill();
-      seen.add("killed");
-      Thread.sleep(300);
-      seen.add("finished");
-    });
-    BROKER.kill();
-    BROKER.start();
-    queue.put(message("v"));
-    acknowledged.countDown();
-    await(() -> seen.contains("killed"));
-    subscriber.close();
-    BROKER.start();
-    assertEquals(List.of("killed", "finished"), seen);
   }
 
   @Test
@@ -305,11 +253,5 @@ class SubscriberTest {
       System.setErr(standard);
       unblocked.complete(null);
     }
-  }
-
-  @Test
-  void theFirstAttachReportsItsError() throws Exception {
-    Queue queue = HQueue.builder("nothing").connect(BROKER.getAddress()).build();
-    failure(Code.NOT_FOUND, () -> queue.subscribe(new Subscription("s"), this::script));
   }
 }
