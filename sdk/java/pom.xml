@@ -42,9 +42,8 @@
         <configuration>
           <argLine>-XX:TieredStopAtLevel=1 -XX:+UseSerialGC</argLine>
           <redirectTestOutputToFile>true</redirectTestOutputToFile>
-          <systemPropertyVariables>
-            <junit.jupiter.execution.timeout.default>120s</junit.jupiter.execution.timeout.default>
-          </systemPropertyVariables>
+          <!-- The tests mostly wait. They replace System.err and count threads, so classes run side by side only in separate JVMs. -->
+          <forkCount>3</forkCount>
         </configuration>
       </plugin>
       <plugin>

@@ -17,7 +17,6 @@ import java.util.stream.Stream;
 import org.apache.flink.table.api.TableResult;
 import org.apache.flink.table.api.bridge.java.StreamTableEnvironment;
 import org.apache.flink.types.Row;
-import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Tag;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.io.TempDir;
@@ -26,13 +25,9 @@ import org.junit.jupiter.api.io.TempDir;
 class TableTest extends JobFixture {
   private StreamTableEnvironment tables;
 
-  @BeforeEach
-  void createEnvironment() throws Exception {
+  /** The planner works only on the thread that created it, and {@code @BeforeEach} has another thread than the test. */
+  private void declare(TestBroker at, String columns, String options) throws Exception {
     tables = StreamTableEnvironment.create(environment(1, null));
-  }
-
-  private void declare(TestBroker at, String columns, String options) {
-    tables.executeSql("DROP TABLE IF EXISTS t");
     tables.executeSql("CREATE TABLE t (" + columns + ") WITH ('connector' = 'hqueue', 'queue' = 'q', 'scan.stop' = 'latest', 'connect' = '"
         + at.getAddress() + "', " + options + ")");
   }
@@ -83,7 +78,7 @@ class TableTest extends JobFixture {
   }
 
   @Test
-  void invalidOptionsAreRejectedWhenTheJobIsPlanned() {
+  void invalidOptionsAreRejectedWhenTheJobIsPlanned() throws Exception {
     declare(broker, "line STRING", "'format' = 'raw'");
     // Each row has an option, its value and a part of the error.
     for (String row : List.of("scan.start|earlist|'scan.start': invalid position", "scan.stop|subscriber|'scan.stop'",
