@@ -1,8 +1,10 @@
 //! Compatibility with releases: their programs still compile and their data still opens. See `README.md` in this directory.
 
 mod api;
+mod api_226a437;
 mod api_39afb96;
 mod api_9ad9738;
+mod fourth_release;
 mod opened;
 mod second_release;
 mod stored_data;

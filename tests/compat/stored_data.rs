@@ -5,11 +5,11 @@ use std::fs;
 
 use hqueue_storage::file_queue::FileQueue;
 use hqueue_tests::cluster::{SESSION, fresh_root, shared_zookeeper};
-use hqueue_tests::{Broker, Hand, Meeting, Setup};
+use hqueue_tests::{Broker, Hand, Meeting, Setup, run};
 use serde_json::{Value, json};
 
 use crate::opened::{assert_contains, fixture, unpack};
-use crate::third_release;
+use crate::{fourth_release, third_release};
 
 /// The JSON documents that a command prints.
 fn output(broker: &Broker, args: &[&str]) -> Vec<Value> {
@@ -64,6 +64,34 @@ fn a_clustered_data_directory_opens_with_its_znodes() {
 #[test]
 fn a_data_directory_of_the_third_release_opens() {
     third_release::assert_opens("9ad9738/standalone.tar.gz", |_| Setup::default());
+}
+
+#[test]
+fn a_data_directory_of_the_fourth_release_opens() {
+    fourth_release::assert_opens("226a437/standalone.tar.gz", |_| Setup::default());
+}
+
+#[test]
+fn a_backup_of_the_fourth_release_is_verified_and_restored() {
+    fourth_release::assert_opens("226a437/backup.tar.gz", |dir| {
+        let report = run(["verify", dir.join("data").to_str().unwrap()], b"");
+        assert_eq!(report.code, Some(0), "{report:?}");
+        Setup::default()
+    });
+}
+
+#[test]
+fn a_cluster_of_the_fourth_release_opens_with_its_znodes() {
+    fourth_release::assert_opens("226a437/cluster.tar.gz", |dir| {
+        let zookeeper = format!("{}{}", shared_zookeeper().host(), fresh_root());
+        let client = Hand::at(&zookeeper);
+        let znodes: BTreeMap<String, String> = serde_json::from_slice(&fs::read(dir.join("znodes.json")).unwrap()).unwrap();
+        for (path, payload) in znodes.iter().filter(|(path, _)| *path != "/.sessions") {
+            client.create(path, payload);
+        }
+        client.close();
+        Setup { meeting: Some(Meeting { zookeeper, session_timeout: SESSION.to_owned() }), ..Setup::default() }
+    });
 }
 
 #[test]

@@ -1,0 +1,25 @@
+//! A program written against what commit 226a437 added to the Rust API. The test is that it still compiles.
+//!
+//! It follows the rules of `api_39afb96`, and leaves out items that are hidden from the documentation. If this module stops
+//! compiling, fix the library.
+#![allow(unused, deprecated, clippy::all, reason = "frozen code that is only type-checked")]
+
+#[rustfmt::skip]
+mod broker;
+#[rustfmt::skip]
+mod coordination;
+#[rustfmt::skip]
+mod idl;
+#[rustfmt::skip]
+mod postgres;
+#[rustfmt::skip]
+mod protocol;
+#[rustfmt::skip]
+mod sdk;
+#[rustfmt::skip]
+mod storage;
+
+/// Stands in for a value of any type.
+fn any<T>() -> T {
+    unreachable!("this module is never run")
+}
