@@ -1,12 +1,9 @@
 //! Pause, resume and seek where the partitions are at several brokers, and when one of them is away.
 
-use hqueue_protocol::generated::{TErrorCode, THQueueAdminServiceSyncClient};
-use hqueue_tests::cluster::SHORT;
-use hqueue_tests::gateway::refusal;
+use hqueue_protocol::generated::THQueueAdminServiceSyncClient;
 use hqueue_tests::letters::QUICK;
 use hqueue_tests::order::by_partition;
-use hqueue_tests::zookeeper::{Proxy, Way};
-use hqueue_tests::{Broker, Cluster, Consumer, Meeting, PATIENCE, Setup, wait};
+use hqueue_tests::{Broker, Cluster, Consumer, PATIENCE, wait};
 
 fn put_everywhere(broker: &Broker, text: &str) {
     for partition in 0..4 {
@@ -160,38 +157,4 @@ fn set_subscriber_of_one_that_was_registered_by_hand_or_is_broken() {
     cluster.hand.set(node, "{");
     wait("it cannot be read", PATIENCE, || broker.subscription("q", "s").state() == "broken");
     broker.run(&["set_subscriber", "q", "s", "--batch-messages", "3"]).refused(1, &[node, "cannot be read"]);
-}
-
-#[test]
-#[ignore = "slow"]
-fn resume_fails_if_a_live_broker_does_not_confirm_it() {
-    let (mut cluster, mut proxy) = (Cluster::start(1), None);
-    let meeting = Some(Meeting { zookeeper: cluster.zookeeper().to_owned(), session_timeout: "40s".to_owned() });
-    let advertise = |port| proxy.insert(Proxy::to(([127, 0, 0, 1], port).into())).address().to_string();
-    cluster.brokers.push(Broker::advertising(Setup { meeting, ..Setup::default() }, advertise));
-    cluster.wait_until_complete();
-    let (broker, proxy, consumer) = (&cluster.brokers[0], proxy.unwrap(), Consumer::start());
-    broker.create("q", 2);
-    cluster.wait_until_even("q", 2, &[0, 1]);
-    broker.subscribe("q", "s", &consumer.address(), &QUICK);
-    let resume = || broker.admin().resume_subscriber(b"q".to_vec(), b"s".to_vec());
-    proxy.set(Way::Closing);
-    proxy.cut();
-    wait("the brokers are disconnected", PATIENCE, || proxy.open() == 0);
-    let refused = refusal(resume());
-    assert_eq!(refused.code, TErrorCode::OFFLINE);
-    assert!(refused.message.contains(&format!("may still be blocked on {}", cluster.name(1))), "{refused:?}");
-    proxy.set(Way::Open);
-    wait("the repeated command succeeds", 2 * PATIENCE, || resume().is_ok());
-}
-
-#[test]
-#[ignore = "slow"]
-fn resume_succeeds_although_a_broker_has_just_died() {
-    let (mut cluster, consumer) = (Cluster::with_session(2, SHORT), Consumer::start());
-    cluster.brokers[0].create("q", 2);
-    cluster.wait_until_even("q", 2, &[0, 1]);
-    cluster.brokers[0].subscribe("q", "s", &consumer.address(), &QUICK);
-    cluster.brokers[1].kill();
-    cluster.brokers[0].admin().resume_subscriber(b"q".to_vec(), b"s".to_vec()).unwrap();
 }

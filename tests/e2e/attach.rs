@@ -144,20 +144,6 @@ fn a_message_that_crashes_its_consumer_is_dead_lettered_alone() {
 
 #[test]
 #[ignore = "slow"]
-fn a_silent_consumer_loses_its_partitions_long_before_the_call_timeout() {
-    let broker = Broker::start();
-    broker.create("q", 1);
-    broker.run(&words("add_subscriber q s --call-timeout 10m")).text();
-    broker.put("q", 0, &["a"]);
-    let (mut silent, _) = Stream::attach(&broker, "silent");
-    silent.pushes();
-    let follower = Follower::start(broker.words(&words("subscribe q --name s --attach")));
-    wait("it is dropped", PATIENCE * 2, || !broker.subscription("q", "s").endpoints().contains(&"attached://silent".to_owned()));
-    assert!(follower.line().ends_with("\ta"));
-}
-
-#[test]
-#[ignore = "slow"]
 fn consumers_that_stop_reading_do_not_starve_others_of_memory() {
     let broker = Broker::with_flags(&["--memory-limit", "128MiB"]);
     broker.create("q", 16);

@@ -7,7 +7,6 @@ mod brokers_clock;
 mod brokers_cut;
 mod brokers_deliver;
 mod brokers_fail;
-mod brokers_load;
 mod brokers_moves;
 mod brokers_recovery;
 mod conformance;

@@ -62,7 +62,11 @@ impl Cluster {
 
     /// A new client of a random broker.
     pub fn client(&self) -> RpcClient {
-        let options = ClientOptions::new(vec![address(fastrand::u8(..BROKERS)).to_string()]);
+        self.client_of(fastrand::u8(..BROKERS))
+    }
+
+    pub fn client_of(&self, broker: u8) -> RpcClient {
+        let options = ClientOptions::new(vec![address(broker).to_string()]);
         RpcClient::with_dial_options(&options, self.switch.dial(&Host::new(OFFICE)))
     }
 

@@ -4,6 +4,7 @@
 //! metadata servers and the database. `clients` record what they see in a `History`, which is checked against the stored messages.
 //! `CONTRIBUTING.md` explains how to run more seeds and how to replay one.
 
+mod balancing;
 mod clients;
 mod cluster;
 mod evidence;
@@ -13,5 +14,6 @@ mod jobs;
 mod leases;
 mod scenarios;
 mod seeds;
+mod timeouts;
 mod troubles;
 mod world;
