@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test } from "../../tests/console/support/deadline.mjs";
 import { allows } from "../src/api/grants";
 import type { QueueOverview } from "../src/api/types";
 import { withHistory } from "../src/lib/series";

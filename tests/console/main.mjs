@@ -5,6 +5,8 @@ import { closeBrowser, launchBrowser } from "./support/browser.mjs";
 describe("console", async () => {
   before(launchBrowser);
   after(closeBrowser);
+  // A test that has timed out may have left something behind that keeps the process alive.
+  after(() => setTimeout(() => process.exit(1), 30_000).unref());
   await import("./bulk.mjs");
   await import("./figures.mjs");
   await import("./filters.mjs");

@@ -4,6 +4,7 @@ import json
 import os
 import random
 import re
+import signal
 import socketserver
 import subprocess
 import sys
@@ -24,7 +25,10 @@ from schemathesis.specs.openapi.checks import (
 )
 
 SEED = int(os.environ.get("HQUEUE_TEST_SEED", "1"))
-REQUESTS = 50 * int(os.environ.get("HQUEUE_TEST_SCALE", "1"))
+SCALE = int(os.environ.get("HQUEUE_TEST_SCALE", "1"))
+REQUESTS = 50 * SCALE
+# For each operation, so that a hang is reported within three minutes.
+DEADLINE_SECONDS = int(os.environ.get("HQUEUE_TEST_DEADLINE", "170")) * SCALE
 CHECKS = [not_a_server_error, content_type_conformance, response_schema_conformance]
 MESSAGE = {"topic": "t", "value": "v"}
 # Random bodies seldom pass validation, so some requests are one of these with a single generated field.
@@ -107,18 +111,38 @@ def exercise(operation: schemathesis.APIOperation, fixtures: dict[str, object], 
     return statuses
 
 
+class Overdue(BaseException):
+    """It is not an Exception, because Hypothesis would then repeat the request that hangs."""
+
+
+def interrupt(*_: object) -> None:
+    raise Overdue
+
+
 def main() -> None:
+    signal.signal(signal.SIGALRM, interrupt)
     print(f"HQUEUE_TEST_SEED={SEED}")
     with socketserver.TCPServer(("127.0.0.1", 0), socketserver.BaseRequestHandler) as sink, broker(sys.argv[1]) as api:
         threading.Thread(target=sink.serve_forever, daemon=True).start()
         schema = schemathesis.openapi.from_url(f"{api}/openapi.json")
         schema.validate()
         succeeded = 0
+        overdue = []
+        endpoint = f"127.0.0.1:{sink.server_address[1]}"
         for number, result in enumerate(schema.get_all_operations()):
-            statuses = exercise(result.ok(), create_fixtures(api, f"fixture{number}"), f"127.0.0.1:{sink.server_address[1]}")
+            signal.alarm(DEADLINE_SECONDS)
+            try:
+                statuses = exercise(result.ok(), create_fixtures(api, f"fixture{number}"), endpoint)
+            except Overdue:
+                print(result.ok().label, f"has not ended within {DEADLINE_SECONDS} s", flush=True)
+                overdue.append(result.ok().label)
+                continue
+            finally:
+                signal.alarm(0)
             print(result.ok().label, dict(sorted(statuses.items())), flush=True)
             succeeded += min(statuses) < 300
         sink.shutdown()
+        assert not overdue, f"these operations hung: {overdue}"
         assert succeeded >= 25, f"only {succeeded} operations ever succeeded"
 
 

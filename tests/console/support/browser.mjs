@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { test } from "node:test";
 import { chromium } from "playwright-core";
 import { Broker } from "./broker.mjs";
+import { test } from "./deadline.mjs";
 import { Ui } from "./ui.mjs";
 import { TIMEOUT_MS } from "./wait.mjs";
 

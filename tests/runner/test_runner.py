@@ -1,0 +1,152 @@
+"""Tests the deadlines and the scheduling in scripts/lib/test, with real test programs that hang and with stand-ins for the steps."""
+
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+import unittest
+from pathlib import Path
+from xml.etree import ElementTree
+
+LIBRARY = Path(__file__).resolve().parents[2] / "scripts/lib/test"
+PATIENCE = 120
+
+RUST_TESTS = r"""
+#[test] fn a_hangs() {
+    let child = std::process::Command::new("sleep").arg("600").spawn().unwrap();
+    std::fs::write("child", child.id().to_string()).unwrap();
+    loop { std::thread::park(); }
+}
+#[test] fn b_fails() { println!("the broker's log"); panic!("the reason"); }
+#[test] fn c_passes() { std::process::Command::new("printf").arg("no line end").status().unwrap(); }
+#[test] #[ignore] fn d_exits() { std::process::exit(3); }
+"""
+
+STEPS = r"""#!/usr/bin/env bash
+echo "$2" >>started
+case $2 in
+  left) touch left; until [ -e right ]; do sleep 0.05; done; touch left-ended ;;
+  right) touch right; until [ -e left ]; do sleep 0.05; done ;;
+  later) test -e left-ended ;;
+  hangs) sleep 600 & echo $! >pid; mv pid child; wait ;;
+  fails) echo '<testsuite><testcase classname="c" name="bad" time="1"><failure/></testcase></testsuite>' >"$HQUEUE_TEST_REPORTS/r.xml"; exit 1 ;;
+  build) test ! -e broken ;;
+  priority) echo "nice $(nice)" ;;
+  times)
+    cases=$(for n in {1..30}; do echo "<testcase classname='c' name='t$n' time='$n'/>"; done)
+    echo "<testsuite>$cases</testsuite>" >"$HQUEUE_TEST_REPORTS/r.xml" ;;
+esac
+"""
+
+
+class Case(unittest.TestCase):
+    def setUp(self):
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        self.path = Path(directory.name)
+        self.environment = {**os.environ, "HQUEUE_TEST_SCALE": "1", "HQUEUE_TEST_REPORTS": directory.name}
+
+    def launch(self, script, *arguments):
+        command = [sys.executable, LIBRARY / script, *arguments]
+        return subprocess.Popen(command, cwd=self.path, env=self.environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
+
+    def check(self, process, code, *texts):
+        output = process.communicate(timeout=PATIENCE)[0]
+        self.assertEqual(process.returncode, code, output)
+        for text in texts:
+            self.assertIn(text, output)
+        return output
+
+    def wait(self, condition):
+        deadline = time.monotonic() + PATIENCE
+        while not condition():
+            self.assertLess(time.monotonic(), deadline)
+            time.sleep(0.05)
+
+    def assert_child_ends(self):
+        stat = Path("/proc", (self.path / "child").read_text().strip(), "stat")
+
+        def has_ended():
+            try:
+                return stat.read_text().split()[2] == "Z"
+            except OSError:
+                return True
+
+        self.wait(has_ended)
+
+
+class Libtest(Case):
+    @classmethod
+    def setUpClass(cls):
+        directory = tempfile.TemporaryDirectory()
+        cls.addClassCleanup(directory.cleanup)
+        cls.program = Path(directory.name, "deps/planted-0123")
+        cls.program.parent.mkdir()
+        subprocess.run(["rustc", "--test", "-", "-o", cls.program], input=RUST_TESTS, text=True, check=True)
+
+    def test_a_hang_is_named_and_hides_no_other_result(self):
+        self.environment.update(HQUEUE_TEST_DEADLINE="2.5", HQUEUE_TEST_SCALE="2", RUST_BACKTRACE="0")
+        self.check(
+            self.launch("libtest.py", self.program, "--test-threads=2"),
+            1,
+            "test planted a_hangs has not ended within 5 s",
+            "test planted b_fails failed\nthe broker's log",
+            "the reason",
+            "planted: 1 passed, 2 failed, 1 ignored, 0 not run",
+        )
+        self.assert_child_ends()
+        cases = ElementTree.parse(next(self.path.glob("*.xml"))).iter("testcase")
+        self.assertEqual({case.get("name"): len(case) for case in cases}, {"a_hangs": 1, "b_fails": 1, "c_passes": 0})
+
+    def test_passing_tests_pass(self):
+        self.check(self.launch("libtest.py", self.program, "passes"), 0, "planted: 1 passed, 0 failed")
+
+    def test_a_program_that_exits_fails_its_running_test(self):
+        self.check(self.launch("libtest.py", self.program, "--ignored"), 1, "d_exits was running when the program ended with 3")
+
+
+class Steps(Case):
+    def steps(self, table, *arguments):
+        script = self.path / "steps"
+        script.write_text(STEPS)
+        script.chmod(0o755)
+        (self.path / "started").write_text("")
+        return self.launch("steps.py", table, script, *arguments)
+
+    def started(self):
+        return (self.path / "started").read_text().split()
+
+    def test_lanes_run_side_by_side_and_wait_where_told(self):
+        table = "left both a 60\nright both b 60\nlater both c 60 left\npriority both idle 60"
+        self.check(self.steps(table), 0, "[priority] nice 19")
+
+    def test_neither_a_failure_nor_a_hang_stops_other_steps(self):
+        table = "hangs both a 3\nfails both a 60\nlast both b 60 hangs fails"
+        texts = ("hangs TIMED OUT", "last passed", "FAILED: [fails] c bad", "repeat with: scripts/test hangs fails\n")
+        self.check(self.steps(table), 1, *texts)
+        self.assert_child_ends()
+
+    def test_a_failed_build_stops_only_what_needs_it(self):
+        (self.path / "broken").touch()
+        self.check(self.steps("build both a 60\ntests both b 60 build\nlint both a 60"), 1, "scripts/test build tests\n")
+        self.assertEqual(self.started(), ["build", "lint"])
+
+    def test_steps_are_selected(self):
+        table = "build both a 60\nsmall core a 60\nlarge all a 60 build small"
+        for arguments, started in [([], "build small"), (["--all"], "build large"), (["large"], "build large"), (["small"], "small")]:
+            self.check(self.steps(table, *arguments), 0)
+            self.assertEqual(self.started(), started.split())
+        self.check(self.steps(table, "lage"), 2, "unknown step: lage", "build small large")
+
+    def test_the_twenty_slowest_tests_are_listed(self):
+        output = self.check(self.steps("times both a 60"), 0)
+        self.assertEqual([line.split()[-1] for line in output.splitlines() if "[times] c" in line], [f"t{n}" for n in range(30, 10, -1)])
+
+    def test_an_interrupted_run_ends_its_steps_and_reports(self):
+        process = self.steps("first both a 60\nhangs both a 600\nlast both a 60")
+        self.wait((self.path / "child").exists)
+        process.send_signal(signal.SIGTERM)
+        self.check(process, 1, "hangs INTERRUPTED", "scripts/test hangs last\n")
+        self.assert_child_ends()
