@@ -66,13 +66,3 @@ fn only_unhandled_letters_count_as_expired() {
     wait("the others expire", PATIENCE, || metric(&broker, "hqueue_dead_letters") == 0.0);
     assert_eq!(metric(&broker, "hqueue_dead_letters_expired_total"), 2.0);
 }
-
-#[test]
-#[ignore = "slow"]
-fn the_log_warns_before_and_after_expiry() {
-    let broker = Broker::start();
-    let _consumers = [("past", 10), ("soon", 70), ("later", 3600)].map(|(queue, ttl)| reject(&broker, queue, 1, 1, ttl));
-    let logged = |queue: &str, text: &str| broker.log().lines().any(|line| line.contains(queue) && line.contains(text));
-    wait("the watchdog runs", 3 * PATIENCE, || logged("queue=soon", "dead letters are about to expire"));
-    assert!(logged("queue=past", "dead letters expired") && !logged("queue=later", "expire"));
-}

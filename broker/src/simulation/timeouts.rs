@@ -23,6 +23,12 @@ fn consumer(queue: &'static str, history: &SharedHistory, time: Duration, failur
     Consumer { queue, history: history.clone(), handler: Arc::new(move |_| (time, failure)) }
 }
 
+async fn create_with_ttl(cluster: &Cluster, queue: &str, ttl_seconds: i64) {
+    cluster.create(queue, 1, &[]).await;
+    let changes = TQueueChanges::new(None, ttl_seconds, None, None, None, None, None);
+    cluster.call::<rpc::AlterQueue>(rpc::AlterQueueArgs { queue_name: queue.into(), changes, dry_run: false }).await;
+}
+
 async fn subscription(cluster: &Cluster, queue: &str) -> TSubscriptionStatus {
     cluster.call::<rpc::ListSubscribers>(rpc::ListSubscribersArgs { queue_name: queue.into() }).await.remove(0)
 }
@@ -90,9 +96,7 @@ fn a_subscriber_that_is_far_behind_is_warned_of_once() {
         let mut producers = Vec::new();
         let mut consumers = Vec::new();
         for (key, queue, failure) in [(0, "behind", Some(TPushFailure::BUSY)), (1, "current", None)] {
-            cluster.create(queue, 1, &[]).await;
-            let changes = TQueueChanges::new(None, 20, None, None, None, None, None);
-            cluster.call::<rpc::AlterQueue>(rpc::AlterQueueArgs { queue_name: queue.into(), changes, dry_run: false }).await;
+            create_with_ttl(&cluster, queue, 20).await;
             producers.push(Producer::new(&cluster, queue, &history, key, 0));
             consumers.push(consumer(queue, &history, Duration::ZERO, failure).start(&cluster, &Host::new(10 + key)));
         }
@@ -110,5 +114,26 @@ fn a_subscriber_that_is_far_behind_is_warned_of_once() {
         let warnings: Vec<_> = log.lines().filter(|line| line.contains("about to expire unread")).collect();
         assert_eq!(warnings.len(), 1, "{log}");
         assert!(["queue=behind", "subscriber=\"s\"", "ttl_seconds=20"].iter().all(|field| warnings[0].contains(field)), "{log}");
+    }
+}
+
+#[test]
+fn the_log_warns_before_and_after_dead_letters_expire() {
+    let logs = simulate(seeds(1), async || {
+        let (cluster, _brokers) = Cluster::start().await;
+        let history = SharedHistory::default();
+        let mut consumers = Vec::new();
+        for (key, queue, ttl_seconds) in [(0, "past", 10), (1, "soon", 70), (2, "later", 3600)] {
+            create_with_ttl(&cluster, queue, ttl_seconds).await;
+            let rejecting = consumer(queue, &history, Duration::ZERO, Some(TPushFailure::REJECTED));
+            consumers.push(rejecting.start(&cluster, &Host::new(10 + key)));
+            Producer::new(&cluster, queue, &history, key, 0).put_with_retries().await;
+        }
+        sleep(40 * SECOND).await;
+    });
+    for log in logs {
+        let has = |queue: &str, text: &str| log.lines().any(|line| line.contains(queue) && line.contains(text));
+        assert!(has("queue=soon", "dead letters are about to expire"), "{log}");
+        assert!(has("queue=past", "dead letters expired") && !has("queue=later", "expire"), "{log}");
     }
 }
