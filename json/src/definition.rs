@@ -25,6 +25,9 @@ pub struct Definition {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Applied {
     pub changes: Vec<Change>,
+    /// What the broker has beyond the definition. Applying it leaves these as they are.
+    #[serde(default)]
+    pub kept: Vec<Kept>,
     /// Settings that have no effect.
     pub notices: Vec<String>,
     /// Over HTTP, this is a 400 response instead.
@@ -44,6 +47,18 @@ pub struct Change {
     pub settings: BTreeMap<String, Difference>,
     /// How messages can be lost, skipped, rejected or reordered. A change that has any needs confirmation.
     pub consequences: Vec<String>,
+}
+
+/// A queue or a subscriber that a definition leaves out, or the settings that it leaves out of one.
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Kept {
+    pub queue: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub subscriber: Option<String>,
+    /// The omitted settings that do not have their default. Absent if the whole queue or subscriber is left out.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub settings: BTreeMap<String, Value>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

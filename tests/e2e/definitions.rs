@@ -61,6 +61,66 @@ fn definitions_move_to_another_broker_however_the_file_is_saved() {
 }
 
 #[test]
+fn a_dry_run_lists_what_the_broker_has_beyond_the_file_and_apply_keeps_it() {
+    let broker = Broker::start();
+    let receiver = Receiver::start(|_, _| status("200 OK"));
+    let url = receiver.url();
+    let kept = |file: &str| apply(&broker, file, &["--dry-run", "--format", "json"]).json()["kept"].take();
+    let hook = format!("[queues.hooks]\nmax-bytes = '1GiB'\nsubscribers.hook.addresses = '{url}'\n");
+    let file = format!("{FILE}{hook}");
+    apply(&broker, &file, &[]).text();
+    assert_eq!(kept(&file), json!([]));
+    assert_eq!(kept(&definitions(&broker)), json!([]));
+
+    let http = Http::new(&broker);
+    broker.create("by-hand", 1);
+    broker.subscribe("hooks", "by-hand", &url, &[]);
+    broker.run(&["alter", "hooks", "--compression", "zstd"]).text();
+    let secrets = json!({"subscribers": {"hook": {"secrets": [secret(1)], "headers": ["X-Key: hunter2"]}}});
+    assert_eq!(http.post("queues/hooks/definition", secrets)["kept"][2], json!({"queue": "hooks", "subscriber": "by-hand"}));
+    broker.run(&["set_subscriber", "off", "s", "--max-attempts", "3"]).text();
+    let expected = json!([
+        {"queue": "hooks", "settings": {"compression": "zstd"}},
+        {"queue": "hooks", "subscriber": "hook", "settings": {"headers": "***", "secrets": "***"}},
+        {"queue": "hooks", "subscriber": "by-hand"},
+        {"queue": "off", "subscriber": "s", "settings": {"max-attempts": 3}},
+        {"queue": "by-hand"},
+    ]);
+    assert_eq!(kept(&file), expected);
+    let printed = apply(&broker, &file, &["--dry-run"]);
+    for lines in [
+        "no changes\nkeep settings of queue hooks",
+        "\n  max-attempts = 3\n",
+        "keep subscriber hooks/by-hand",
+        "keep queue by-hand",
+    ] {
+        assert!(printed.text().contains(lines), "{lines} is not in {printed}");
+    }
+    let before = definitions(&broker);
+    assert_eq!(apply(&broker, &file, &[]).text(), "no changes\n");
+    assert_eq!(definitions(&broker), before);
+    let attributes = &kept("[queues.'eu.orders']")[0]["settings"]["configuration"];
+    assert!(attributes["hbase.note"].is_string(), "{attributes}");
+}
+
+#[test]
+fn a_dry_run_in_several_parts_lists_each_subscriber_once_also_of_the_dead_letters() {
+    let broker = Broker::start();
+    let consumer = hqueue_tests::Consumer::answering(|_| hqueue_tests::Answer::Value(-3));
+    broker.create("q", 1);
+    broker.subscribe("q", "by-hand", &consumer.address(), &[]);
+    broker.subscribe("q", "z", &consumer.address(), &[]);
+    broker.put("q", 0, &["rejected"]);
+    broker.wait_for_no_lag("q", "z");
+    broker.run(&["add_subscriber", "q.dlq", "archive"]).text();
+    let file: String =
+        (0..250).map(|n| format!("[queues.q.subscribers.s{n}]\n")).chain(["[queues.q.subscribers.z]".into()]).collect();
+    let kept = apply(&broker, file, &["--dry-run", "--format", "json"]).json()["kept"].take();
+    let named = kept.as_array().unwrap().iter().filter_map(|kept| Some([kept["queue"].as_str()?, kept["subscriber"].as_str()?]));
+    assert_eq!(named.collect::<Vec<_>>(), [["q", "by-hand"], ["q.dlq", "archive"], ["q", "z"]]);
+}
+
+#[test]
 fn a_bad_file_changes_nothing_and_names_the_line() {
     let broker = Broker::start();
     apply(&broker, "[queues.q.subscribers.s]", &[]).text();

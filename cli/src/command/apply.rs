@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::Args;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use hqueue::Admin;
-use hqueue_json::definition::{Applied, Change, Definition, Difference, Settings};
+use hqueue_json::definition::{Applied, Change, Definition, Difference, Kept, Settings};
 use hqueue_protocol::rpc;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -39,7 +39,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(1800);
 pub(crate) struct Apply {
     /// A TOML file as printed by `hqueue definitions`, or - for standard input.
     file: PathBuf,
-    /// Print the differences, and change nothing.
+    /// Print the differences and what the broker has beyond the file, and change nothing.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -66,21 +66,29 @@ impl Apply {
             plan.notices.iter().for_each(|notice| note(format_args!("queue {name}: {notice}")));
         }
         let changes: Vec<&Change> = plans.iter().flat_map(|plan| &plan.changes).collect();
+        let undefined = undefined_queues(existing.into_iter().map(|queue| queue.name), &queues);
+        let kept: Vec<&Kept> = plans.iter().flat_map(|plan| &plan.kept).chain(&undefined).collect();
         if !self.connection.is_json() {
             // With `| head`, the command must not end here as a success.
             print_changes(&changes)
+                .and_then(|()| if self.dry_run { print_kept(&kept) } else { Ok(()) })
                 .or_else(|error| if error.kind() == io::ErrorKind::BrokenPipe { Ok(()) } else { Err(error) })?;
         }
         if !self.dry_run && !changes.is_empty() {
             let risky: Vec<_> = changes.iter().filter(|change| !change.consequences.is_empty()).collect();
             if let Some((first, rest)) = risky.split_first() {
                 let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
-                self.confirm.ask(&format!("can lose, skip, reject or reorder messages of {}{more}", subject(first)))?;
+                let first = subject(&first.queue, first.subscriber.as_deref());
+                self.confirm.ask(&format!("can lose, skip, reject or reorder messages of {first}{more}"))?;
             }
             applier.execute(&queues, &plans).await?;
             done(format_args!("applied {}", file.name));
         }
-        if self.connection.is_json() { print_json(&json!({"dry_run": self.dry_run, "changes": changes})) } else { Ok(()) }
+        if self.connection.is_json() {
+            print_json(&json!({"dry_run": self.dry_run, "changes": changes, "kept": kept}))
+        } else {
+            Ok(())
+        }
     }
 }
 
@@ -127,12 +135,20 @@ impl Applier<'_> {
                 None => admin.call::<rpc::ApplyDefinition>(&args).await,
             };
             let json = json.map_err(|error| Failure::failed(format!("queue {name}: {}", Failure::from(error))))?;
-            let Applied { changes, mut notices, invalid } = serde_json::from_str(&json)?;
+            let Applied { changes, kept, mut notices, invalid } = serde_json::from_str(&json)?;
             if let Some(invalid) = invalid {
                 return Err(Failure::Usage(self.file.at(queue.offset_of(&invalid), &invalid.reason)));
             }
             // Every part repeats the queue's own settings.
             all.changes.extend(changes.into_iter().filter(|change| index == 0 || change.subscriber.is_some()));
+            let is_news = |kept: &Kept| match &kept.subscriber {
+                // A part leaves out the subscribers of the other parts.
+                Some(subscriber) if kept.queue == name && queue.definition.subscribers.contains_key(subscriber) => {
+                    !kept.settings.is_empty()
+                }
+                _ => index == 0,
+            };
+            all.kept.extend(kept.into_iter().filter(is_news));
             notices.retain(|notice| !all.notices.contains(notice));
             all.notices.extend(notices);
         }
@@ -166,14 +182,25 @@ fn warn_about_case<'a>(existing: impl Iterator<Item = &'a String>, defined: impl
     }
 }
 
-fn subject(Change { queue, subscriber, .. }: &Change) -> String {
-    subscriber.as_ref().map_or_else(|| format!("queue {queue}"), |name| format!("subscriber {queue}/{name}"))
+/// A dead-letter queue belongs to its queue.
+fn undefined_queues(existing: impl Iterator<Item = String>, defined: &BTreeMap<String, QueueEntry>) -> Vec<Kept> {
+    let undefined = existing.filter(|name| !defined.contains_key(name) && !name.ends_with(".dlq"));
+    undefined.map(|queue| Kept { queue, subscriber: None, settings: Settings::new() }).collect()
+}
+
+fn subject(queue: &str, subscriber: Option<&str>) -> String {
+    subscriber.map_or_else(|| format!("queue {queue}"), |name| format!("subscriber {queue}/{name}"))
 }
 
 fn print_changes(changes: &[&Change]) -> io::Result<()> {
     let mut out = stdout();
     for change in changes {
-        writeln!(out, "{} {}", if change.new { "create" } else { "change" }, subject(change))?;
+        writeln!(
+            out,
+            "{} {}",
+            if change.new { "create" } else { "change" },
+            subject(&change.queue, change.subscriber.as_deref())
+        )?;
         for (name, Difference { old, new }) in &change.settings {
             if change.new || old.is_null() {
                 writeln!(out, "  {name} = {}", inline(new))?;
@@ -186,4 +213,14 @@ fn print_changes(changes: &[&Change]) -> io::Result<()> {
         change.consequences.iter().try_for_each(|sentence| writeln!(out, "  ! {sentence}"))?;
     }
     if changes.is_empty() { writeln!(out, "no changes") } else { Ok(()) }
+}
+
+fn print_kept(kept: &[&Kept]) -> io::Result<()> {
+    let mut out = stdout();
+    for Kept { queue, subscriber, settings } in kept {
+        let what = if settings.is_empty() { "" } else { "settings of " };
+        writeln!(out, "keep {what}{}, which the file leaves out", subject(queue, subscriber.as_deref()))?;
+        settings.iter().try_for_each(|(name, value)| writeln!(out, "  {name} = {}", inline(value)))?;
+    }
+    Ok(())
 }

@@ -7,10 +7,10 @@ mod queue;
 mod settings;
 mod subscriber;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
-use hqueue_json::definition::{Applied, Change, Definition, Settings};
+use hqueue_json::definition::{Applied, Change, Definition, Kept, Settings};
 use hqueue_metadata::{QueueRecord, QueueState, SubscriberRecord, paths};
 use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::names::QueueName;
@@ -27,6 +27,7 @@ use super::subscriptions::SubscriptionAdmin;
 use crate::api::subscribers::positions::check_name;
 use crate::api::{CONCURRENT_REQUESTS, Caller, RequestContext};
 use crate::catalog::Queue;
+use crate::catalog::letter_format::dead_letter_queue;
 use crate::memory::limit;
 use crate::refusal::Refusal;
 
@@ -109,9 +110,12 @@ impl Definitions<'_> {
             report.changes.push(Change { queue: name.clone(), subscriber: None, new: open.is_none(), settings, consequences });
         }
         let (existing, mut subscribers) = (self.subscriber_names(&name).await?, Vec::new());
+        let others = self.undefined_subscribers(&name, &existing, &definition.subscribers);
+        report.kept.extend(kept(&name, None, std::mem::take(&mut queue.kept)));
         for (subscriber, settings) in definition.subscribers {
             let planned = self.plan_subscriber(open.as_deref(), queue.record.partitions, &subscriber, settings).await;
-            let plan = planned.map_err(|error| error.in_subscriber(&subscriber))?;
+            let mut plan = planned.map_err(|error| error.in_subscriber(&subscriber))?;
+            report.kept.extend(kept(&name, Some(subscriber.clone()), std::mem::take(&mut plan.kept)));
             if plan.is_new
                 && let Some(other) = existing.iter().find(|other| other.eq_ignore_ascii_case(&subscriber))
             {
@@ -134,7 +138,24 @@ impl Definitions<'_> {
                 subscribers.push((subscriber, plan));
             }
         }
+        report.kept.extend(others);
         Ok((Plan { queue, subscribers }, report))
+    }
+
+    /// Includes those that no definition can have yet receive the queue's messages: the subscribers of its dead-letter queue.
+    fn undefined_subscribers(self, queue: &str, stored: &[String], defined: &BTreeMap<String, Settings>) -> Vec<Kept> {
+        let running = |queue: &str| -> BTreeSet<String> {
+            let open = self.subscriptions.broker.registry.get(queue.as_bytes());
+            open.iter().flat_map(|open| open.subscriptions()).map(|found| found.reporter().name.clone()).collect()
+        };
+        // A subscriber that was registered by writing znodes runs without a stored record.
+        let mut own = running(queue);
+        own.extend(stored.iter().cloned());
+        own.retain(|name| !defined.contains_key(name));
+        let letters = dead_letter_queue(queue);
+        let of_letters = running(&letters);
+        let whole = |queue: &str, name| Kept { queue: queue.to_owned(), subscriber: Some(name), settings: Settings::new() };
+        own.into_iter().map(|name| whole(queue, name)).chain(of_letters.into_iter().map(|name| whole(&letters, name))).collect()
     }
 
     /// `queue` is `None` if it does not exist yet.
@@ -232,6 +253,10 @@ impl Definitions<'_> {
         let secrets = endpoints.read(queue, name, stored.record.secrets).await?;
         Ok(Some(Subscriber::new(stored.record, secrets)))
     }
+}
+
+fn kept(queue: &str, subscriber: Option<String>, settings: Settings) -> Option<Kept> {
+    (!settings.is_empty()).then(|| Kept { queue: queue.to_owned(), subscriber, settings })
 }
 
 /// A dead-letter queue has no definition of its own.

@@ -32,6 +32,8 @@ pub(super) struct QueuePlan {
     /// The queue as it will be.
     pub(super) record: QueueRecord,
     pub(super) differences: BTreeMap<String, Difference>,
+    /// The stored settings that the definition leaves out.
+    pub(super) kept: Settings,
     pub(super) create: Option<TQueueSpec>,
     pub(super) alter: Option<TQueueChanges>,
     pub(super) disable: Option<bool>,
@@ -43,13 +45,11 @@ impl QueuePlan {
         let mut changes = read_changes(&mut given, stored.as_ref().map_or(1, |record| record.partitions))?;
         let configuration = given.take("configuration", |value| table(value, text))?.unwrap_or_default();
         let disabled = given.parse("disabled", values::boolean)?;
-        given.finish()?;
+        let omitted = given.finish()?;
 
         let is_new = stored.is_none();
-        let old = match stored {
-            Some(record) => record,
-            None => QueueRecord::from_spec(&hqueue_json::NewQueue::named(name).into(), 0).map_err(Refusal::invalid)?.1,
-        };
+        let default = QueueRecord::from_spec(&hqueue_json::NewQueue::named(name).into(), 0).map_err(Refusal::invalid)?.1;
+        let old = stored.unwrap_or_else(|| default.clone());
         let mut record = old.clone();
         record.configuration.extend(configuration.clone());
         if is_new {
@@ -62,13 +62,24 @@ impl QueuePlan {
         // Setting the same TTL again would reopen an HBase table, and older brokers cannot set a window.
         changes.ttl_seconds.take_if(|ttl| *ttl == old.ttl_seconds);
         changes.dedup_window_ms.take_if(|window| *window == old.dedup_window_ms());
+        let mut kept = omitted.kept(settings_of(&record), &defaults(&default));
+        let mut attributes = record.attributes();
+        attributes.retain(|key, _| !configuration.contains_key(key));
+        kept.extend((!attributes.is_empty()).then(|| ("configuration".to_owned(), json!(attributes))));
         let create = is_new.then(|| spec(name, &record, &changes, configuration));
         // Altering also completes a growth that was interrupted.
         let alter = (!is_new && (settings_of(&record) != settings_of(&old) || old.growing_from.is_some())).then_some(changes);
         record.state = disabled.map_or(old.state, |disabled| if disabled { QueueState::Disabled } else { QueueState::Enabled });
         let disable = disabled.filter(|_| record.state != old.state);
-        Ok(Self { differences: differences(settings_of(&old), settings_of(&record)), record, create, alter, disable })
+        Ok(Self { differences: differences(settings_of(&old), settings_of(&record)), kept, record, create, alter, disable })
     }
+}
+
+/// Includes the settings that a queue has only with a size limit.
+fn defaults(default: &QueueRecord) -> Settings {
+    let mut all = settings([("when-full", json!(FullPolicy::Reject.name())), ("keep-unread", json!(false))]);
+    all.extend(settings_of(default));
+    all
 }
 
 fn read_changes(given: &mut Given, partitions: i16) -> Result<TQueueChanges, PlanError> {

@@ -51,6 +51,7 @@ impl From<MetadataError> for PlanError {
 pub(super) struct Given {
     values: Settings,
     known: Vec<&'static str>,
+    omitted: Omitted,
 }
 
 impl Given {
@@ -61,7 +62,7 @@ impl Given {
                 return Err(PlanError::invalid(&name, "it is set twice"));
             }
         }
-        Ok(Self { values, known: Vec::new() })
+        Ok(Self { values, known: Vec::new(), omitted: Omitted::default() })
     }
 
     pub(super) fn take<T>(
@@ -70,6 +71,7 @@ impl Given {
         read: impl FnOnce(&Value) -> Result<T, String>,
     ) -> Result<Option<T>, PlanError> {
         self.known.push(name);
+        self.omitted.0.extend((!self.values.contains_key(name)).then_some(name));
         self.values.remove(name).map(|value| read(&value).map_err(|reason| PlanError::invalid(name, reason))).transpose()
     }
 
@@ -83,11 +85,23 @@ impl Given {
     }
 
     /// Rejects the settings that were not taken.
-    pub(super) fn finish(self) -> Result<(), PlanError> {
-        let Some((name, value)) = self.values.first_key_value() else { return Ok(()) };
+    pub(super) fn finish(self) -> Result<Omitted, PlanError> {
+        let Some((name, value)) = self.values.first_key_value() else { return Ok(self.omitted) };
         let nearest = nearest(name, self.known.iter().copied()).unwrap_or_default();
         let hint = if value.is_object() { "; a name that contains a dot needs quotes" } else { "" };
         Err(PlanError::invalid(name, format_args!("there is no such setting here; the nearest is {nearest}{hint}")))
+    }
+}
+
+/// The names of the settings that a definition leaves out.
+#[derive(Default)]
+pub(super) struct Omitted(Vec<&'static str>);
+
+impl Omitted {
+    /// Those of the `current` settings that were left out and do not have their default.
+    pub(super) fn kept(&self, mut current: Settings, defaults: &Settings) -> Settings {
+        current.retain(|name, value| self.0.contains(&name.as_str()) && defaults.get(name) != Some(value));
+        current
     }
 }
 

@@ -81,6 +81,8 @@ pub(super) struct SubscriberPlan {
     headers: Option<String>,
     /// The definition names other topics or partitions than its consumers have chosen, and theirs stay.
     pub(super) yields_to_consumers: bool,
+    /// The stored settings that the definition leaves out.
+    pub(super) kept: Settings,
 }
 
 impl SubscriberPlan {
@@ -109,6 +111,7 @@ impl SubscriberPlan {
                 .flatten()
                 .map(|all| all.join("\n")),
             yields_to_consumers: false,
+            kept: Settings::new(),
         };
         plan.read_selection(&mut given, partitions)?;
         let Subscriber { record, secrets, .. } = &mut plan.new;
@@ -118,12 +121,15 @@ impl SubscriberPlan {
                 (option.values.set)(&mut record.options, text).ok_or(format!("expected {}", option.values.wanted))
             })?;
         }
-        given.finish()?;
+        let omitted = given.finish()?;
         record.options.check().map_err(Refusal::invalid)?;
         let headers =
             plan.headers.as_deref().map(FixedHeaders::parse).transpose().map_err(|why| PlanError::invalid("headers", why))?;
         if plan.addresses.is_some() || plan.signing.is_some() || headers.is_some() {
             *secrets = endpoints.resolve(secrets.as_ref(), record, plan.addresses.clone(), plan.signing.clone(), headers)?;
+        }
+        if !is_new {
+            plan.kept = omitted.kept(plan.new.settings(), &Subscriber::with_defaults().settings());
         }
         Ok(plan)
     }
