@@ -131,3 +131,16 @@ fn a_drop_that_waits_for_a_backup_leaves_the_broker_ready() {
     server.sql("COMMIT PREPARED 'backup'");
     server.wait_until("SELECT count(*) FROM hqueue.queues", "0");
 }
+
+#[test]
+fn neon_is_not_reported_as_unsafe() {
+    let server = Postgres::start_with(&["fsync = off"]);
+    // Neon's storage is connected like a standby.
+    let _storage = server.standby();
+    let [broker] = start([&server.url()], SESSION);
+    let dangers = || warnings(&broker).iter().filter(|warning| warning.contains("can lose acknowledged")).count();
+    wait("an ordinary server is unsafe", PATIENCE, || dangers() == 2);
+    server.configure(&["neon.safekeepers = 'storage:5454'"]);
+    server.reload();
+    wait("Neon is safe", PATIENCE, || warnings(&broker).is_empty());
+}

@@ -10,15 +10,17 @@ const MIN_BLOATED_BYTES: i64 = 32 << 20;
 /// The shared tables wait for autovacuum, so a burst leaves them with many dead rows for a minute.
 const MIN_BLOATED_SHARED_BYTES: i64 = 512 << 20;
 
-/// Neon turns `fsync` off, because a commit waits for its storage service, which appears as the standby `walproposer`.
+/// Neon turns `fsync` off, because a commit waits for its storage service, which is also listed as the standby `walproposer`.
 const SETTINGS: &str = "
-    SELECT current_setting('fsync') = 'off' AND current_setting('synchronous_standby_names') <> 'walproposer',
+    SELECT current_setting('fsync') = 'off' AND NOT is_neon,
            current_setting('autovacuum') = 'off',
-           current_setting('synchronous_standby_names') = '' AND EXISTS (
+           current_setting('synchronous_standby_names') = '' AND NOT is_neon AND EXISTS (
                SELECT FROM pg_stat_replication r
                WHERE application_name NOT IN ('pg_basebackup', 'pg_receivewal')
                  AND NOT EXISTS (SELECT FROM pg_replication_slots WHERE active_pid = r.pid AND slot_type = 'logical')),
-           EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query_start < now() - interval '3s')";
+           EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND query_start < now() - interval '3s')
+    FROM (SELECT current_setting('synchronous_standby_names') = 'walproposer'
+              OR concat(current_setting('neon.safekeepers', true), current_setting('neon.timeline_id', true)) <> '') AS s (is_neon)";
 
 const MISSING: &str = "SELECT name FROM unnest($1::text[]) AS name WHERE to_regclass(name) IS NULL";
 
