@@ -121,6 +121,11 @@ pub trait StoreAdmin: MessageStore {
         Vec::new()
     }
 
+    /// Whether one of an open queue's [`warnings`](Self::warnings) is that acknowledged messages are missing.
+    fn has_lost_messages(&self, _name: &str) -> bool {
+        false
+    }
+
     /// Examines the database behind the store, and returns problems to show in the status of the cluster.
     fn inspect(&self) -> BoxFuture<'_, Vec<String>> {
         Box::pin(ready(Vec::new()))

@@ -49,6 +49,7 @@ pub fn open<'a>(
         limits.tail_bytes = tail_bytes;
         let session = Arc::new(SessionOnly(Lease::new(&coordinator)));
         let store = PostgresStore::new(database, limits, Arc::new(SystemClock::default()), session);
+        store.remember_ids_in(folder.path().join("acknowledged"));
         store.inspect().await.iter().for_each(|warning| tracing::warn!("{warning}"));
         Ok((Arc::new(coordinator) as _, Arc::new(store) as _))
     })

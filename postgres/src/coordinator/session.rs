@@ -44,9 +44,11 @@ impl Session {
         let lease = expiry::lease(self.timeout);
         let late = || Error::new(ErrorKind::Unavailable, format!("the session was not renewed within {lease:?}"));
         let mut lease_until = Instant::now() + lease;
+        let mut renewals = 0;
         loop {
             let sent = Instant::now();
-            let others = timeout_at(lease_until, self.renew()).await.map_err(|_| late())??;
+            let others = timeout_at(lease_until, self.renew(renewals)).await.map_err(|_| late())??;
+            renewals += 1;
             // The process may have been paused, and a lease that has ended is never extended.
             if Instant::now() >= lease_until {
                 return Err(late());
@@ -64,13 +66,14 @@ impl Session {
         self.connection.execute(END, &[&self.id, &None::<i64>]).await.map(drop)
     }
 
-    /// Returns the other sessions.
-    async fn renew(&self) -> Result<Vec<Sighting>, Error> {
+    /// Returns the other sessions. If the database has fewer `renewals`, it was restored from a dump that included this session.
+    async fn renew(&self, renewals: i64) -> Result<Vec<Sighting>, Error> {
         const SQL: &str = "
-            WITH own AS (UPDATE sessions SET renewals = renewals + 1, renewed = clock_timestamp() WHERE id = $1 RETURNING id)
+            WITH own AS (
+                UPDATE sessions SET renewals = renewals + 1, renewed = clock_timestamp() WHERE id = $1 AND renewals >= $2 RETURNING id)
             SELECT id, renewals, timeout_ms, (extract(epoch FROM clock_timestamp() - renewed) * 1000)::bigint
             FROM sessions WHERE EXISTS (SELECT FROM own)";
-        let rows = self.connection.query(SQL, &[&self.id]).await?;
+        let rows = self.connection.query(SQL, &[&self.id, &renewals]).await?;
         if rows.is_empty() {
             return Err(Error::new(ErrorKind::Unavailable, "the session has expired"));
         }

@@ -23,8 +23,10 @@ mod sweep;
 mod tables;
 mod takeover;
 mod upkeep;
+mod witness_file;
 mod write;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -46,6 +48,7 @@ use self::pool::Pool;
 use self::queue::Queue;
 use self::shared::{Shared, failed};
 use self::tables::Table;
+use self::witness_file::WitnessFile;
 use crate::database::Database;
 
 /// Informational requests give up early, so that `status` still answers while the database is down.
@@ -104,6 +107,12 @@ impl PostgresStore {
         let engine = Arc::new(Engine::new(options, clock, Arc::clone(&marks)));
         let upkeep = AbortOnDropHandle::new(tokio::spawn(upkeep::sweep(Arc::clone(&shared), Arc::clone(&engine), marks)));
         Self { shared, engine, upkeep, opening: tokio::sync::Mutex::default() }
+    }
+
+    /// Keeps the last acknowledged ids in this file, so that the store also reports what a restore has lost while it was closed.
+    /// Call it once, before opening a queue.
+    pub fn remember_ids_in(&self, path: PathBuf) {
+        self.shared.witness_file.get_or_init(|| WitnessFile::load(path));
     }
 }
 
@@ -164,7 +173,9 @@ impl MessageStore for PostgresStore {
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             self.upkeep.abort();
+            let queues = self.engine.open_queues();
             self.engine.close().await;
+            upkeep::save_witnesses(&self.shared, &queues).await;
             self.shared.pool.close();
         })
     }
@@ -229,6 +240,10 @@ impl StoreAdmin for PostgresStore {
 
     fn warnings(&self, name: &str) -> Vec<String> {
         self.engine.backend(name).and_then(|backend| backend.queue.witness.warning(name)).into_iter().collect()
+    }
+
+    fn has_lost_messages(&self, name: &str) -> bool {
+        self.engine.backend(name).is_some_and(|backend| backend.queue.witness.warning(name).is_some())
     }
 
     fn inspect(&self) -> BoxFuture<'_, Vec<String>> {

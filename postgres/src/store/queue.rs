@@ -22,7 +22,8 @@ pub(super) struct Queue {
 
 impl Queue {
     pub(super) fn new(shared: Arc<Shared>, table: Table) -> Self {
-        Self { shared, inserts: Inserts::new(&table), table, writing: RwLock::default(), witness: Witness::default() }
+        let witness = Witness::new(shared.witness_file.get().map(|file| file.take(table.uid)).unwrap_or_default());
+        Self { shared, inserts: Inserts::new(&table), table, writing: RwLock::default(), witness }
     }
 
     pub(super) fn client(&self) -> Client<'_> {

@@ -1,17 +1,20 @@
 //! What all queues of a store share.
 
+use std::sync::OnceLock;
 use std::sync::atomic::AtomicU64;
 
 use hqueue_storage::store::StoreError;
 
 use super::pool::Pool;
 use super::reserve::Reserve;
+use super::witness_file::WitnessFile;
 use crate::error::{Error, ErrorKind};
 
 #[derive(Debug)]
 pub(super) struct Shared {
     pub(super) pool: Pool,
     pub(super) reserve: Reserve,
+    pub(super) witness_file: OnceLock<WitnessFile>,
     pub(super) reads: AtomicU64,
     pub(super) read_bytes: AtomicU64,
     pub(super) expired: AtomicU64,
@@ -23,6 +26,7 @@ impl Shared {
         Self {
             pool,
             reserve: Reserve::new(reserves_space),
+            witness_file: OnceLock::new(),
             reads: 0.into(),
             read_bytes: 0.into(),
             expired: 0.into(),

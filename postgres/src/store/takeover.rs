@@ -102,8 +102,11 @@ fn recover(queue: &Queue, name: &str, row: &Row, replaced: i64) -> Result<Acquir
     if tail > summary.last {
         (summary.last, summary.next_number, summary.bytes) = (tail, unsigned(row, "end_number"), unsigned(row, "end_bytes"));
         summary.latest_arrival_ms = row.get("arrival_ms");
-    } else if tail.max(summary.gone.floor()) < summary.last && summary.disordered_to.is_none() {
-        queue.witness.lost(name, partition);
+    } else if let Some(last) = summary.last
+        && tail.max(summary.gone.floor()) < summary.last
+        && summary.disordered_to.is_none()
+    {
+        queue.witness.lost(name, partition, last);
     }
     queue.inserts.raise_ordinal(row.get::<_, Option<i64>>("ordinal").unwrap_or(0));
     let end = Position { number: summary.next_number, bytes: summary.bytes };
@@ -128,7 +131,7 @@ fn recover(queue: &Queue, name: &str, row: &Row, replaced: i64) -> Result<Acquir
         garbage_from: MessageId::MIN,
         receipts_from_ms: 0,
     };
-    Ok(Acquired { summary, receipts: Vec::new(), floor: queue.witness.last(partition), read_only: None, state })
+    Ok(Acquired { summary, receipts: Vec::new(), floor: queue.witness.taken_over(partition), read_only: None, state })
 }
 
 /// Reads the receipts that were copied out of the blocks, and those of the blocks since.

@@ -7,13 +7,15 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use hqueue_protocol::log_gate::LogGate;
 use hqueue_storage::engine::{Engine, OpenQueue};
 use hqueue_storage::marks::Marks;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::backend::PostgresBackend;
 use super::pool::is_transient;
 use super::shared::Shared;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+/// Longer than the time between two renewals of a session, within which a restore is noticed.
+const WITNESS_INTERVAL: Duration = Duration::from_secs(10);
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Their statements share round trips, and a locked queue does not hold up the others.
 const CONCURRENT_QUEUES: usize = 16;
@@ -21,12 +23,22 @@ const CONCURRENT_QUEUES: usize = 16;
 /// Runs retention, keeps the reserve, and looks for lost commits.
 pub(super) async fn sweep(shared: Arc<Shared>, engine: Arc<Engine<PostgresBackend>>, marks: Arc<dyn Marks>) {
     let (mut has_more, warnings) = (false, LogGate::new(LOG_INTERVAL));
+    let mut session = marks.current().map(|mark| mark.session);
+    let mut saved_at = Instant::now();
     loop {
         if !std::mem::take(&mut has_more) {
             sleep(SWEEP_INTERVAL).await;
         }
-        if marks.current().is_some() {
+        if let Some(mark) = marks.current() {
+            // A restore ends the session, even if the server keeps running.
+            if session.replace(mark.session) != Some(mark.session) {
+                engine.open_queues().iter().for_each(|(backend, _)| backend.queue.witness.doubt_all());
+            }
             shared.reserve.replenish(&shared.pool).await;
+        }
+        if saved_at.elapsed() >= WITNESS_INTERVAL {
+            save_witnesses(&shared, &engine.open_queues()).await;
+            saved_at = Instant::now();
         }
         let (mut queues, mut running) = (engine.open_queues().into_iter(), FuturesUnordered::new());
         loop {
@@ -36,6 +48,17 @@ pub(super) async fn sweep(shared: Arc<Shared>, engine: Arc<Engine<PostgresBacken
             let Some(more) = running.next().await else { break };
             has_more |= more;
         }
+    }
+}
+
+/// Writes nothing if nothing was committed or lost since the last call.
+pub(super) async fn save_witnesses(shared: &Shared, queues: &[OpenQueue<PostgresBackend>]) {
+    let mut has_changed = false;
+    for (backend, _) in queues {
+        has_changed |= backend.queue.witness.age();
+    }
+    if let Some(file) = shared.witness_file.get().filter(|_| has_changed) {
+        file.save(queues).await;
     }
 }
 
