@@ -890,10 +890,14 @@ struct TOutboxBacklog {
 struct TClusterStatus {
   1: list<TBrokerStatus> brokers,
   2: list<TQueueSummary> queues,
-  /** A problem with the metadata store, as seen by the broker that answered. */
+  /** Why this status may be incomplete or stale: a broker or the metadata store does not answer, or the caller may monitor no queue. */
   3: optional string trouble,
   /** Conditions that need an operator's attention, as sentences. */
   4: optional list<string> warnings,
+  /** The caller lacks the grant monitor:*, so only some queues and their warnings are included. */
+  5: optional bool partial,
+  /** For brokers: the warnings that concern one queue, by its name. Those under the empty name concern every queue. */
+  6: optional map<string, list<string>> queueWarnings,
   /** The queues that have waiting or failed rows in an outbox. */
   15: optional list<TOutboxBacklog> outbox
 }

@@ -18,6 +18,9 @@ pub struct ClusterStatus {
     trouble: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     warnings: Vec<String>,
+    /// Present if the caller lacks the grant `monitor:*`, so that only some queues and their warnings are included.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partial: Option<bool>,
     /// The queues that have waiting or failed rows in an outbox.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     outbox: Vec<OutboxBacklog>,
@@ -30,6 +33,7 @@ impl From<TClusterStatus> for ClusterStatus {
             queues: list(status.queues),
             trouble: status.trouble,
             warnings: status.warnings.unwrap_or_default(),
+            partial: status.partial.filter(|partial| *partial),
             outbox: list(status.outbox),
         }
     }
@@ -131,6 +135,9 @@ pub struct Overview {
     time_ms: i64,
     brokers: Vec<Broker>,
     warnings: Vec<String>,
+    /// Present if the caller lacks the grant `monitor:*`, so that only some queues and their warnings are included.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    partial: Option<bool>,
     /// A dead-letter queue is listed only if it is offline or has subscribers.
     queues: Vec<QueueOverview>,
     /// The queues that have waiting or failed rows in an outbox.
@@ -145,7 +152,8 @@ impl Overview {
             !summary.name.ends_with(".dlq") || summary.offline > 0 || summary.subscriptions > 0
         });
         let warnings = status.trouble.into_iter().chain(status.warnings.unwrap_or_default()).collect();
-        Self { time_ms, brokers: list(status.brokers), warnings, queues, outbox: list(status.outbox) }
+        let partial = status.partial.filter(|partial| *partial);
+        Self { time_ms, brokers: list(status.brokers), warnings, partial, queues, outbox: list(status.outbox) }
     }
 }
 

@@ -17,6 +17,10 @@ tests:
         values: 0x30 1x30
       - series: hqueue_damaged_blocks_total{instance="b"}
         values: 0x30 1x30
+      - series: hqueue_messages_lost{instance="b",queue="q"}
+        values: 0x30 1x30
+      - series: hqueue_held_back{instance="b",cause="waiting",queue="q",subscriber="s"}
+        values: _x20 1x40
       - series: hqueue_puts_refused_total{instance="b",queue="q"}
         values: 0x24 1x5 2+1x30
       - series: hqueue_subscription_state{instance="b",queue="q",subscriber="s",state="blocked"}
@@ -64,6 +68,8 @@ tests:
           - {labels: '{alertname="HQueuePartitionsOffline"}', value: 1}
           - {labels: '{alertname="HQueueLogFailed"}', value: 1}
           - {labels: '{alertname="HQueueDataCorrupted"}', value: 1}
+          - {labels: '{alertname="HQueueMessagesLost"}', value: 1}
+          - {labels: '{alertname="HQueueMessagesHeldBack"}', value: 1}
           - {labels: '{alertname="HQueuePutsRejected"}', value: 1}
           - {labels: '{alertname="HQueueSubscriptionStuck"}', value: 1}
           - {labels: '{alertname="HQueueSubscriberLagging"}', value: 1}

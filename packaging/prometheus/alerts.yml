@@ -38,6 +38,11 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Broker {{ $labels.instance }} skipped corrupted blocks
+      - alert: HQueueMessagesLost
+        expr: hqueue_messages_lost == 1
+        labels: {severity: critical}
+        annotations:
+          summary: The store has lost acknowledged messages of queue {{ $labels.queue }}, as after a restore or a failover
       - alert: HQueuePutsRejected
         expr: rate(hqueue_puts_refused_total[3m]) > 0
         for: 5m
@@ -50,6 +55,15 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Subscriber {{ $labels.subscriber }} of queue {{ $labels.queue }} is {{ $labels.state }}
+      # The causes that are left out have rules of their own.
+      - alert: HQueueMessagesHeldBack
+        expr: hqueue_held_back{cause!~"offline|puts_rejected|delayed|failing|blocked|broken|keys_waiting"} == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: >-
+            Broker {{ $labels.instance }} holds back messages ({{ $labels.cause }}){{ with $labels.queue }} of queue {{ . }}{{ end }}
+            {{- with $labels.subscriber }} for subscriber {{ . }}{{ end }}
       - alert: HQueueSubscriberLagging
         expr: hqueue_lag_seconds > 900
         for: 5m

@@ -46,6 +46,9 @@ consoleTest(
     }
     await ui.seesNames(["orders"]);
 
+    await broker.post("/queues/orders/subscribers/billing/seek", { position: "latest" });
+    await ui.sees("No problems in the queues that you may monitor.");
+
     broker.revoke("viewer");
     await ui.sees("Your token is no longer valid.");
   },
@@ -58,6 +61,7 @@ consoleTest(
     await broker.createQueue("orders");
     await ui.open("/");
     await signIn({ page, ui }, broker.tokens.shop);
+    await ui.sees("no queue is checked");
     await ui.follow("orders");
     await ui.click("Publish message");
     await ui.submit("Publish", { Topic: "t", Value: "hello" });

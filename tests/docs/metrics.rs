@@ -50,6 +50,7 @@ fn exported(broker: &Broker) -> Families {
     broker.put("q", 0, &["a dead letter"]);
     broker.wait_for_no_lag("q", "s");
     broker.run(&["put", "q", "--topic", "t", "--delay", "1h", "later"]).text();
+    broker.run(&["add_subscriber", "q", "absent", "--from", "earliest"]).text();
     let metrics = broker.metrics();
     let mut families = Families::new();
     for (name, kind) in &metrics.types {

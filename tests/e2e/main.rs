@@ -39,6 +39,7 @@ mod footprint;
 mod graceful_stop;
 mod groups;
 mod hold_delivery;
+mod holdups;
 mod hostile_clients;
 mod http;
 mod idle;

@@ -1,5 +1,7 @@
 //! `status` lists every problem, and `--check` turns them into an exit code.
 
+use hqueue_tests::http::Http;
+use hqueue_tests::security::Security;
 use hqueue_tests::webhook::{Receiver, status};
 use hqueue_tests::{Broker, PATIENCE, wait, wait_for};
 use serde_json::{Value, json};
@@ -71,4 +73,50 @@ fn a_warning_comes_before_the_memory_for_queues_runs_out() {
         broker.run(&["status"]).text().contains("raise --memory-limit")
     });
     assert!(queues > Some(1));
+}
+
+#[test]
+fn a_check_covers_what_its_token_may_monitor_and_fails_if_that_is_nothing() {
+    let security = Security::init();
+    for (name, grant) in [("producer", "produce:*"), ("mistyped", "monitor:ordres"), ("tenant", "monitor:orders")] {
+        security.add(name, &[grant]);
+    }
+    let broker = security.broker(&[]);
+    let run = |principal, words: &[&str]| security.run(&broker, principal, words);
+    let http = |principal, path| {
+        let header = format!("Authorization: Bearer {}", security.token(principal));
+        Http::with_tls(&broker, &security.path("ca.pem")).header(&header).get(path)
+    };
+    run("admin", &["status", "--check"]).text();
+    for queue in ["orders", "payroll"] {
+        run("admin", &["create", queue, "--partitions", "1", "--max-bytes", "100000"]).text();
+    }
+    for blind in ["producer", "mistyped"] {
+        for format in ["text", "json"] {
+            let done = run(blind, &["status", "--check", "--format", format]);
+            assert!(done.code == Some(1) && done.err.contains("no monitor grant"), "{done}");
+        }
+        run(blind, &["status"]).text();
+        run(blind, &["status", "orders", "--check"]).refused(1, &["monitor:orders"]);
+        assert!(http(blind, "status")["trouble"].as_str().unwrap().contains("no monitor grant"));
+        assert!(http(blind, "overview")["warnings"][0].as_str().unwrap().contains("no monitor grant"));
+    }
+
+    let value = "x".repeat(60_000);
+    let overfill = |queue| {
+        let codes = [(); 2].map(|()| run("admin", &["put", queue, "--topic", "t", &value]).code);
+        assert_eq!(codes, [Some(0), Some(1)]);
+    };
+    overfill("payroll");
+    assert_eq!(run("admin", &["status", "--check"]).code, Some(1));
+    let done = run("tenant", &["status", "--check"]);
+    assert!(!done.text().contains("payroll") && done.err.contains("only the queues that you may monitor"), "{done}");
+    assert_eq!([&http("tenant", "status")["partial"], &http("admin", "status")["partial"]], [&json!(true), &Value::Null]);
+
+    overfill("orders");
+    let done = run("tenant", &["status", "--check"]);
+    assert!(done.code == Some(1) && done.err.contains("1 problem: queue orders rejects puts"), "{done}");
+    assert!(!http("tenant", "overview").to_string().contains("payroll"));
+    run("admin", &["put", "orders", "--topic", "t", "fits"]).text();
+    run("tenant", &["status", "--check"]).text();
 }

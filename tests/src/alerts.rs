@@ -42,6 +42,16 @@ fn series(key: &str, before: &Metrics, after: &Metrics) -> Value {
 
 /// Checks that exactly the `expected` alerts fire after the fault, and none before.
 pub fn assert_alerts(before: &Metrics, after: &Metrics, expected: &[&str]) {
+    evaluate(before, after, "", expected);
+}
+
+/// Checks that this alert fires after the fault and not before, whatever the others do.
+pub fn assert_fires(before: &Metrics, after: &Metrics, alert: &str) {
+    evaluate(before, after, &format!("alertname={alert:?}"), &[alert.trim_start_matches("HQueue")]);
+}
+
+/// Compares the alerts that have the label `selector` with those that are `expected`.
+fn evaluate(before: &Metrics, after: &Metrics, selector: &str, expected: &[&str]) {
     // The first call may have to download it.
     static PROMTOOL: Mutex<()> = Mutex::new(());
     let keys: BTreeSet<_> = before.samples.keys().chain(after.samples.keys()).collect();
@@ -51,7 +61,7 @@ pub fn assert_alerts(before: &Metrics, after: &Metrics, expected: &[&str]) {
     let fired = |minutes: u32, until: u32, alerts: &[&str]| {
         let samples: Vec<_> =
             alerts.iter().map(|name| json!({"labels": format!("{{alertname=\"HQueue{name}\"}}"), "value": 1})).collect();
-        let expr = format!("max by (alertname) (max_over_time(ALERTS{{alertstate=\"firing\"}}[{minutes}m]))");
+        let expr = format!("max by (alertname) (max_over_time(ALERTS{{alertstate=\"firing\",{selector}}}[{minutes}m]))");
         json!({"expr": expr, "eval_time": format!("{until}m"), "exp_samples": samples})
     };
     let checks = [fired(15, FAULT_MINUTE - 1, &[]), fired(MINUTES - FAULT_MINUTE, MINUTES, expected)];

@@ -24,6 +24,7 @@ pub mod gateway;
 pub mod hand;
 pub mod hbase;
 mod healthy;
+pub mod holdups;
 pub mod http;
 pub mod letters;
 pub mod load;

@@ -9,6 +9,7 @@ use hqueue_storage::admin::StoreAdmin;
 use super::access::AccessControl;
 use super::outbox_report::OutboxReports;
 use crate::catalog::QueueRegistry;
+use crate::memory::Ledger;
 use crate::peer::Router;
 use crate::subscription::CheckpointUpdater;
 use crate::tasks::TaskScope;
@@ -31,6 +32,7 @@ pub struct Context {
     pub registry: Arc<QueueRegistry>,
     pub router: Arc<Router>,
     pub store: Arc<dyn StoreAdmin>,
+    pub memory: Ledger,
     pub outboxes: Arc<OutboxReports>,
     pub checkpoints: Arc<CheckpointUpdater>,
     /// The broker was started with `--hold-delivery`.

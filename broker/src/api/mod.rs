@@ -54,6 +54,7 @@ pub use self::produce::producer::Producer;
 use self::status::figures::Figures;
 pub use self::status::figures::{INTERVAL_MS, ReadHistory, ReadLag, ReadUsage};
 use self::status::greeter::Greeter;
+pub use self::status::holdups::{self, Holdup};
 use self::status::report::Status;
 pub use self::status::subscription_status::subscription_status;
 pub use self::subscribers::narrowing::Narrowing;

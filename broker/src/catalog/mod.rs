@@ -4,11 +4,14 @@ mod create;
 mod inbox;
 pub mod letter_format;
 mod letter_index;
+mod losses;
+mod put_counters;
 mod queue;
 mod registry;
 
 pub use create::{check_ownership_quota, create_queue, queue_exists, wait_for_owners, wait_until_served};
 pub use inbox::{Change, Inbox, StopRequest};
 pub use letter_index::{LetterIndex, LetterSummary};
+pub use losses::Loss;
 pub use queue::{Queue, store_spec};
 pub use registry::{QueueRegistry, Unavailable};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI16, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI16, Ordering};
 
 use hqueue_metadata::{Assignment, Checkpoint, FullPolicy, QueueRecord, QueueState};
 use hqueue_protocol::filter::Filter;
@@ -15,6 +15,7 @@ use parking_lot::{Mutex, RwLock};
 use uuid::Uuid;
 
 use super::letter_format::is_dead_letter_queue;
+use super::put_counters::{Progress, PutCounters};
 use super::{Inbox, LetterIndex};
 use crate::cluster::{Lease, Ownership};
 use crate::delayed::Scheduler;
@@ -57,17 +58,6 @@ pub struct Queue {
     subscriptions: RwLock<BTreeMap<String, Arc<Subscription>>>,
     assignment: RwLock<Option<Arc<Assignment>>>,
     record: Mutex<(QueueRecord, i32)>,
-}
-
-/// Totals since the broker started.
-#[derive(Debug, Default)]
-pub struct PutCounters {
-    pub messages: AtomicU64,
-    pub bytes: AtomicU64,
-    pub refused: AtomicU64,
-    pub duplicates: AtomicU64,
-    /// Puts without a partition whose messages have different keys.
-    pub mixed_keys: AtomicU64,
 }
 
 impl Queue {
@@ -224,6 +214,24 @@ impl Queue {
 
     pub fn take_subscriptions(&self) -> Vec<Arc<Subscription>> {
         std::mem::take(&mut *self.subscriptions.write()).into_values().collect()
+    }
+
+    /// Counts a put that this broker has rejected as the partition's owner.
+    pub fn count_rejection(&self, refusal: &Refusal) {
+        self.puts.refused.fetch_add(1, Ordering::Relaxed);
+        if refusal.code == TErrorCode::NO_SPACE {
+            self.puts.found_no_room(refusal.message.clone(), self.progress());
+        }
+    }
+
+    /// The error of a recent put that found the queue or the disk full, unless something was stored or altered since.
+    pub fn lack_of_room(&self) -> Option<String> {
+        self.puts.lack_of_room(self.progress())
+    }
+
+    fn progress(&self) -> Progress {
+        let stored = self.puts.messages.load(Ordering::Relaxed) + self.delayed.summary().released;
+        Progress { stored, record_version: self.record.lock().1 }
     }
 
     pub fn check_enabled(&self) -> Result<(), Refusal> {

@@ -10,6 +10,7 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 
 use super::Queue;
+use super::losses::Losses;
 use crate::memory::Footprint;
 use crate::refusal::Refusal;
 
@@ -39,6 +40,7 @@ pub struct Unavailable {
 #[derive(Debug)]
 pub struct QueueRegistry {
     pub footprint: Arc<Footprint>,
+    pub losses: Losses,
     metadata: MetadataStore,
     entries: RwLock<BTreeMap<String, Entry>>,
     changed: watch::Sender<()>,
@@ -46,7 +48,7 @@ pub struct QueueRegistry {
 
 impl QueueRegistry {
     pub fn new(metadata: MetadataStore, footprint: Arc<Footprint>) -> Self {
-        Self { footprint, metadata, entries: RwLock::default(), changed: watch::Sender::default() }
+        Self { footprint, losses: Losses::default(), metadata, entries: RwLock::default(), changed: watch::Sender::default() }
     }
 
     /// Returns the queue if it is ready for requests. Never waits.
@@ -155,6 +157,7 @@ impl QueueRegistry {
 
     /// Adds a queue. Requests see it once the current pass has ended.
     pub fn insert(&self, queue: &Arc<Queue>) {
+        self.losses.forget(queue.name.as_str());
         self.update(queue.name.as_str(), |entry| {
             *entry = Entry { queue: Some(Arc::clone(queue)), opening: true, ..Entry::default() }
         });

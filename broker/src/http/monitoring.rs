@@ -36,7 +36,7 @@ pub(super) fn starting_routes() -> Router {
 }
 
 async fn readyz(State((source, api)): Sources, Extension(peer): Extension<Peer>, headers: HeaderMap) -> (StatusCode, String) {
-    let mut problems = readiness::problems(&source.registry, &source.router, &*source.store);
+    let mut problems = readiness::problems(&source.broker.registry, &source.broker.router, &*source.broker.store);
     if !source.started.load(Ordering::Relaxed) {
         problems.push("the broker is opening its queues".to_owned());
     }

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 
 use super::shared::SharedMemory;
 use super::tenant::Tenant;
@@ -78,6 +79,7 @@ struct Tenants {
 #[derive(Debug)]
 struct Request {
     size: usize,
+    since: Instant,
     /// Receives the amount that was added to the budget.
     granted: oneshot::Sender<usize>,
 }
@@ -114,6 +116,11 @@ impl Budget {
 
     pub fn has_waiters(&self) -> bool {
         self.0.has_waiters.load(SeqCst)
+    }
+
+    /// When the oldest request began to wait.
+    pub(super) fn waiting_since(&self) -> Option<Instant> {
+        self.0.tenants.lock().waiting.values().filter_map(|requests| Some(requests.first_key_value()?.1.since)).min()
     }
 
     /// Counts something that exists already, even beyond the capacity.
@@ -182,7 +189,7 @@ impl Budget {
         if !tenants.waiting.contains_key(&key) {
             tenants.turns.push_back(key);
         }
-        tenants.waiting.entry(key).or_default().insert(ticket, Request { size, granted: sender });
+        tenants.waiting.entry(key).or_default().insert(ticket, Request { size, since: Instant::now(), granted: sender });
         self.0.has_waiters.store(true, SeqCst);
         self.serve(&mut tenants);
         Waiter { budget: self, key, ticket, granted }

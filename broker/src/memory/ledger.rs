@@ -1,14 +1,16 @@
 //! One budget for each row of the plan.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::budget::Budget;
 use super::plan::{MemoryPlan, Use};
 use super::shared::SharedMemory;
 
-#[derive(Debug)]
+/// Clones refer to the same budgets.
+#[derive(Clone, Debug)]
 pub struct Ledger {
-    pub shared: Arc<SharedMemory>,
+    pub(super) shared: Arc<SharedMemory>,
     budgets: Vec<Budget>,
 }
 
@@ -29,6 +31,12 @@ impl Ledger {
             Budget::borrowing(own, plan.max(*of), of.row().share, Arc::clone(&shared))
         };
         Self { budgets: Use::ALL.iter().map(budget).collect(), shared }
+    }
+
+    /// The names of the budgets in which a request has been waiting for this long.
+    pub fn waited_for(&self, time: Duration) -> Vec<&'static str> {
+        let is_late = |of: &&Use| self.budget(**of).waiting_since().is_some_and(|since| since.elapsed() >= time);
+        Use::ALL.iter().filter(is_late).map(|of| of.row().name).collect()
     }
 
     #[expect(clippy::indexing_slicing, reason = "there is a budget for every variant")]

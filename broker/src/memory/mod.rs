@@ -27,7 +27,7 @@ use hqueue_storage::dedup;
 pub use self::budget::{Budget, Reservation, Share};
 pub use self::deliveries::{CacheAccount, DeliveryBudget, TransitPermit, TransitTurn};
 pub use self::footprint::{Charge, Footprint, Size};
-use self::ledger::Ledger;
+pub use self::ledger::Ledger;
 pub use self::plan::{DEFAULT_TAIL_CACHE, MIN_MEMORY_LIMIT, MemoryPlan, Use, cost};
 pub use self::releases::ReleaseBudget;
 pub use self::replies::{ReplyBudget, ReplyMemory};
@@ -49,7 +49,7 @@ pub struct MemoryBudgets {
     pub deliveries: Arc<DeliveryBudget>,
     pub footprint: Arc<Footprint>,
     pub releases: Arc<ReleaseBudget>,
-    ledger: Ledger,
+    pub ledger: Ledger,
 }
 
 /// The state of one budget, in bytes.

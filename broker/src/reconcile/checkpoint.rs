@@ -9,7 +9,7 @@ use hqueue_protocol::generated::TErrorCode;
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::store::Committed;
 
-use crate::catalog::Queue;
+use crate::catalog::{Loss, Queue, QueueRegistry};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
 use crate::subscription::{Checkpointed, Subscription};
@@ -24,6 +24,7 @@ const CONCURRENT_READS: usize = 16;
 /// The subscription that a checkpoint belongs to.
 pub(super) struct Target<'a> {
     pub(super) metadata: &'a MetadataStore,
+    pub(super) registry: &'a QueueRegistry,
     pub(super) placement: &'a Placement,
     pub(super) queue: &'a Queue,
     pub(super) subscription: &'a Subscription,
@@ -58,7 +59,7 @@ impl CheckpointSlot {
 
     pub(super) fn warning(&self) -> Option<String> {
         let (path, count) = (&self.path, self.ahead_by);
-        let cause = "the data directory was restored from a backup, or lost writes";
+        let cause = "the store has lost acknowledged messages, as after a restore from a backup";
         (count > 0).then(|| format!("the log is older than the checkpoint {path} and lacks at least {count} messages: {cause}"))
     }
 
@@ -82,10 +83,15 @@ impl CheckpointSlot {
                 return Ok(Some(fault));
             }
         };
-        if self.stored.is_none() && last < Some(checkpoint.id) && !target.placement.partitions_move() {
+        // HBase rebuilds a partition's lost state from its rows, so it also has no last id once all of them have expired.
+        let is_known = last.is_some() || !target.placement.partitions_move();
+        if self.stored.is_none() && is_known && last < Some(checkpoint.id) {
             // The log will reuse these running numbers, so the checkpoint's no longer applies.
             self.ahead_by = checkpoint.number.take_if(|number| *number > next_number).map_or(0, |number| number - next_number);
-            self.warning().inspect(|warning| tracing::warn!("{warning}"));
+            if let Some(warning) = self.warning() {
+                target.registry.losses.record(target.queue.name.as_str(), Loss::BehindCheckpoint);
+                tracing::warn!(event = "store_behind_checkpoint", "consumed messages are missing: {warning}");
+            }
         }
         target.queue.store.raise_ids(self.partition, checkpoint.id)?;
         self.stored = Some(checkpoint);

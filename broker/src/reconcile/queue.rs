@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::subscribers::Subscribers;
 use super::{Reconciler, drain, exclusive};
-use crate::catalog::{Change, Inbox, Queue, StopRequest, store_spec};
+use crate::catalog::{Change, Inbox, Loss, Queue, StopRequest, store_spec};
 use crate::cluster::Pace;
 use crate::memory::{Charge, Size};
 use crate::partition::CommitWaiters;
@@ -113,6 +113,10 @@ impl<'a> QueueReconciler<'a> {
         let Some(node) = self.watched.node(&path).await? else {
             if let Some(queue) = self.close().await {
                 self.parent.partitions(&queue).release_all().await;
+                // A local log still has the messages, and `status` lists them as data of an unknown queue.
+                if self.parent.placement.partitions_move() && queue.check_enabled().is_ok() && queue.puts.has_acknowledged() {
+                    self.parent.registry.losses.record(&self.name, Loss::Vanished);
+                }
                 tracing::error!(
                     queue = self.name,
                     event = "queue_metadata_missing",

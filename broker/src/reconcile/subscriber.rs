@@ -208,8 +208,8 @@ impl<'a> Subscriber<'a> {
         subscription: &Subscription,
         partitions: std::ops::RangeInclusive<i16>,
     ) -> Result<(), Refusal> {
-        let Reconciler { metadata, placement, .. } = self.parent;
-        let target = &Target { metadata, placement, queue: &self.queue, subscription };
+        let Reconciler { metadata, registry, placement, .. } = self.parent;
+        let target = &Target { metadata, registry, placement, queue: &self.queue, subscription };
         let mut updates = Vec::new();
         for (partition, slot) in self.slots.range_mut(partitions) {
             let waker = self.queue.inbox.waker(Change::Checkpoint(Arc::clone(&self.name), *partition));

@@ -21,7 +21,7 @@ use super::secure_start::{restrict_data, secure_cluster, warn_if_open};
 use super::services::{Foundation, Services};
 use super::start_error::StartError;
 use super::stores::Stores;
-use crate::api::BrokerIdentity;
+use crate::api::{BrokerIdentity, holdups};
 use crate::cluster::SessionBook;
 use crate::http::{self, Guard, MetricsSource};
 use crate::memory::MemoryBudgets;
@@ -85,11 +85,7 @@ impl Broker {
         let (server, context) = (services.thrift_server(&memory, config.max_message_bytes)?, &services.context);
         let failures = FailureFile::start(folder.path(), Arc::clone(&services.calls.failures), &context.scope).await;
         let source = Arc::new(MetricsSource {
-            access: Arc::clone(&context.access),
-            registry: Arc::clone(&context.registry),
-            router: Arc::clone(&context.router),
-            store: Arc::clone(&context.store),
-            outboxes: Arc::clone(&context.outboxes),
+            broker: Arc::clone(context),
             server: server.counters(),
             http_responses: Default::default(),
             memory,
@@ -194,6 +190,7 @@ async fn start_services(
     let services = Services::start(foundation, memory).await?;
     let api = Arc::clone(&services.api);
     services.context.scope.spawn_until_stop(async move { api.figures().record_history().await });
+    services.context.scope.spawn_until_stop(holdups::log_holdups(Arc::clone(&services.context)));
     services.reconciler.loaded(LISTEN_DELAY).await;
     for path in folder.unknown_queues(|name| services.context.registry.contains(name)) {
         tracing::warn!(

@@ -96,6 +96,7 @@ impl Services {
             store,
             checkpoints,
             hold_delivery,
+            memory: memory.ledger.clone(),
             outboxes: Arc::default(),
             scope: scope.clone(),
         });

@@ -23,7 +23,7 @@ pub(crate) struct Status {
     /// The queue to show in detail. By default, all brokers and queues are summarized.
     #[arg(value_parser = values::queue)]
     queue: Option<String>,
-    /// Exit with 1 if there is any problem.
+    /// Exit with 1 if there is any problem, or if you may monitor no queue.
     ///
     /// By default, problems are listed and the exit code is 0.
     #[arg(long)]

@@ -9,7 +9,7 @@ use hqueue_json::rfc3339;
 use super::table::Table;
 use super::{escaped, trouble};
 use crate::failure::Failure;
-use crate::stderr::say;
+use crate::stderr::{note, say};
 use crate::stdout::stdout;
 
 /// `list`.
@@ -58,6 +58,9 @@ pub(crate) fn print_cluster_text(report: &ClusterReport, subscribers: &Subscribe
     let mut out = stdout();
     if let Some(trouble) = &status.trouble {
         say(format_args!("hqueue: {}", escaped(trouble.as_bytes())));
+    }
+    if report.is_partial && !status.queues.is_empty() {
+        note("only the queues that you may monitor are shown and checked; the whole cluster needs the grant monitor:*");
     }
     let mut brokers = Table::new(&["BROKER", "ADDRESS", "STATE", ">PARTITIONS", "SESSION", "VERSION", ""]);
     for b in &status.brokers {

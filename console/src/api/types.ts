@@ -12,6 +12,7 @@ export interface Overview {
   time_ms: number;
   brokers: Broker[];
   warnings: string[];
+  partial?: boolean;
   queues: QueueOverview[];
   outbox?: OutboxBacklog[];
 }

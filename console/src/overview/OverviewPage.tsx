@@ -17,7 +17,7 @@ export const OverviewPage = () => (
     <Loaded from={useCluster()}>
       {(cluster) => (
         <>
-          <Problems problems={cluster.problems} />
+          <Problems problems={cluster.problems} isPartial={cluster.isPartial} />
           <Totals {...cluster} />
           {cluster.queues.length > 0 && <TrafficCharts live={cluster.traffic} />}
           <QueueList title="Queues" queues={cluster.queues} />

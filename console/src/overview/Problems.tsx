@@ -8,12 +8,13 @@ import type { Problem } from "./health";
 
 const COLLAPSED = 5;
 
-export function Problems({ problems }: { problems: Problem[] }) {
+export function Problems({ problems, isPartial }: { problems: Problem[]; isPartial: boolean }) {
   const [expanded, setExpanded] = useState(false);
   if (!problems.length)
     return (
       <Notice tone="good">
-        <strong>No problems.</strong> Brokers are online and subscribers are keeping up.
+        <strong>{isPartial ? "No problems in the queues that you may monitor." : "No problems."}</strong> Brokers are online and
+        subscribers are keeping up.
       </Notice>
     );
   const toggle = (

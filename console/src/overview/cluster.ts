@@ -13,6 +13,7 @@ export interface ClusterState {
   queues: QueueRow[];
   outbox?: OutboxBacklog[];
   problems: Problem[];
+  isPartial: boolean;
   traffic: Traffic[];
 }
 
@@ -31,6 +32,7 @@ export function useClusterPolling(): Resource<ClusterState> {
       queues,
       outbox: overview.outbox,
       problems: findProblems(overview),
+      isPartial: !!overview.partial,
       traffic: history.total,
     };
   };

@@ -7450,21 +7450,27 @@ impl Default for TOutboxBacklog {
 pub struct TClusterStatus {
   pub brokers: Option<Vec<TBrokerStatus>>,
   pub queues: Option<Vec<TQueueSummary>>,
-  /// A problem with the metadata store, as seen by the broker that answered.
+  /// Why this status may be incomplete or stale: a broker or the metadata store does not answer, or the caller may monitor no queue.
   pub trouble: Option<String>,
   /// Conditions that need an operator's attention, as sentences.
   pub warnings: Option<Vec<String>>,
+  /// The caller lacks the grant monitor:*, so only some queues and their warnings are included.
+  pub partial: Option<bool>,
+  /// For brokers: the warnings that concern one queue, by its name. Those under the empty name concern every queue.
+  pub queue_warnings: Option<BTreeMap<String, Vec<String>>>,
   /// The queues that have waiting or failed rows in an outbox.
   pub outbox: Option<Vec<TOutboxBacklog>>,
 }
 
 impl TClusterStatus {
-  pub fn new<F1, F2, F3, F4, F15>(brokers: F1, queues: F2, trouble: F3, warnings: F4, outbox: F15) -> TClusterStatus where F1: Into<Option<Vec<TBrokerStatus>>>, F2: Into<Option<Vec<TQueueSummary>>>, F3: Into<Option<String>>, F4: Into<Option<Vec<String>>>, F15: Into<Option<Vec<TOutboxBacklog>>> {
+  pub fn new<F1, F2, F3, F4, F5, F6, F15>(brokers: F1, queues: F2, trouble: F3, warnings: F4, partial: F5, queue_warnings: F6, outbox: F15) -> TClusterStatus where F1: Into<Option<Vec<TBrokerStatus>>>, F2: Into<Option<Vec<TQueueSummary>>>, F3: Into<Option<String>>, F4: Into<Option<Vec<String>>>, F5: Into<Option<bool>>, F6: Into<Option<BTreeMap<String, Vec<String>>>>, F15: Into<Option<Vec<TOutboxBacklog>>> {
     TClusterStatus {
       brokers: brokers.into(),
       queues: queues.into(),
       trouble: trouble.into(),
       warnings: warnings.into(),
+      partial: partial.into(),
+      queue_warnings: queue_warnings.into(),
       outbox: outbox.into(),
     }
   }
@@ -7477,6 +7483,8 @@ impl TSerializable for TClusterStatus {
     let mut f_2: Option<Vec<TQueueSummary>> = Some(Vec::new());
     let mut f_3: Option<String> = None;
     let mut f_4: Option<Vec<String>> = None;
+    let mut f_5: Option<bool> = None;
+    let mut f_6: Option<BTreeMap<String, Vec<String>>> = None;
     let mut f_15: Option<Vec<TOutboxBacklog>> = None;
     loop {
       let field_ident = i_prot.read_field_begin()?;
@@ -7519,12 +7527,33 @@ impl TSerializable for TClusterStatus {
           i_prot.read_list_end()?;
           f_4 = Some(val);
         },
+        5 => {
+          let val = i_prot.read_bool()?;
+          f_5 = Some(val);
+        },
+        6 => {
+          let map_ident = i_prot.read_map_begin()?;
+          let mut val: BTreeMap<String, Vec<String>> = BTreeMap::new();
+          for _ in 0..map_ident.size {
+            let map_key_74 = i_prot.read_string()?;
+            let list_ident = i_prot.read_list_begin()?;
+            let mut map_val_75: Vec<String> = Vec::with_capacity(list_ident.size as usize);
+            for _ in 0..list_ident.size {
+              let list_elem_76 = i_prot.read_string()?;
+              map_val_75.push(list_elem_76);
+            }
+            i_prot.read_list_end()?;
+            val.insert(map_key_74, map_val_75);
+          }
+          i_prot.read_map_end()?;
+          f_6 = Some(val);
+        },
         15 => {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TOutboxBacklog> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_74 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_74);
+            let list_elem_77 = TOutboxBacklog::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_77);
           }
           i_prot.read_list_end()?;
           f_15 = Some(val);
@@ -7541,6 +7570,8 @@ impl TSerializable for TClusterStatus {
       queues: f_2,
       trouble: f_3,
       warnings: f_4,
+      partial: f_5,
+      queue_warnings: f_6,
       outbox: f_15,
     };
     Ok(ret)
@@ -7580,6 +7611,25 @@ impl TSerializable for TClusterStatus {
       o_prot.write_list_end()?;
       o_prot.write_field_end()?
     }
+    if let Some(fld_var) = self.partial {
+      o_prot.write_field_begin(&TFieldIdentifier::new("partial", TType::Bool, 5))?;
+      o_prot.write_bool(fld_var)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.queue_warnings {
+      o_prot.write_field_begin(&TFieldIdentifier::new("queueWarnings", TType::Map, 6))?;
+      o_prot.write_map_begin(&TMapIdentifier::new(TType::String, TType::List, fld_var.len() as i32))?;
+      for (k, v) in fld_var {
+        o_prot.write_string(k)?;
+        o_prot.write_list_begin(&TListIdentifier::new(TType::String, v.len() as i32))?;
+        for e in v {
+          o_prot.write_string(e)?;
+        }
+        o_prot.write_list_end()?;
+      }
+      o_prot.write_map_end()?;
+      o_prot.write_field_end()?
+    }
     if let Some(ref fld_var) = self.outbox {
       o_prot.write_field_begin(&TFieldIdentifier::new("outbox", TType::List, 15))?;
       o_prot.write_list_begin(&TListIdentifier::new(TType::Struct, fld_var.len() as i32))?;
@@ -7601,6 +7651,8 @@ impl Default for TClusterStatus {
       queues: Some(Vec::new()),
       trouble: Some("".to_owned()),
       warnings: Some(Vec::new()),
+      partial: Some(false),
+      queue_warnings: Some(BTreeMap::new()),
       outbox: Some(Vec::new()),
     }
   }
@@ -7850,8 +7902,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_75 = i_prot.read_i16()?;
-            val.push(list_elem_75);
+            let list_elem_78 = i_prot.read_i16()?;
+            val.push(list_elem_78);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -8099,8 +8151,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_76 = i_prot.read_string()?;
-            val.push(list_elem_76);
+            let list_elem_79 = i_prot.read_string()?;
+            val.push(list_elem_79);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -8109,8 +8161,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_77 = i_prot.read_bytes()?;
-            val.push(list_elem_77);
+            let list_elem_80 = i_prot.read_bytes()?;
+            val.push(list_elem_80);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -8119,9 +8171,9 @@ impl TSerializable for TSubscriberChanges {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_78 = i_prot.read_string()?;
-            let map_val_79 = i_prot.read_string()?;
-            val.insert(map_key_78, map_val_79);
+            let map_key_81 = i_prot.read_string()?;
+            let map_val_82 = i_prot.read_string()?;
+            val.insert(map_key_81, map_val_82);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -8130,8 +8182,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_80 = i_prot.read_string()?;
-            val.push(list_elem_80);
+            let list_elem_83 = i_prot.read_string()?;
+            val.push(list_elem_83);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -8609,8 +8661,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_81 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_81);
+            let list_elem_84 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_84);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -12217,8 +12269,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_82 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_82);
+            let list_elem_85 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_85);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -12511,8 +12563,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_83 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_83);
+            let list_elem_86 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_86);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -12768,8 +12820,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_84 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_84);
+            let list_elem_87 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_87);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -12958,8 +13010,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_85 = i_prot.read_bytes()?;
-            val.push(list_elem_85);
+            let list_elem_88 = i_prot.read_bytes()?;
+            val.push(list_elem_88);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -13093,8 +13145,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_86 = i_prot.read_bytes()?;
-            val.push(list_elem_86);
+            let list_elem_89 = i_prot.read_bytes()?;
+            val.push(list_elem_89);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -13174,8 +13226,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_87 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_87);
+            let list_elem_90 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_90);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -14492,8 +14544,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_88 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_88);
+            let list_elem_91 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_91);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -14851,8 +14903,8 @@ impl HQueueServicePublishManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_89 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_89);
+            let list_elem_92 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_92);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -14932,8 +14984,8 @@ impl HQueueServicePublishManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_90 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_90);
+            let list_elem_93 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_93);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -19366,8 +19418,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_91 = i_prot.read_string()?;
-            val.push(list_elem_91);
+            let list_elem_94 = i_prot.read_string()?;
+            val.push(list_elem_94);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -19489,8 +19541,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_92 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_92);
+            let list_elem_95 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_95);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20341,9 +20393,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_93 = i_prot.read_string()?;
-            let map_val_94 = i_prot.read_string()?;
-            val.insert(map_key_93, map_val_94);
+            let map_key_96 = i_prot.read_string()?;
+            let map_val_97 = i_prot.read_string()?;
+            val.insert(map_key_96, map_val_97);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -20715,8 +20767,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_95 = i_prot.read_i16()?;
-            val.push(list_elem_95);
+            let list_elem_98 = i_prot.read_i16()?;
+            val.push(list_elem_98);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -20856,8 +20908,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_96 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_96);
+            let list_elem_99 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_99);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -21013,8 +21065,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_97 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_97);
+            let list_elem_100 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_100);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -21382,8 +21434,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_98 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_98);
+            let list_elem_101 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_101);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -22245,8 +22297,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_99 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_99);
+            let list_elem_102 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_102);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -22493,8 +22545,8 @@ impl HQueueAdminServiceReadBackupResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBackupPart> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_100 = TBackupPart::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_100);
+            let list_elem_103 = TBackupPart::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_103);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -22754,8 +22806,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_101 = i_prot.read_string()?;
-            val.push(list_elem_101);
+            let list_elem_104 = i_prot.read_string()?;
+            val.push(list_elem_104);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -23250,8 +23302,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_102 = i_prot.read_i16()?;
-            val.push(list_elem_102);
+            let list_elem_105 = i_prot.read_i16()?;
+            val.push(list_elem_105);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -23719,8 +23771,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_103 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_103);
+            let list_elem_106 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_106);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -24054,8 +24106,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_104 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_104);
+            let list_elem_107 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_107);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -24140,8 +24192,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_105 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_105);
+            let list_elem_108 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_108);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -26507,8 +26559,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_106 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_106);
+            let list_elem_109 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_109);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -26745,8 +26797,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_107 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_107);
+            let list_elem_110 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_110);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -26832,8 +26884,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_108 = i_prot.read_i16()?;
-            val.push(list_elem_108);
+            let list_elem_111 = i_prot.read_i16()?;
+            val.push(list_elem_111);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -26923,8 +26975,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_109 = i_prot.read_i16()?;
-            val.push(list_elem_109);
+            let list_elem_112 = i_prot.read_i16()?;
+            val.push(list_elem_112);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);

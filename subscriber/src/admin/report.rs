@@ -25,6 +25,8 @@ pub struct ClusterReport {
     pub dead_letters: BTreeMap<String, BTreeMap<String, i64>>,
     /// Conditions that need an operator's attention.
     pub warnings: Vec<String>,
+    /// The caller lacks the grant `monitor:*`, so only some queues and their warnings are included.
+    pub is_partial: bool,
 }
 
 /// The status of a queue, with diagnostics.
@@ -109,7 +111,8 @@ impl ClusterReport {
         let versions = status.brokers.iter().flatten().filter_map(|b| b.name.clone().zip(b.version.clone())).collect();
         let queues = status.queues.iter_mut().flatten();
         let dead_letters = queues.filter_map(|queue| Some((text(queue.name.clone()), queue.dead_letters.take()?))).collect();
-        Self { versions, dead_letters, warnings: status.warnings.take().unwrap_or_default(), status: status.into() }
+        let is_partial = status.partial == Some(true);
+        Self { versions, dead_letters, is_partial, warnings: status.warnings.take().unwrap_or_default(), status: status.into() }
     }
 }
 

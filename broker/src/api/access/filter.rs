@@ -1,9 +1,12 @@
 //! Removes from a result the queues, message keys and webhook responses that its caller may not see.
 
+use std::collections::BTreeSet;
+
 use hqueue_protocol::generated::{TAttempts, TClusterStatus, TExplanation, TQueueDescription, TQueueStatus, TSubscriptionStatus};
 use hqueue_protocol::rpc;
 use hqueue_security::{Action, Principal};
 
+use crate::api::status::warnings::EVERY_QUEUE;
 use crate::explain::hide_key;
 use crate::webhook::without_excerpt;
 
@@ -29,9 +32,21 @@ impl Filter<TClusterStatus> for rpc::ClusterStatusArgs {
         if let Some(outbox) = &mut status.outbox {
             outbox.retain(|rows| rows.queue.as_ref().is_some_and(|name| principal.may(Action::Monitor, name.as_bytes(), None)));
         }
-        if !principal.may_everywhere(Action::Monitor) {
-            // They name other queues. A queue's own warnings are also in its status.
-            status.warnings = Some(Vec::new());
+        let mut by_queue = status.queue_warnings.take().unwrap_or_default();
+        if principal.may_everywhere(Action::Monitor) {
+            return;
+        }
+        status.partial = Some(true);
+        let sees_a_queue = status.queues.as_ref().is_some_and(|queues| !queues.is_empty());
+        // The other warnings may name any queue.
+        by_queue.retain(|queue, _| match queue.as_str() {
+            EVERY_QUEUE => sees_a_queue,
+            queue => principal.may(Action::Monitor, queue.as_bytes(), None),
+        });
+        status.warnings = Some(by_queue.into_values().flatten().collect::<BTreeSet<_>>().into_iter().collect());
+        if !sees_a_queue {
+            let name = principal.name();
+            status.trouble.get_or_insert(format!("no queue is checked: {name} has no monitor grant on any existing queue"));
         }
     }
 }

@@ -218,6 +218,6 @@ fn check_owned(queue: &Queue, partition: i16, guard: &Stay) -> Result<(), Refusa
 }
 
 pub fn rejected(queue: &Queue, refusal: Refusal) -> Refusal {
-    queue.puts.refused.fetch_add(1, Relaxed);
+    queue.count_rejection(&refusal);
     refusal
 }

@@ -6,7 +6,9 @@ use std::time::Duration;
 use futures_util::stream::{FuturesOrdered, StreamExt};
 use hqueue_storage::admin::{Capabilities, StoreAdmin};
 
-use crate::catalog::{Queue, QueueRegistry};
+use super::holdups;
+use crate::api::context::Context;
+use crate::catalog::{Loss, Queue, QueueRegistry};
 use crate::placement::Placement;
 use crate::refusal::Refusal;
 
@@ -53,14 +55,13 @@ impl StoreProbe {
 }
 
 /// What is wrong with an open queue on this broker.
-pub async fn queue_warnings(queue: &Queue, registry: &QueueRegistry, placement: &Placement, broker: &str) -> Vec<String> {
+pub async fn queue_warnings(context: &Context, queue: &Queue) -> Vec<String> {
     let name = queue.name.as_str();
+    let broker = context.identity.name.as_str();
     let mut warnings = Vec::new();
-    warnings.extend(registry.error(name).map(|error| format!("queue {name} on {broker}: {error}")));
-    warnings.extend(queue.store.write_failure().map(|failure| format!("queue {name} rejects puts on {broker}: {failure}")));
-    let blocked = queue.delayed.summary().error;
-    warnings.extend(blocked.map(|error| format!("queue {name} cannot release delayed messages on {broker}: {error}")));
-    if let Placement::Pinned(_) = placement {
+    warnings.extend(context.registry.error(name).map(|error| format!("queue {name} on {broker}: {error}")));
+    warnings.extend(holdups::warnings(holdups::of_queue(context, queue)));
+    if let Placement::Pinned(_) = context.router.placement() {
         let mut stranded = 0;
         for p in (0..queue.partitions()).filter(|p| queue.assigned_broker(*p).is_some_and(|assigned| *assigned != *broker)) {
             if queue.store.committed(p).is_ok_and(|committed| committed.last.is_some()) {
@@ -74,7 +75,19 @@ pub async fn queue_warnings(queue: &Queue, registry: &QueueRegistry, placement: 
             ));
         }
     }
+    warnings.extend(context.store.warnings(name));
     warnings
+}
+
+/// The name of each queue that has vanished, and its warning.
+pub fn vanished_queues(registry: &QueueRegistry) -> impl Iterator<Item = (String, String)> {
+    registry.losses.recent().into_iter().filter(|(_, loss)| *loss == Loss::Vanished).map(|(name, _)| {
+        let warning = format!(
+            "queue {name} has vanished without a drop: a restore has lost acknowledged messages, or its metadata was deleted \
+             (docs/recovery.md)"
+        );
+        (name, warning)
+    })
 }
 
 /// Lists data on this broker's disk that no queue serves, optionally for one queue name.

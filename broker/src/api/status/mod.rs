@@ -3,8 +3,10 @@
 pub mod diagnostics;
 pub mod figures;
 pub mod greeter;
+pub mod holdups;
 mod keys;
 pub mod merge;
 pub mod report;
 pub mod subscription_status;
 pub mod summary;
+pub mod warnings;

@@ -10,10 +10,11 @@ use hqueue_protocol::generated::{
 use hqueue_protocol::rpc;
 use hqueue_storage::store::PartitionStatistics;
 
-use super::diagnostics::{StoreProbe, queue_warnings, unserved_data};
+use super::diagnostics::{StoreProbe, queue_warnings, unserved_data, vanished_queues};
 use super::merge::{is_online, merge_statuses, merge_summaries, union};
 use super::subscription_status::{in_detail, lag, omits_partitions, or_default_if_unowned};
-use super::summary;
+use super::warnings::{EVERY_QUEUE, Warnings};
+use super::{holdups, summary};
 use crate::api::RequestContext;
 use crate::api::context::{BrokerIdentity, Context};
 use crate::catalog::letter_format::dead_letter_queue;
@@ -133,7 +134,7 @@ impl Status {
                     subscriptions
                         .push(in_detail(&subscription, &probe.read(lag(&queue, &subscription)).await.unwrap_or_default()));
                 }
-                warnings.extend(self.open_queue_warnings(&queue).await);
+                warnings.extend(queue_warnings(&self.broker, &queue).await);
                 warnings.extend(self.dead_letter_warning(&queue));
                 queue.record().0.state
             }
@@ -155,7 +156,7 @@ impl Status {
             }
         };
         warnings.extend(self.outage_warning());
-        warnings.extend(self.hold_warning());
+        warnings.extend(holdups::warnings(holdups::of_broker(&self.broker)));
         warnings.extend(self.broker.router.conflict());
         warnings.extend(probe.warning(&self.broker.identity.name));
         Ok(TQueueStatus {
@@ -189,6 +190,9 @@ impl Status {
                 continue;
             };
             status.warnings = union(status.warnings, report.warnings);
+            for (queue, warnings) in report.queue_warnings.unwrap_or_default() {
+                status.queue_warnings.get_or_insert_default().entry(queue).or_default().extend(warnings);
+            }
             status.outbox = union(status.outbox, report.outbox);
             // Only a broker itself knows whether it is the balancer.
             if let Some(known) = status.brokers.iter_mut().flatten().find(|known| known.name.as_ref() == Some(&broker)) {
@@ -200,14 +204,18 @@ impl Status {
 
     pub async fn cluster_local(&self, _: RequestContext, _: rpc::ClusterStatusArgs) -> Result<TClusterStatus, Refusal> {
         let (mut queues, probe) = (BTreeMap::new(), StoreProbe::new(&*self.broker.store));
-        let mut warnings = unserved_data(&*self.broker.store, &self.broker.registry, &self.broker.identity.name, None).await;
-        warnings.extend(self.broker.access.warnings().iter().map(|warning| format!("{}: {warning}", self.broker.identity.name)));
-        warnings
-            .extend(self.broker.registry.footprint.warning().map(|warning| format!("{}: {warning}", self.broker.identity.name)));
-        warnings.extend(self.hold_warning());
+        let name = &self.broker.identity.name;
+        let mut warnings = Warnings::default();
+        warnings.of_cluster(unserved_data(&*self.broker.store, &self.broker.registry, name, None).await);
+        warnings.of_cluster(self.broker.access.warnings().iter().map(|warning| format!("{name}: {warning}")));
+        warnings.of_cluster(self.broker.registry.footprint.warning().map(|warning| format!("{name}: {warning}")));
+        warnings.of_queue(EVERY_QUEUE, holdups::warnings(holdups::of_broker(&self.broker)));
+        for (queue, warning) in vanished_queues(&self.broker.registry) {
+            warnings.of_queue(&queue, [warning]);
+        }
         for queue in self.broker.registry.unavailable() {
             queues.insert(queue.name.clone(), summary::unavailable(&queue));
-            warnings.push(self.warning(&queue));
+            warnings.of_queue(&queue.name, [self.warning(&queue)]);
         }
         let summarize = |queue: Arc<Queue>| {
             let probe = &probe;
@@ -215,21 +223,28 @@ impl Status {
         };
         for (summary, queue) in probe.each(self.broker.registry.queues(), summarize).await {
             queues.insert(queue.name.to_string(), summary);
-            warnings.extend(self.open_queue_warnings(&queue).await);
+            warnings.of_queue(queue.name.as_str(), queue_warnings(&self.broker, &queue).await);
         }
         match self.outage_warning() {
-            Some(outage) => warnings.push(outage),
-            None => warnings.extend(self.broker.store.inspect().await),
+            Some(outage) => warnings.of_queue(EVERY_QUEUE, [outage]),
+            None => warnings.of_cluster(self.broker.store.inspect().await),
         }
-        warnings.extend(self.broker.router.conflict());
-        warnings.extend(probe.warning(&self.broker.identity.name));
-        warnings.extend(self.broker.outboxes.warnings(&self.broker.identity.name));
+        warnings.of_queue(EVERY_QUEUE, self.broker.router.conflict());
+        warnings.of_cluster(probe.warning(name));
+        warnings.of_cluster(self.broker.outboxes.warnings(name));
+        // These are among the outboxes' warnings above.
+        let backlogs = self.broker.outboxes.backlogs();
+        for queue in backlogs.iter().filter_map(|backlog| backlog.queue.as_ref()) {
+            warnings.by_queue.entry(queue.clone()).or_default().extend(self.broker.outboxes.queue_warnings(queue.as_bytes()));
+        }
         Ok(TClusterStatus {
-            outbox: Some(self.broker.outboxes.backlogs()),
+            outbox: Some(backlogs),
             brokers: Some(self.brokers()),
             queues: Some(queues.into_values().collect()),
             trouble: self.session_warning(),
-            warnings: Some(warnings),
+            warnings: Some(warnings.all),
+            queue_warnings: Some(warnings.by_queue),
+            partial: None,
         })
     }
 
@@ -269,13 +284,7 @@ impl Status {
     }
 
     fn warning(&self, queue: &Unavailable) -> String {
-        format!("queue {} is offline on broker {}: {}", queue.name, self.broker.identity.name, queue.reason)
-    }
-
-    async fn open_queue_warnings(&self, queue: &Queue) -> Vec<String> {
-        let warnings =
-            queue_warnings(queue, &self.broker.registry, self.broker.router.placement(), &self.broker.identity.name).await;
-        [warnings, self.broker.store.warnings(queue.name.as_str())].concat()
+        holdups::of_unavailable(&self.broker, queue).text
     }
 
     /// Only the owner of the dead-letter queue counts the letters. Without one, a missing count must not be read as zero.
@@ -290,11 +299,6 @@ impl Status {
     fn session_warning(&self) -> Option<String> {
         let consequence = "it accepts no puts, and its view of other brokers may be stale";
         (!self.broker.router.has_session()).then(|| format!("{}: {consequence}", self.broker.router.lease().cut_off()))
-    }
-
-    fn hold_warning(&self) -> Option<String> {
-        let Context { hold_delivery, identity, .. } = &*self.broker;
-        hold_delivery.then(|| format!("{} pushes nothing, because it was started with --hold-delivery", identity.name))
     }
 
     fn outage_warning(&self) -> Option<String> {

@@ -137,6 +137,30 @@ async fn partition_lag(queue: &Queue, worker: &Arc<SubscriptionWorker>, max_insp
     })
 }
 
+/// Reads as few messages as possible, so the lag of a subscriber with a filter may be an upper bound.
+pub async fn count_lag(queue: &Queue, subscription: &Subscription) -> Result<u64, Refusal> {
+    subscription.catch_up();
+    let mut lag = 0;
+    for worker in subscription.workers() {
+        let (partition, from) = (worker.partition(), worker.checkpoint().id.successor());
+        if or_default_if_unowned(queue.store.committed(partition))?.last < Some(from) {
+            continue;
+        }
+        let (filter, topics) = (worker.filter(), worker.filter().store_topics());
+        let backlog = if filter.conditions().is_empty() {
+            queue.store.backlog(partition, from, Arc::clone(&topics)).await?
+        } else {
+            Some(queue.backlog(&worker, 0).await?)
+        };
+        let (count, oldest) = match backlog {
+            Some(backlog) => (backlog.count, backlog.oldest),
+            None => (queue.store.count_from(partition, from, topics, 0).await?, None),
+        };
+        lag += worker.lag(count.messages, oldest).await?;
+    }
+    Ok(lag)
+}
+
 /// Whether a merged status lacks a partition that the subscriber reads, because its owner has not started a worker yet.
 pub fn omits_partitions(queue: &Queue, status: &TSubscriptionStatus) -> bool {
     let reported: BTreeSet<i16> = status.checkpoints.iter().flatten().filter_map(|checkpoint| checkpoint.partition).collect();

@@ -4,6 +4,7 @@ mod cluster;
 mod dead_letters;
 mod deadline;
 mod delayed;
+mod holdups;
 mod outbox;
 mod queues;
 mod responses;
@@ -18,7 +19,6 @@ use std::sync::atomic::AtomicBool;
 
 use futures_util::stream::{self, StreamExt};
 use hqueue_protocol::server::ServerCounters;
-use hqueue_storage::admin::StoreAdmin;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;
 
@@ -26,6 +26,7 @@ use self::cluster::cluster_metrics;
 use self::dead_letters::DeadLetterMetrics;
 use self::deadline::Deadline;
 use self::delayed::DelayedMetrics;
+use self::holdups::{HoldupMetrics, loss_metrics};
 use self::outbox::outbox_metrics;
 use self::queues::QueueMetrics;
 use self::responses::ResponseCounters;
@@ -33,11 +34,10 @@ use self::security::security_metrics;
 use self::series::{Count, Level, count, level};
 use self::subscriptions::SubscriptionMetrics;
 use self::sync_time::SyncTime;
-use crate::api::{AccessControl, OutboxReports};
-use crate::catalog::QueueRegistry;
+use crate::api::Context;
+use crate::api::holdups::of_broker_and_queues;
 use crate::memory::MemoryBudgets;
 use crate::memory::limit::Limit;
-use crate::peer::Router;
 use crate::time::Moment;
 use crate::wire::to_i64;
 
@@ -51,11 +51,7 @@ const CONCURRENT_QUEUES: usize = 64;
 /// Where the metrics come from.
 #[derive(Debug)]
 pub struct MetricsSource {
-    pub access: Arc<AccessControl>,
-    pub registry: Arc<QueueRegistry>,
-    pub router: Arc<Router>,
-    pub store: Arc<dyn StoreAdmin>,
-    pub outboxes: Arc<OutboxReports>,
+    pub broker: Arc<Context>,
     pub server: Arc<ServerCounters>,
     pub http_responses: ResponseCounters,
     pub memory: MemoryBudgets,
@@ -73,17 +69,20 @@ impl MetricsSource {
         self.server_metrics(&mut registry);
         self.http_responses.register(&mut registry);
         self.process_metrics(&mut registry);
-        cluster_metrics(&mut registry, &self.registry, &self.router);
-        security_metrics(&mut registry, &self.access);
-        outbox_metrics(&mut registry, &self.outboxes);
+        cluster_metrics(&mut registry, &self.broker.registry, &self.broker.router);
+        security_metrics(&mut registry, &self.broker.access);
+        outbox_metrics(&mut registry, &self.broker.outboxes);
+        loss_metrics(&mut registry, &self.broker);
+        let holdups = HoldupMetrics::register(&mut registry);
+        holdups.record(of_broker_and_queues(&self.broker));
         let mut left_out = 0;
         let queues = QueueMetrics::register(&mut registry);
-        let subscriptions = SubscriptionMetrics::register(&mut registry);
+        let subscriptions = SubscriptionMetrics::register(&mut registry, holdups);
         let dead_letters = DeadLetterMetrics::register(&mut registry);
         let delayed = DelayedMetrics::register(&mut registry);
         let (mut partition_room, mut subscription_room) = (MAX_SERIES, MAX_SERIES);
-        let (deadline, mut to_read) = (Deadline::new(&*self.store), Vec::new());
-        for queue in self.registry.queues() {
+        let (deadline, mut to_read) = (Deadline::new(&*self.broker.store), Vec::new());
+        for queue in self.broker.registry.queues() {
             left_out += queues.record(&queue, &mut partition_room);
             delayed.record(&queue);
             let mut listed = queue.subscriptions();
@@ -103,7 +102,7 @@ impl MetricsSource {
             });
         }
         stream::iter(reads)
-            .buffer_unordered(if self.store.capabilities().may_hang { CONCURRENT_QUEUES } else { 1 })
+            .buffer_unordered(if self.broker.store.capabilities().may_hang { CONCURRENT_QUEUES } else { 1 })
             .collect::<()>()
             .await;
         level(&mut registry, "series_left_out", "Partitions and subscriptions omitted because of the series limit", left_out);
@@ -113,7 +112,7 @@ impl MetricsSource {
     }
 
     fn store_metrics(&self, registry: &mut Registry) {
-        let counters = self.store.counters();
+        let counters = self.broker.store.counters();
         count(registry, "appended_messages", "Messages committed", counters.appended_messages);
         count(registry, "appended_bytes", "Bytes of messages committed, as stored", counters.appended_bytes);
         count(registry, "commits", "Groups of puts written", counters.commits);
@@ -125,7 +124,7 @@ impl MetricsSource {
         count(registry, "expired_messages", "Messages removed because of their age", counters.expired_messages);
         let help = "Messages removed to make room for newer ones";
         count(registry, "dropped_messages", help, counters.dropped_messages);
-        let is_reachable = self.store.outage().is_none();
+        let is_reachable = self.broker.store.outage().is_none();
         level(registry, "store_reachable", "0 while this broker cannot reach its message store", is_reachable.into());
         level(registry, "tail_cache_bytes", "Recent messages in memory", counters.tail_cache_bytes);
         registry.register_collector(Box::new(SyncTime(counters)));

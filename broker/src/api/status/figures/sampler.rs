@@ -1,7 +1,6 @@
 //! The one task that fills the history.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -10,10 +9,7 @@ use tokio::time::Instant;
 use super::Figures;
 use super::history::{INTERVAL_MS, Point, Sample, Series};
 use crate::api::status::diagnostics::StoreProbe;
-use crate::api::status::subscription_status::or_default_if_unowned;
-use crate::catalog::Queue;
-use crate::refusal::Refusal;
-use crate::subscription::Subscription;
+use crate::api::status::subscription_status::count_lag;
 use crate::time::Moment;
 
 /// Turns counters into rates. It holds only those that are not zero.
@@ -74,28 +70,4 @@ impl Figures {
         }
         is_known.then_some((total, points))
     }
-}
-
-/// Reads as few messages as possible, so the lag of a subscriber with a filter may be an upper bound.
-async fn count_lag(queue: &Queue, subscription: &Subscription) -> Result<u64, Refusal> {
-    subscription.catch_up();
-    let mut lag = 0;
-    for worker in subscription.workers() {
-        let (partition, from) = (worker.partition(), worker.checkpoint().id.successor());
-        if or_default_if_unowned(queue.store.committed(partition))?.last < Some(from) {
-            continue;
-        }
-        let (filter, topics) = (worker.filter(), worker.filter().store_topics());
-        let backlog = if filter.conditions().is_empty() {
-            queue.store.backlog(partition, from, Arc::clone(&topics)).await?
-        } else {
-            Some(queue.backlog(&worker, 0).await?)
-        };
-        let (count, oldest) = match backlog {
-            Some(backlog) => (backlog.count, backlog.oldest),
-            None => (queue.store.count_from(partition, from, topics, 0).await?, None),
-        };
-        lag += worker.lag(count.messages, oldest).await?;
-    }
-    Ok(lag)
 }
