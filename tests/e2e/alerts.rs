@@ -143,8 +143,12 @@ fn credentials_go_wrong() {
 #[test]
 fn every_rule_has_a_test() {
     let rules = fs::read_to_string(format!("{DIRECTORY}/alerts.yml")).unwrap();
-    let tests =
-        concat!(include_str!("alerts.rs"), include_str!("../hbase/half_alive.rs"), include_str!("../postgres/restores.rs"));
+    let tests = concat!(
+        include_str!("alerts.rs"),
+        include_str!("../hbase/half_alive.rs"),
+        include_str!("../postgres/restores.rs"),
+        include_str!("../postgres/outbox/alerts.rs")
+    );
     for name in rules.lines().filter_map(|line| line.trim().strip_prefix("- alert: HQueue")) {
         let is_for_a_holdup = hqueue_tests::holdups::parts().iter().any(|part| part.alert == format!("HQueue{name}"));
         assert!(is_for_a_holdup || tests.contains(&format!("{name}\"")), "{name}");
