@@ -56,12 +56,23 @@ consoleTest(
 );
 
 consoleTest(
+  "a login whose grant matches no queue is told that nothing is checked",
+  async ({ broker, page, ui }) => {
+    await broker.createQueue("payroll");
+    await ui.open("/");
+    await signIn({ page, ui }, broker.tokens.viewer);
+    await ui.sees("no queue is checked");
+    assert.doesNotMatch(await page.content(), /No problems/);
+  },
+  SECURED,
+);
+
+consoleTest(
   "a producer's login can publish, and signing out forgets the token",
   async ({ broker, page, ui }) => {
     await broker.createQueue("orders");
     await ui.open("/");
     await signIn({ page, ui }, broker.tokens.shop);
-    await ui.sees("no queue is checked");
     await ui.follow("orders");
     await ui.click("Publish message");
     await ui.submit("Publish", { Topic: "t", Value: "hello" });
