@@ -92,7 +92,7 @@ pub struct ProcessOptions {
     pub dropped_log_lines: Option<fn() -> u64>,
     /// The destinations that the broker may push to. Empty allows all.
     pub push_allow: Vec<AllowRule>,
-    /// Push nothing, connect to no subscriber and relay no outbox. This is for starting a restored copy.
+    /// Push nothing, connect to no subscriber, relay no outbox and let no message expire. This is for starting a restored copy.
     pub hold_delivery: bool,
     pub http_api: HttpApi,
     /// Turns on TLS, authentication and grants. Call [`Security::reload`] to apply changes.

@@ -37,6 +37,12 @@ struct Retention {
     was_shortened: bool,
 }
 
+impl Retention {
+    fn former_cutoff_ms(&self, now_ms: i64) -> i64 {
+        self.former.map_or(i64::MIN, |former| former.until_ms.min(now_ms).saturating_sub(former.ttl_ms))
+    }
+}
+
 impl LiveSpec {
     #[must_use]
     pub fn new(QueueSpec { name, uid, partitions, ttl_ms, limit }: QueueSpec) -> Self {
@@ -58,20 +64,23 @@ impl LiveSpec {
 
     /// Messages that arrived before the returned time have expired.
     pub fn expired_before(&self, now_ms: i64) -> i64 {
-        let Retention { ttl_ms, former, .. } = *self.retention.read();
-        let earlier = former.map_or(i64::MIN, |former| former.until_ms.min(now_ms).saturating_sub(former.ttl_ms));
-        now_ms.saturating_sub(ttl_ms).max(earlier)
+        let retention = *self.retention.read();
+        now_ms.saturating_sub(retention.ttl_ms).max(retention.former_cutoff_ms(now_ms))
     }
 
-    /// Like [`expired_before`](Self::expired_before), but allows for the periods in which the clock was behind.
+    /// Like [`expired_before`](Self::expired_before), but allows for the periods in which the clock was behind. While expiry is
+    /// held, only a former TTL counts.
     pub(crate) fn cutoff_ms(&self, now: &GuardedTime) -> i64 {
+        if now.holds_expiry {
+            return now.lower(self.retention.read().former_cutoff_ms(now.earliest_ms).max(0));
+        }
         now.lower(self.expired_before(now.earliest_ms))
     }
 
     /// Whether expired messages may be deleted, or only hidden. Lowering the TTL is a request to delete, so it ends the grace period.
     pub fn may_delete(&self, now: GuardedTime) -> bool {
         let Retention { ttl_ms, was_shortened, .. } = *self.retention.read();
-        was_shortened || now.may_delete(ttl_ms)
+        !now.holds_expiry && (was_shortened || now.may_delete(ttl_ms))
     }
 
     pub fn snapshot(&self) -> QueueSpec {

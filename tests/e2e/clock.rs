@@ -1,4 +1,4 @@
-//! Ids rise whatever happens between two puts, and a correction of the clock outlives a restart.
+//! Ids rise whatever happens between two puts, a correction of the clock outlives a restart, and a jump stretches no delay.
 
 use hqueue_tests::clock::{LateClock, check_nothing_is_early};
 use hqueue_tests::gateway::put_for_ids;
@@ -61,4 +61,15 @@ fn a_clock_that_was_behind_ends_nothing_early_after_a_restart() {
         broker.restart();
         check_nothing_is_early(&broker);
     }
+}
+
+#[test]
+fn a_short_delay_stays_short_after_a_jump() {
+    let (clock, broker) = LateClock::start(Setup::default());
+    for offset in ["-10h", "-6h"] {
+        clock.set(offset);
+        broker.run(&["put", "q", "--topic", "t", "--delay", "100ms", &format!("at {offset}")]).text();
+        wait("it is released", PATIENCE, || broker.scan("q", 0).iter().any(|message| message.text().ends_with(offset)));
+    }
+    assert!(broker.scan("q", 0).iter().all(|message| message.text() != "delayed"));
 }

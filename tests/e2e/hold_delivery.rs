@@ -1,11 +1,12 @@
-//! A broker that is started with `--hold-delivery` contacts no subscriber.
+//! A broker that is started with `--hold-delivery` contacts no subscriber, and lets nothing expire.
 
 use std::io::ErrorKind;
 use std::net::TcpListener;
 
+use hqueue_tests::clock::LateClock;
 use hqueue_tests::explained::{explained, state};
 use hqueue_tests::letters::{failing_at, letters};
-use hqueue_tests::{Answer, Broker, Consumer};
+use hqueue_tests::{Answer, Broker, Consumer, Setup};
 
 #[test]
 fn nothing_is_pushed_until_a_start_without_the_flag() {
@@ -51,4 +52,31 @@ fn no_connection_is_opened_and_polls_still_work() {
     broker.stop();
     endpoint.set_nonblocking(true).unwrap();
     assert_eq!(endpoint.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+}
+
+#[test]
+fn a_longer_ttl_keeps_the_messages_and_dead_letters_that_would_have_expired() {
+    let (clock, mut broker) = LateClock::start(Setup::default());
+    let consumer = Consumer::answering(failing_at(|message| message.text() == "plain", Answer::Value(-3)));
+    broker.subscribe("q", "s", &consumer.address(), &[]);
+    broker.wait_for_no_lag("q", "s");
+    broker.create("other", 1);
+    broker.run(&["alter", "other", "--ttl", "1h", "--yes"]).text();
+    broker.put("other", 0, &["old"]);
+    broker.stop();
+    clock.set("+0");
+    broker.set_flags(vec!["--hold-delivery".to_owned()]);
+    broker.restart();
+    let stored = |broker: &Broker| {
+        (broker.scan("q", 0)[0].text().to_owned(), letters(broker, "q", "s").len(), broker.scan("other", 0).len())
+    };
+    assert_eq!(stored(&broker), ("plain".to_owned(), 1, 1));
+    let too_short = broker.run(&["alter", "q", "--ttl", "2h", "--dry-run"]).to_string();
+    assert!(too_short.contains("that expire at the next start"), "{too_short}");
+    broker.run(&["alter", "q", "--ttl", "1d", "--yes"]).text();
+    broker.stop();
+
+    broker.set_flags(Vec::new());
+    broker.restart();
+    assert_eq!(stored(&broker), ("plain".to_owned(), 1, 0));
 }

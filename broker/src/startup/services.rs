@@ -53,6 +53,9 @@ impl Services {
         let Foundation { identity, access, metadata, store, placement, push, hold_delivery, ref scope } = foundation;
         retry_startup(|| metadata.create_node(paths::QUEUES, &[])).await?;
         if let Some(clock) = store.clock() {
+            if hold_delivery {
+                clock.hold_expiry();
+            }
             let local_to = matches!(placement, Placement::Pinned(_)).then_some(identity.name.as_str());
             ClockKeeper::start(clock, metadata.clone(), local_to, scope).await?;
         }

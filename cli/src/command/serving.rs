@@ -109,10 +109,10 @@ pub(crate) struct Serving {
     /// Can be repeated or comma-separated. By default, whoever may add a subscriber can make the broker connect to any host.
     #[arg(long, value_name = "RULE", value_delimiter = ',', hide_short_help = true)]
     push_allow: Vec<AllowRule>,
-    /// Push nothing, connect to no subscriber and relay no outbox.
+    /// Push nothing, connect to no subscriber, relay no outbox and let no message expire.
     ///
     /// Use it to start a restored copy, which would otherwise deliver to your production endpoints. Puts, scans and polls still
-    /// work.
+    /// work, and raising a TTL keeps the messages that would have expired.
     #[arg(long, hide_short_help = true)]
     hold_delivery: bool,
     #[command(flatten)]

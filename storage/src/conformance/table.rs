@@ -59,6 +59,7 @@ macro_rules! each_conformance_case {
                 an_odd_arrival_neither_holds_nor_kills_its_neighbours,
                 a_put_during_a_step_back_keeps_its_ttl,
                 a_start_with_the_clock_ahead_only_hides,
+                nothing_expires_while_expiry_is_held,
             }
             truncation::{
                 nothing_is_read_after_a_truncation,

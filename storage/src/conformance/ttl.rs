@@ -194,3 +194,24 @@ pub(super) async fn a_start_with_the_clock_ahead_only_hides(world: &mut World) {
         expect(&queue, wanted).await;
     }
 }
+
+pub(super) async fn nothing_expires_while_expiry_is_held(world: &mut World) {
+    let queue = world.queue_with_ttl(1, HOUR_MS).await;
+    let ids = queue.put(0, &["v"; 3]).await;
+    let spec = queue.spec.clone();
+    drop(queue);
+    world.store.close().await;
+    world.clock.advance(72 * HOUR_MS);
+    world.reopen().await;
+    // Only a store that hands out its clock can be held.
+    let Some(clock) = world.store.clock() else { return };
+    clock.hold_expiry();
+    let mut queue = world.open(spec).await;
+    for _ in 0..2 {
+        expect(&queue, &ids).await;
+        assert!(!queue.store.may_delete_expired());
+        world.clock.advance(2 * HOUR_MS);
+    }
+    queue.spec.ttl_ms = 100 * HOUR_MS;
+    expect(&world.reopened(queue).await, &ids).await;
+}

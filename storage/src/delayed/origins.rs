@@ -1,4 +1,4 @@
-//! Remembers by which clock the delays of a partition were counted, so that a correction of that clock postpones exactly those.
+//! Remembers by which clock the delays of a partition were counted, so that a jump of that clock shifts exactly those.
 
 use std::ops::Range;
 
@@ -11,10 +11,10 @@ use crate::store::StoreError;
 
 const KEY: &[u8] = b"c";
 const ORIGIN_BYTES: usize = 24;
-/// Each restart, new owner and jump can add an origin. Beyond this number, the oldest one without a correction is forgotten.
+/// Each restart, new owner and jump can add an origin. Beyond this number, the oldest one without a shift is forgotten.
 const MAX_ORIGINS: usize = 64;
 
-/// The sequence numbers of some puts, and the milliseconds by which the clock was behind when they arrived.
+/// The sequence numbers of some puts, and the milliseconds by which their clock is behind the guarded time, or ahead if negative.
 pub(super) type Shift = (Range<u64>, i64);
 
 #[derive(Debug)]
@@ -29,7 +29,8 @@ impl Origin {
     }
 
     fn shift(&self, now: &GuardedTime) -> Option<Shift> {
-        now.corrections().find(|period| period.start_ms == self.period).map(|period| (self.sequences.clone(), period.behind_ms))
+        let shift_ms = now.shift_ms(self.period);
+        (shift_ms != 0).then(|| (self.sequences.clone(), shift_ms))
     }
 }
 

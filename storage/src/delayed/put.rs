@@ -26,7 +26,7 @@ impl NewPut {
         Self { due_ms, batch, key, period: None }
     }
 
-    /// A put that is due after a delay. It waits for that long even if the clock turns out to have been behind.
+    /// A put that is due after a delay. It waits for that long even if the clock jumps.
     #[must_use]
     pub const fn after(delay_ms: i64, now: &GuardedTime, batch: PutBatch, key: Option<PutKey>) -> Self {
         Self { due_ms: now.latest_ms.saturating_add(delay_ms), batch, key, period: Some(now.period) }

@@ -1,6 +1,6 @@
 //! Finds the puts that are due next.
 //!
-//! Rows are sorted by their stored due time. A delay that was counted while the clock was behind ends later than that, by its *shift*.
+//! Rows are sorted by their stored due time. A delay that was counted by a clock that has jumped ends earlier or later, by its *shift*.
 //! Puts with the same shift are still in order, so there is one cursor for each shift, and the earliest cursor goes first.
 
 use std::collections::BTreeMap;
@@ -67,7 +67,8 @@ impl ReleaseOrder {
     fn candidates(&self, head: Handle) -> impl Iterator<Item = (i64, i64, Handle)> {
         self.cursors.iter().map(move |(shift_ms, cursor)| {
             let position = head.max(*cursor);
-            (position.due_ms.saturating_add(*shift_ms), *shift_ms, position)
+            let due_ms = if position.due_ms == NEVER { NEVER } else { position.due_ms.saturating_add(*shift_ms) };
+            (due_ms, *shift_ms, position)
         })
     }
 

@@ -233,7 +233,9 @@ impl Schedule {
         max_bytes: usize,
         reserve: impl FnOnce(usize) -> F,
     ) -> Result<usize, StoreError> {
-        self.follow_clock();
+        let shifted_at_ms = self.follow_clock();
+        // If the clock has stepped back since the caller read it, the shifts apply to the new time.
+        let now_ms = if self.order.is_shifted() { now_ms.min(shifted_at_ms) } else { now_ms };
         let mut puts = self.order.due(&self.rows, self.state.head, now_ms, RELEASE_MESSAGES).await?;
         if puts.is_empty() && self.order.is_shifted() && self.next_key_sweep_ms() >= now_ms {
             // Only a cursor has moved, so there is nothing to write.
@@ -264,11 +266,14 @@ impl Schedule {
         self.commit(update).await.map(|()| messages)
     }
 
-    fn follow_clock(&mut self) {
+    /// Updates the shifts, and returns the time to which they apply.
+    fn follow_clock(&mut self) -> i64 {
         if self.state.totals.messages == 0 {
             self.origins.forget_earlier();
         }
-        self.order.set_shifts(self.origins.shifts(&self.store.now()), self.state.head);
+        let now = self.store.now();
+        self.order.set_shifts(self.origins.shifts(&now), self.state.head);
+        now.earliest_ms
     }
 
     /// The first put that is left after these consecutive ones are removed.

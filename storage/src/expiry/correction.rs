@@ -11,8 +11,12 @@ pub const JUMP_MS: i64 = 60_000;
 
 /// Only this many of the latest corrections are kept.
 pub(super) const MAX_CORRECTIONS: usize = 16;
+/// Every reading of the clock copies this many offsets. Delays from earlier periods follow the corrections, and may end late.
+const MAX_OFFSETS: usize = 8;
 /// A smaller difference between the clocks is not worth asking whether the machine was suspended.
 const MIN_SUSPENSION_MS: i64 = 1000;
+/// The two clocks are read one after the other, so their difference varies. A delay may end this much later for that.
+const JITTER_MS: i64 = 50;
 
 /// A period in which a clock was behind. This type is unstable, and public only for HQueue's own crates.
 #[doc(hidden)]
@@ -47,6 +51,28 @@ impl Correction {
     }
 }
 
+/// What this process has measured with its monotonic clock: how the timestamps of its own periods relate to the guarded time.
+///
+/// Unlike a correction, this can bring a due time forward. It is not stored, because another process cannot tell which clock was right.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Offsets {
+    /// The start of each ended period, and how far its clock is behind that of the current one.
+    ended: [Option<(i64, i64)>; MAX_OFFSETS],
+    /// How far the current period's clock is ahead of the guarded time. It stays the same from one reading to the next.
+    doubt_ms: i64,
+}
+
+impl Offsets {
+    pub(super) const NONE: Self = Self { ended: [None; MAX_OFFSETS], doubt_ms: 0 };
+
+    /// What turns a timestamp of `period` into guarded time, if that is a period of this process.
+    pub(super) fn shift_ms(&self, period: i64, current: i64) -> Option<i64> {
+        let ended = || self.ended.iter().flatten().find(|(start_ms, _)| *start_ms == period).map(|(_, behind_ms)| *behind_ms);
+        let shift_ms = if period == current { 0 } else { ended()? }.saturating_sub(self.doubt_ms);
+        Some(if shift_ms.saturating_abs() > JUMP_MS { shift_ms } else { 0 })
+    }
+}
+
 /// The periods of this process, and the corrections that apply to its store.
 #[derive(Debug)]
 pub(super) struct Periods {
@@ -54,6 +80,7 @@ pub(super) struct Periods {
     pub(super) start_ms: i64,
     /// The corrections from this process and from others, oldest first and padded with [`Correction::NONE`].
     pub(super) corrections: [Correction; MAX_CORRECTIONS],
+    pub(super) offsets: Offsets,
     /// The earlier periods of this process, including those in which the clock was right or ahead.
     ended: Vec<Correction>,
     /// The difference between timestamps and the monotonic clock at the last reading.
@@ -64,7 +91,7 @@ pub(super) struct Periods {
 impl Periods {
     pub(super) const fn starting(wall_ms: i64, monotonic_ms: i64, suspended_ms: i64) -> Self {
         let (corrections, offset_ms) = ([Correction::NONE; MAX_CORRECTIONS], wall_ms.saturating_sub(monotonic_ms));
-        Self { start_ms: wall_ms, corrections, ended: Vec::new(), offset_ms, suspended_ms }
+        Self { start_ms: wall_ms, corrections, offsets: Offsets::NONE, ended: Vec::new(), offset_ms, suspended_ms }
     }
 
     /// Takes the timestamp that new data gets now. Returns true if it starts a new period.
@@ -85,7 +112,16 @@ impl Periods {
         self.start_ms = stamp_ms;
         self.merge(self.corrections.to_vec());
         self.ended.drain(..self.ended.len().saturating_sub(MAX_CORRECTIONS));
+        let mut latest = self.ended.iter().rev().map(|period| (period.start_ms, period.behind_ms));
+        self.offsets.ended = std::array::from_fn(|_| latest.next());
         true
+    }
+
+    /// Takes the distance between the two candidates for the time. It is never overstated, which would end a delay early.
+    pub(super) fn observe_doubt(&mut self, doubt_ms: i64) {
+        if !(0..=JITTER_MS).contains(&doubt_ms.saturating_sub(self.offsets.doubt_ms)) {
+            self.offsets.doubt_ms = doubt_ms;
+        }
     }
 
     /// Replaces the corrections with `known`, except for the periods of this process, and returns the result.

@@ -7,16 +7,19 @@
 //! A wrong clock at startup cannot be told from a long downtime. For the same period, expired data is therefore hidden but kept.
 //!
 //! A jump forward also means that the data from before it is younger than its timestamps say. The `correction` module accounts for that.
+//!
+//! A delay needs neither candidate while the process that took it runs, because the monotonic clock tells how long it has lasted.
 
 mod correction;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 pub use self::correction::{Correction, JUMP_MS};
-use self::correction::{MAX_CORRECTIONS, Periods};
+use self::correction::{MAX_CORRECTIONS, Offsets, Periods};
 use crate::clock::Clock;
 
 /// A jump is believed when the wall clock has gone on beside the monotonic one for so long. Milliseconds.
@@ -34,6 +37,9 @@ pub struct GuardedTime {
     /// Identifies the period between two jumps to which `latest_ms` belongs.
     pub(crate) period: i64,
     corrections: [Correction; MAX_CORRECTIONS],
+    offsets: Offsets,
+    /// See [`GuardedClock::hold_expiry`].
+    pub(crate) holds_expiry: bool,
 }
 
 impl GuardedTime {
@@ -46,6 +52,8 @@ impl GuardedTime {
             uptime_ms: i64::MAX,
             period: 0,
             corrections: [Correction::NONE; MAX_CORRECTIONS],
+            offsets: Offsets::NONE,
+            holds_expiry: false,
         }
     }
 
@@ -69,6 +77,12 @@ impl GuardedTime {
     pub(crate) fn corrections(&self) -> impl Iterator<Item = &Correction> {
         let known = self.corrections.iter().take_while(|period| period.behind_ms > 0);
         known.filter(|period| period.corrected_at_ms() <= self.earliest_ms.saturating_add(JUMP_MS))
+    }
+
+    /// What to add to the end of a delay that was counted in `period`, before it is compared with `earliest_ms`.
+    pub(crate) fn shift_ms(&self, period: i64) -> i64 {
+        let corrected = || self.corrections().find(|other| other.start_ms == period).map(|other| other.behind_ms);
+        self.offsets.shift_ms(period, self.period).or_else(corrected).unwrap_or(0)
     }
 
     /// What is left of the period after startup in which expired data is kept, or 0.
@@ -190,7 +204,16 @@ impl SharedExpiryClock {
         if periods.observe(latest_ms, monotonic_ms, clock) {
             self.jumped.notify_one();
         }
-        let (period, corrections) = (periods.start_ms, periods.corrections);
+        periods.observe_doubt(latest_ms.saturating_sub(earliest_ms));
+        let now = GuardedTime {
+            earliest_ms,
+            latest_ms,
+            uptime_ms: monotonic_ms.saturating_sub(self.started_monotonic_ms),
+            period: periods.start_ms,
+            corrections: periods.corrections,
+            offsets: periods.offsets,
+            holds_expiry: false,
+        };
         drop(state);
         match report {
             Some(ClockReport::Doubted { by_ms }) => tracing::warn!(
@@ -204,13 +227,7 @@ impl SharedExpiryClock {
             Some(ClockReport::Corrected) => tracing::info!("the wall clock has returned to the expected time"),
             None => {}
         }
-        GuardedTime {
-            earliest_ms,
-            latest_ms,
-            uptime_ms: monotonic_ms.saturating_sub(self.started_monotonic_ms),
-            period,
-            corrections,
-        }
+        now
     }
 }
 
@@ -220,15 +237,21 @@ impl SharedExpiryClock {
 pub struct GuardedClock {
     clock: Arc<dyn Clock>,
     guard: SharedExpiryClock,
+    holds_expiry: AtomicBool,
 }
 
 impl GuardedClock {
     pub(crate) fn start(clock: Arc<dyn Clock>) -> Arc<Self> {
-        Arc::new(Self { guard: SharedExpiryClock::starting(&*clock), clock })
+        Arc::new(Self { guard: SharedExpiryClock::starting(&*clock), clock, holds_expiry: AtomicBool::new(false) })
     }
 
     pub fn read(&self) -> GuardedTime {
-        self.guard.read(&*self.clock)
+        GuardedTime { holds_expiry: self.holds_expiry.load(Relaxed), ..self.guard.read(&*self.clock) }
+    }
+
+    /// Keeps every stored message from expiring until the store is closed. Call it before a queue is opened.
+    pub fn hold_expiry(&self) {
+        self.holds_expiry.store(true, Relaxed);
     }
 
     /// Applies the stored corrections, and returns the list that should be stored now.

@@ -4,7 +4,6 @@ use prometheus_client::registry::Registry;
 
 use super::series::{Count, Level};
 use crate::catalog::Queue;
-use crate::time::Moment;
 use crate::wire::to_i64;
 
 type Labels = [(&'static str, String); 1];
@@ -44,7 +43,8 @@ impl DelayedMetrics {
         let labels = [("queue", queue.name.to_string())];
         self.messages.get_or_create(&labels).set(to_i64(summary.messages));
         self.bytes.get_or_create(&labels).set(to_i64(summary.bytes));
-        self.overdue.get_or_create(&labels).set(summary.next_due_ms.map_or(0, |due_ms| (Moment::now().0 - due_ms).max(0) / 1000));
+        let overdue_ms = summary.next_due_ms.map_or(0, |due_ms| queue.store.now().earliest_ms.saturating_sub(due_ms));
+        self.overdue.get_or_create(&labels).set(overdue_ms.max(0) / 1000);
         self.blocked.get_or_create(&labels).set(summary.error.is_some().into());
         self.released.get_or_create(&labels).inc_by(summary.released);
         self.cancelled.get_or_create(&labels).inc_by(summary.cancelled);

@@ -45,12 +45,13 @@ pub(super) fn of_settings(old: &QueueRecord, new: &QueueRecord, is_cluster: bool
     sentences
 }
 
-/// The effect on the messages in this broker's partitions. `place` says which broker that is.
-pub(super) async fn of_messages(queue: &Queue, new: &QueueRecord, place: &str) -> Result<Vec<String>, StoreError> {
+/// The effect on the messages in this broker's partitions. `place` says which broker that is, and `is_held` whether it holds expiry.
+pub(super) async fn of_messages(queue: &Queue, new: &QueueRecord, place: &str, is_held: bool) -> Result<Vec<String>, StoreError> {
     let (old, name) = (queue.record().0, &queue.name);
-    let is_shorter = new.ttl_seconds < old.ttl_seconds;
+    // While expiry is held, a longer TTL can also be too short for what is stored.
+    let may_expire = new.ttl_seconds < old.ttl_seconds || (is_held && new.ttl_seconds != old.ttl_seconds);
     let limit = new.retention.max_bytes.filter(|_| new.retention != old.retention).map(i64::unsigned_abs);
-    let owned: Vec<i16> = (0..queue.partitions()).filter(|p| (is_shorter || limit.is_some()) && queue.owns(*p)).collect();
+    let owned: Vec<i16> = (0..queue.partitions()).filter(|p| (may_expire || limit.is_some()) && queue.owns(*p)).collect();
     let share = limit.map(|limit| u128::from(limit) * owned.len() as u128 / u128::from(old.partitions.unsigned_abs()));
     let oldest_kept = MessageId::new(Moment::now().0.saturating_sub(new.ttl_seconds.saturating_mul(1000)).max(0), 0);
     let measure = |partition| async move {
@@ -61,8 +62,9 @@ pub(super) async fn of_messages(queue: &Queue, new: &QueueRecord, place: &str) -
     let measured: Vec<_> = stream::iter(owned).map(measure).buffer_unordered(CONCURRENT_REQUESTS).try_collect().await?;
     let (expiring, bytes) = measured.iter().fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
     let mut sentences = Vec::new();
-    if is_shorter && expiring > 0 {
-        sentences.push(format!("Messages of {name}{place} that expire immediately: about {expiring}."));
+    if may_expire && expiring > 0 {
+        let when = if is_held { "at the next start without --hold-delivery" } else { "immediately" };
+        sentences.push(format!("Messages of {name}{place} that expire {when}: about {expiring}."));
     }
     if new.partitions > old.partitions && (!queue.delayed.wait_until_loaded().await || queue.delayed.summary().messages > 0) {
         sentences.push(format!(

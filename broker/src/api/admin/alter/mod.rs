@@ -94,11 +94,12 @@ impl QueueAlter {
             .cluster()
             .map_or_else(String::new, |cluster| format!(" on {}", cluster.members.name()));
         if args.dry_run {
+            let is_held = self.broker.hold_delivery;
             let mut sentences =
-                consequences::of_messages(&queue, &self.altered(&queue.record().0, &args.changes)?, &place).await?;
+                consequences::of_messages(&queue, &self.altered(&queue.record().0, &args.changes)?, &place, is_held).await?;
             if let Some(letters) = self.broker.registry.get(dead_letter_queue(name).as_bytes()) {
                 let new = self.altered(&letters.record().0, &only_ttl(args.changes.ttl_seconds))?;
-                sentences.extend(consequences::of_messages(&letters, &new, &place).await?);
+                sentences.extend(consequences::of_messages(&letters, &new, &place, is_held).await?);
             }
             return Ok(sentences);
         }
@@ -118,7 +119,11 @@ impl QueueAlter {
     fn altered(&self, old: &QueueRecord, changes: &TQueueChanges) -> Result<QueueRecord, Refusal> {
         // All queues of a broker share one guarded clock.
         let now_ms = self.broker.registry.queues().first().map_or_else(|| Moment::now().0, |queue| queue.store.now().earliest_ms);
-        let new = alter_queue(old, changes, now_ms).map_err(Refusal::invalid)?;
+        let mut new = alter_queue(old, changes, now_ms).map_err(Refusal::invalid)?;
+        if self.broker.hold_delivery {
+            // Expiry is held too, so nothing has expired under the TTL that is replaced.
+            new.former_ttl = old.former_ttl;
+        }
         check_size_limit(&*self.broker.store, &new)?;
         Ok(new)
     }

@@ -65,7 +65,9 @@ pub fn of_broker(broker: &Context) -> Vec<Holdup> {
     let name = &broker.identity.name;
     let mut all = Vec::new();
     if broker.hold_delivery {
-        all.push(Holdup::warning(Cause::Held, "", format!("{name} pushes nothing, because it was started with --hold-delivery")));
+        let expiry = "messages older than their TTL are kept until a start without it";
+        let text = format!("{name} pushes nothing, because it was started with --hold-delivery; {expiry}");
+        all.push(Holdup::warning(Cause::Held, "", text));
     }
     let budgets = broker.memory.waited_for(MAX_MEMORY_WAIT);
     if !budgets.is_empty() {

@@ -104,3 +104,68 @@ async fn a_release_that_passes_a_postponed_put_happens_once_wherever_it_is_inter
         }
     }
 }
+
+#[tokio::test]
+async fn a_delay_lasts_its_length_through_jumps_that_are_doubted_believed_or_taken_back() {
+    for seed in 0..20 {
+        let (rig, mut rng) = (rig(), fastrand::Rng::with_seed(seed));
+        let (mut owner, mut pending) = (Owner::start(&rig).await, Vec::new());
+        for round in 0..60 {
+            if round % 10 == 1 {
+                rig.clock.set_wall(rig.clock.now_ms() + [-2, 2, -5, 5][rng.usize(..4)] * HOUR_MS);
+            }
+            let delay_ms = if rng.bool() { 2000 } else { rng.i64(1..2 * BELIEVED_AFTER_MS) };
+            let due_ms = rig.clock.monotonic_ms() + delay_ms;
+            owner.delay(delay_ms, &due_ms.to_string()).await;
+            pending.push(due_ms);
+            pending.sort_unstable();
+            for wait_ms in [2000, 1, rng.i64(0..BELIEVED_AFTER_MS / 4)] {
+                rig.clock.advance(wait_ms);
+                owner.release_due().await.unwrap();
+                let due = pending.iter().filter(|due_ms| **due_ms < rig.clock.monotonic_ms());
+                assert_eq!(owner.texts().await, due.map(i64::to_string).collect::<Vec<_>>(), "seed {seed}, round {round}");
+            }
+        }
+        rig.clock.advance(2 * BELIEVED_AFTER_MS);
+        owner.release_due().await.unwrap();
+        assert_eq!(owner.schedule.next_release_ms(), None, "nothing is left to wait for");
+    }
+}
+
+#[tokio::test]
+async fn a_named_time_has_to_pass_on_both_clocks_while_a_jump_is_doubted() {
+    for by_ms in [2 * HOUR_MS, -2 * HOUR_MS] {
+        let rig = rig();
+        let mut owner = Owner::start(&rig).await;
+        rig.clock.set_wall(START_MS + by_ms);
+        owner.delay(3000, "delay").await;
+        for (due_ms, value) in [(by_ms.max(0) + 2000, "later"), (by_ms.min(0) + 2000, "earlier")] {
+            let (put, now) = (NewPut::new(START_MS + due_ms, batch("t", &[value]), None), owner.queue.store.now());
+            owner.ready().await.unwrap().put(vec![put], now.earliest_ms, |_| true).await.unwrap();
+        }
+        rig.clock.advance(3001);
+        owner.release_due().await.unwrap();
+        assert_eq!(owner.texts().await, ["earlier", "delay"]);
+    }
+}
+
+#[tokio::test]
+async fn the_next_owner_releases_nothing_early_whichever_clock_it_has() {
+    for (by_ms, is_right) in [(2 * HOUR_MS, true), (2 * HOUR_MS, false), (-2 * HOUR_MS, true), (-2 * HOUR_MS, false)] {
+        let rig = rig();
+        let mut owner = Owner::start(&rig).await;
+        rig.clock.set_wall(START_MS + by_ms);
+        owner.delay(HOUR_MS, "a").await;
+        let corrections = owner.store.clock().unwrap().merge(Vec::new());
+        owner.store.close().await;
+        rig.clock.set_wall(START_MS + if is_right { by_ms } else { 0 });
+        rig.clock.advance(1000);
+        let mut owner = Owner::start(&rig).await;
+        owner.store.clock().unwrap().merge(corrections);
+        for (wait_ms, released) in [(HOUR_MS - 1000, 0), (2 * HOUR_MS + 1, 1)] {
+            rig.clock.advance(wait_ms);
+            owner.release_due().await.unwrap();
+            assert_eq!(owner.texts().await.len(), released, "{by_ms} {is_right}");
+        }
+    }
+}

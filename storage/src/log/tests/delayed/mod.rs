@@ -45,7 +45,7 @@ impl Owner {
     }
 
     async fn release_due(&mut self) -> Result<(), StoreError> {
-        let now_ms = self.clock.now_ms();
+        let now_ms = self.queue.store.now().earliest_ms;
         let schedule = self.ready().await?;
         while schedule.next_release_ms().is_some_and(|at_ms| at_ms <= now_ms) {
             schedule.release(now_ms, 20_000).await?;
