@@ -910,6 +910,13 @@ struct TBackup {
   3: i64 totalBytes
 }
 
+/** A backup that may lack the messages of some queues. */
+struct TPartialBackup {
+  1: TBackup backup,
+  /** The names of the queues that were left out, each with the reason. */
+  2: map<string, string> skippedQueues
+}
+
 /** A piece of one file of a backup. An empty file has one empty part. */
 struct TBackupPart {
   /** Relative to the data directory. */
@@ -1017,6 +1024,8 @@ service HQueueAdminService {
   list<TLostPartitions> decommissionBroker(1: string broker, 2: bool dryRun) throws (1: HQueueError error),
   /** Begins a backup of a standalone broker with the log store. It is closed after two minutes without a call. */
   TBackup openBackup() throws (1: HQueueError error),
+  /** Like openBackup, but leaves out the messages of queues that are offline or cannot be written. They are offline in the copy. */
+  TPartialBackup openPartialBackup() throws (1: HQueueError error),
   /**
    * Returns the next parts, or none at the end. The first file, format, marks the copy as incomplete. The last file replaces it, and must
    * be written only when all others are durable. If a reply is lost, begin another backup.

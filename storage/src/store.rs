@@ -144,13 +144,18 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
         GuardedTime::exact(SystemClock::default().now_ms())
     }
 
-    /// False during the grace period after a start, in which expired messages are hidden but kept.
+    /// False during the grace period after a start, in which expired messages are hidden but kept, and while expiry is held.
     fn may_delete_expired(&self) -> bool {
         true
     }
 
     /// Why appends currently fail, if they do. The store recovers by itself, and this handle stays valid.
     fn write_failure(&self) -> Option<String> {
+        None
+    }
+
+    /// Where stored messages were found to be damaged, for as long as the store has those files.
+    fn damage(&self) -> Option<String> {
         None
     }
 

@@ -55,7 +55,7 @@ const RULES: &[(&str, &str)] = &[
         "owner root",
         "setSubscriber updateSubscriber pauseSubscriber resumeSubscriber deleteSubscriber skipMessage continueRedrive",
     ),
-    ("root", "movePartition switchBalancer decommissionBroker openBackup readBackup closeBackup"),
+    ("root", "movePartition switchBalancer decommissionBroker openBackup openPartialBackup readBackup closeBackup"),
     ("owner root", "locateDeadLetters resendMessage"),
     ("", "addDeadLetter redeliver findDeadLetters seekOwned"),
 ];

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
@@ -15,6 +15,132 @@ use hqueue_tests::{Answer, Broker, Consumer, PATIENCE, Setup, run, wait};
 fn restore(dir: &Path) -> Broker {
     run(["verify", dir.to_str().unwrap()], b"").text();
     Broker::with(Setup { data: Some(dir.to_owned()), ..Setup::default() })
+}
+
+fn refuses_to_start(dir: &Path, words: &[&str]) {
+    let start = ["standalone", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--data", dir.to_str().unwrap()];
+    run(start, b"").refused(1, words);
+}
+
+fn problems(dir: &Path) -> String {
+    let verified = run(["verify", dir.to_str().unwrap()], b"");
+    assert_eq!(verified.code, Some(1), "{verified}");
+    verified.to_string()
+}
+
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
+/// Backs up a queue `q` with one block of messages and a delayed put.
+fn small_backup(copy: &Path) {
+    let broker = Broker::start();
+    broker.create("q", 1);
+    broker.put("q", 0, &["first", "last"]);
+    broker.run(&["put", "q", "--topic", "t", "--delay", "1h", "later"]).text();
+    broker.run(&["backup", copy.to_str().unwrap()]).text();
+}
+
+#[test]
+fn any_file_that_is_changed_cut_or_missing_is_found() {
+    let dir = tempfile::tempdir().unwrap();
+    let (copy, list) = (dir.path(), dir.path().join("backup-list"));
+    small_backup(copy);
+    let all = files(copy);
+    for path in &all {
+        let (good, name) = (fs::read(path).unwrap(), path.file_name().unwrap().to_str().unwrap());
+        let (last, cut) = good.split_last().unwrap_or((&0, &[][..]));
+        let changed = [cut, &[last ^ 1]].concat();
+        let damages = [Some(&changed[..]), Some(cut), None];
+        // Without its list, a backup is like one of an earlier release.
+        for bytes in damages.into_iter().filter(|bytes| *bytes != Some(&good[..]) && (bytes.is_some() || *path != list)) {
+            bytes.map_or_else(|| fs::remove_file(path), |bytes| fs::write(path, bytes)).unwrap();
+            assert!(problems(copy).contains(name), "{name}");
+            if !(name.ends_with(".segment") && bytes == Some(&changed[..])) {
+                refuses_to_start(copy, &[name]);
+            }
+        }
+        fs::write(path, good).unwrap();
+    }
+    assert_eq!(files(copy).len(), all.len(), "a refused start writes nothing");
+    let mut broker = restore(copy);
+    assert_eq!(broker.scan("q", 0).len(), 2);
+    broker.stop();
+    assert!(!list.exists());
+}
+
+#[test]
+fn damage_is_found_without_a_list_and_shown_in_the_status() {
+    let dir = tempfile::tempdir().unwrap();
+    let (copy, coordination) = (dir.path(), dir.path().join("coordination"));
+    small_backup(copy);
+    fs::remove_file(copy.join("backup-list")).unwrap();
+    run(["verify", copy.to_str().unwrap()], b"").text();
+
+    fs::rename(&coordination, copy.join("aside")).unwrap();
+    assert!(problems(copy).contains("checkpoints are missing"));
+    fs::rename(copy.join("aside"), &coordination).unwrap();
+    let journal = coordination.join("coordination.journal");
+    let good = fs::read(&journal).unwrap();
+    fs::write(&journal, &good[..good.len() - 1]).unwrap();
+    assert!(problems(copy).contains("cut short"));
+    fs::write(&journal, good).unwrap();
+
+    let segment = copy.join("queues/q/0000000000000001.segment");
+    let mut bytes = fs::read(&segment).unwrap();
+    *bytes.last_mut().unwrap() ^= 1;
+    fs::write(&segment, bytes).unwrap();
+    assert!(problems(copy).contains("checksum mismatch"));
+    let mut broker = Broker::with(Setup { data: Some(copy.to_owned()), ..Setup::default() });
+    for command in [&["status"][..], &["status", "q"]] {
+        assert!(broker.run(command).text().contains("is damaged at byte"), "{command:?}");
+    }
+
+    // A stop records the end of the journal too.
+    broker.stop();
+    let good = fs::read(&journal).unwrap();
+    fs::write(&journal, &good[..good.len() - 1]).unwrap();
+    assert!(problems(copy).contains("at the last stop"));
+    refuses_to_start(copy, &["at the last stop", "truncate -s"]);
+}
+
+#[test]
+fn a_list_that_an_earlier_release_has_outdated_is_ignored() {
+    let dir = tempfile::tempdir().unwrap();
+    let (copy, list) = (dir.path(), dir.path().join("backup-list"));
+    small_backup(copy);
+    let (outdated, mut broker) = (fs::read(&list).unwrap(), restore(copy));
+    broker.run(&["truncate_queue", "q", "--yes"]).text();
+    broker.put("q", 0, &["new"]);
+    broker.stop();
+    fs::write(&list, outdated).unwrap();
+    assert_eq!(texts(&restore(copy), 0), ["new"]);
+}
+
+#[test]
+fn an_offline_queue_is_left_out_on_request_and_stays_offline() {
+    let (mut broker, dir) = (Broker::start(), tempfile::tempdir().unwrap());
+    for queue in ["q", "lost"] {
+        broker.create(queue, 1);
+        broker.put(queue, 0, &["a"]);
+    }
+    broker.stop();
+    fs::remove_dir_all(broker.data().join("queues/lost")).unwrap();
+    broker.restart();
+    let taken = broker.run(&["backup", dir.path().join("cli").to_str().unwrap(), "--skip-offline", "--format", "json"]);
+    assert!(taken.err.contains("queue lost is left out") && taken.json()["skipped_queues"][0] == "lost", "{taken}");
+    let script = r#"! curl -sf "$0" && mkdir http && curl -sf "$0?skip_offline=true" | tar -xC http"#;
+    let done = Command::new("sh").args(["-c", script, &Http::new(&broker).url("backup")]).current_dir(&dir).output().unwrap();
+    assert!(done.status.success(), "{done:?}");
+    for copy in ["cli", "http"].map(|name| dir.path().join(name)) {
+        assert!(run(["verify", copy.to_str().unwrap()], b"").text().contains("lost: this queue was offline"));
+        let copy = restore(&copy);
+        assert_eq!(texts(&copy, 0), ["a"]);
+        assert!(copy.run(&["status"]).text().contains("queue lost is offline"));
+        copy.run(&["disable", "lost"]).text();
+        copy.run(&["drop", "lost", "--yes"]).text();
+    }
 }
 
 #[test]
@@ -64,8 +190,7 @@ fn the_archive_restores_unless_it_is_cut_short() {
     assert_eq!(restore(&dir.path().join("whole")).scan(&queue, 0), broker.scan(&queue, 0));
     let cut = dir.path().join("cut");
     run(["verify", cut.to_str().unwrap()], b"").refused(1, &["incomplete backup"]);
-    let start = ["standalone", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0", "--data", cut.to_str().unwrap()];
-    run(start, b"").refused(1, &["incomplete backup"]);
+    refuses_to_start(&cut, &["incomplete backup"]);
 }
 
 #[test]
@@ -85,4 +210,15 @@ fn a_backup_that_cannot_start_leaves_no_directory() {
     broker.restart();
     broker.run(&command).refused(1, &["cannot back up queue q"]);
     assert!(!copy.exists());
+}
+
+#[test]
+fn backups_of_earlier_versions_verify_and_restore() {
+    for name in ["226a437", "list-v1"] {
+        let (dir, archive) =
+            (tempfile::tempdir().unwrap(), format!("{}/compat/fixtures/backups/{name}.tar.gz", env!("CARGO_MANIFEST_DIR")));
+        assert!(Command::new("tar").args(["-xf", &archive]).current_dir(&dir).status().unwrap().success());
+        assert_eq!(dir.path().join("backup-list").exists(), name == "list-v1");
+        assert_eq!(texts(&restore(dir.path()), 0)[..2], ["first", "last"], "{name}");
+    }
 }

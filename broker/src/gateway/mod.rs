@@ -178,6 +178,7 @@ fn client_call(api: Arc<Api>, caller: Caller, method: &[u8], call: &Call) -> Rep
         GetQueueLocations => status.locations,
         GetDataLocations => status.data_locations,
         OpenBackup => backups.open,
+        OpenPartialBackup => backups.open_partial,
         ReadBackup => backups.read,
         CloseBackup => backups.close,
         MovePartition => cluster.move_partition,

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use hqueue_storage::backup;
 use hqueue_storage::data_format::{self, BROKER_NAME_FILE};
 use hqueue_storage::disk::RealDisk;
 use uuid::Uuid;
@@ -30,11 +31,15 @@ pub enum DataFolderError {
 }
 
 impl DataFolder {
-    /// Creates the directory if needed, locks it and brings it to the current format version. Fails on a newer version.
+    /// Creates the directory if needed, locks it and brings it to the current format version. Fails on a newer version, and on
+    /// a damaged backup.
     pub fn open(path: &Path) -> Result<Self, DataFolderError> {
         let failed = |error| DataFolderError::Io { path: path.to_owned(), error };
         fs::create_dir_all(path).map_err(failed)?;
+        // A directory that is refused gets no lock file, which would mark a backup as used.
+        data_format::check(&RealDisk, path).and_then(|_| backup::check_before_start(&RealDisk, path)).map_err(failed)?;
         let folder = Self { path: path.to_owned(), _lock: lock(path)? };
+        backup::discard_list(&RealDisk, path).map_err(failed)?;
         if data_format::check(&RealDisk, path).map_err(failed)? < data_format::VERSION {
             folder.broker_name()?;
             data_format::upgrade(&RealDisk, path, data_format::VERSION).map_err(failed)?;

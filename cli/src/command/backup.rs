@@ -1,5 +1,6 @@
 //! `hqueue backup`
 
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -35,6 +36,11 @@ pub(crate) struct Backup {
     /// A new or empty directory.
     #[arg(value_name = "DIR", value_parser = paths::directory())]
     dir: PathBuf,
+    /// Leave out the messages of offline queues, instead of failing.
+    ///
+    /// The copy keeps their settings and subscribers, and they are offline in it too.
+    #[arg(long)]
+    skip_offline: bool,
     #[command(flatten)]
     connection: Connection,
 }
@@ -44,7 +50,10 @@ impl Backup {
         let dir = self.dir.display();
         check_empty(&self.dir).map_err(|error| Failure::failed(format_args!("cannot back up to {dir}: {error}")))?;
         let admin = self.connection.open().await?.admin();
-        let backup = admin.call::<rpc::OpenBackup>(&rpc::OpenBackupArgs {}).await?;
+        let (backup, skipped) = self.open(&admin).await?;
+        for (queue, reason) in &skipped {
+            warn(format_args!("queue {queue} is left out: {reason}"));
+        }
         let bytes = unsigned(backup.total_bytes);
         let (bar, mut signals) = (progress::bytes(Some(bytes)), Signals::new()?);
         let copied = tokio::select! {
@@ -57,7 +66,18 @@ impl Backup {
         signals.or_end(async { drop(admin.call::<rpc::CloseBackup>(&close).await) }).await;
         copied.map_err(|cause| Failure::failed(format_args!("the backup in {dir} is incomplete and cannot be used: {cause}")))?;
         done(format_args!("backed up {} to {dir}", HumanBytes(bytes)));
-        if self.connection.is_json() { print_json(&json!({"directory": dir.to_string(), "bytes": bytes})) } else { Ok(()) }
+        let summary = json!({"directory": dir.to_string(), "bytes": bytes, "skipped_queues": Vec::from_iter(skipped.keys())});
+        if self.connection.is_json() { print_json(&summary) } else { Ok(()) }
+    }
+
+    /// Also returns the queues that are left out, each with the reason.
+    async fn open(&self, admin: &Admin) -> Result<(TBackup, BTreeMap<String, String>), Failure> {
+        if !self.skip_offline {
+            return Ok((admin.call::<rpc::OpenBackup>(&rpc::OpenBackupArgs {}).await?, BTreeMap::new()));
+        }
+        let partial = admin.call::<rpc::OpenPartialBackup>(&rpc::OpenPartialBackupArgs {}).await?;
+        let backup = partial.backup.ok_or_else(|| Failure::failed("the broker returned no backup"))?;
+        Ok((backup, partial.skipped_queues.unwrap_or_default()))
     }
 }
 

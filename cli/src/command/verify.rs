@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use hqueue_coordination::embedded::JOURNAL_NAME;
+use hqueue_storage::backup;
 use hqueue_storage::data_format::{self, BROKER_NAME_FILE};
 use hqueue_storage::disk::{Disk, RealDisk};
 use hqueue_storage::journal::Journal;
@@ -19,7 +20,7 @@ use crate::progress;
 
 /// Check the data directory of a stopped broker, or a backup of it.
 ///
-/// Verifies every checksum and reports damaged blocks, missing segments and unsupported formats. Nothing is written, so it also works on a
+/// Verifies every checksum and reports damaged blocks, missing files and unsupported formats. Nothing is written, so it also works on a
 /// read-only snapshot. Exit code 0: no problems; 1: problems were found, or the directory cannot be checked.
 #[derive(Args, Debug)]
 pub(crate) struct Verify {
@@ -47,7 +48,9 @@ impl Verify {
 fn verify(dir: &Path) -> io::Result<Report> {
     // An incomplete backup may have no other file.
     data_format::check(&RealDisk, dir)?;
-    if !fs::read_dir(dir)?.flatten().any(|entry| entry.file_name() == "queues" || entry.file_name() == BROKER_NAME_FILE) {
+    let is_known =
+        |entry: fs::DirEntry| ["queues", "coordination", BROKER_NAME_FILE].iter().any(|name| entry.file_name() == *name);
+    if !fs::read_dir(dir)?.flatten().any(is_known) {
         return Err(io::Error::other("not a data directory; pass the directory that was given to --data"));
     }
     let _lock = lock_shared(&dir.join("lock"))?;
@@ -61,19 +64,32 @@ fn verify(dir: &Path) -> io::Result<Report> {
     });
     bar.finish_and_clear();
     let mut report = report?;
-    // Only a standalone broker has a journal.
-    let coordination = dir.join("coordination");
-    if coordination.exists() {
-        let path = coordination.join(JOURNAL_NAME);
-        match Journal::verify(&*disk, &path) {
-            Ok(None) => {}
-            Ok(Some(end)) => {
-                report.notes.push(Finding::new(&path, format_args!("incomplete write at byte {end}, normal after a crash")))
-            }
-            Err(error) => report.problems.push(Finding::new(&path, error)),
-        }
-    }
+    verify_metadata(dir, &mut report)?;
     Ok(report)
+}
+
+/// Checks the journal of a standalone broker. A member of a cluster has a file of sessions instead.
+fn verify_metadata(dir: &Path, report: &mut Report) -> io::Result<()> {
+    let coordination = dir.join("coordination");
+    let path = coordination.join(JOURNAL_NAME);
+    if !coordination.exists() {
+        let is_standalone = dir.join(BROKER_NAME_FILE).exists() && !dir.join("sessions").exists();
+        if is_standalone && !report.queues.is_empty() {
+            report.problems.push(Finding::new(&coordination, "the queue definitions, subscribers and checkpoints are missing"));
+        }
+        return Ok(());
+    }
+    match Journal::verify(&RealDisk, &path) {
+        Ok(None) => {}
+        Ok(Some(end)) if backup::is_unused(&RealDisk, dir)? => {
+            report.problems.push(Finding::new(&path, format_args!("it is damaged or cut short at byte {end}")));
+        }
+        Ok(Some(end)) => {
+            report.notes.push(Finding::new(&path, format_args!("incomplete write at byte {end}, normal after a crash")));
+        }
+        Err(error) => report.problems.push(Finding::new(&path, error)),
+    }
+    Ok(())
 }
 
 /// Keeps brokers out. A backup may have no lock file.

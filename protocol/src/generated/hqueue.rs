@@ -7754,6 +7754,99 @@ impl Default for TBackup {
 }
 
 //
+// TPartialBackup
+//
+
+/// A backup that may lack the messages of some queues.
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+pub struct TPartialBackup {
+  pub backup: Option<TBackup>,
+  /// The names of the queues that were left out, each with the reason.
+  pub skipped_queues: Option<BTreeMap<String, String>>,
+}
+
+impl TPartialBackup {
+  pub fn new<F1, F2>(backup: F1, skipped_queues: F2) -> TPartialBackup where F1: Into<Option<TBackup>>, F2: Into<Option<BTreeMap<String, String>>> {
+    TPartialBackup {
+      backup: backup.into(),
+      skipped_queues: skipped_queues.into(),
+    }
+  }
+}
+
+impl TSerializable for TPartialBackup {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<TPartialBackup> {
+    i_prot.read_struct_begin()?;
+    let mut f_1: Option<TBackup> = None;
+    let mut f_2: Option<BTreeMap<String, String>> = Some(BTreeMap::new());
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        1 => {
+          let val = TBackup::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        2 => {
+          let map_ident = i_prot.read_map_begin()?;
+          let mut val: BTreeMap<String, String> = BTreeMap::new();
+          for _ in 0..map_ident.size {
+            let map_key_78 = i_prot.read_string()?;
+            let map_val_79 = i_prot.read_string()?;
+            val.insert(map_key_78, map_val_79);
+          }
+          i_prot.read_map_end()?;
+          f_2 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = TPartialBackup {
+      backup: f_1,
+      skipped_queues: f_2,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("TPartialBackup");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.backup {
+      o_prot.write_field_begin(&TFieldIdentifier::new("backup", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.skipped_queues {
+      o_prot.write_field_begin(&TFieldIdentifier::new("skippedQueues", TType::Map, 2))?;
+      o_prot.write_map_begin(&TMapIdentifier::new(TType::String, TType::String, fld_var.len() as i32))?;
+      for (k, v) in fld_var {
+        o_prot.write_string(k)?;
+        o_prot.write_string(v)?;
+      }
+      o_prot.write_map_end()?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+impl Default for TPartialBackup {
+  fn default() -> Self {
+    TPartialBackup{
+      backup: None,
+      skipped_queues: Some(BTreeMap::new()),
+    }
+  }
+}
+
+//
 // TBackupPart
 //
 
@@ -7902,8 +7995,8 @@ impl TSerializable for TLostPartitions {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_78 = i_prot.read_i16()?;
-            val.push(list_elem_78);
+            let list_elem_80 = i_prot.read_i16()?;
+            val.push(list_elem_80);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -8151,8 +8244,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_79 = i_prot.read_string()?;
-            val.push(list_elem_79);
+            let list_elem_81 = i_prot.read_string()?;
+            val.push(list_elem_81);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -8161,8 +8254,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Vec<u8>> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_80 = i_prot.read_bytes()?;
-            val.push(list_elem_80);
+            let list_elem_82 = i_prot.read_bytes()?;
+            val.push(list_elem_82);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -8171,9 +8264,9 @@ impl TSerializable for TSubscriberChanges {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_81 = i_prot.read_string()?;
-            let map_val_82 = i_prot.read_string()?;
-            val.insert(map_key_81, map_val_82);
+            let map_key_83 = i_prot.read_string()?;
+            let map_val_84 = i_prot.read_string()?;
+            val.insert(map_key_83, map_val_84);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -8182,8 +8275,8 @@ impl TSerializable for TSubscriberChanges {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_83 = i_prot.read_string()?;
-            val.push(list_elem_83);
+            let list_elem_85 = i_prot.read_string()?;
+            val.push(list_elem_85);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -8661,8 +8754,8 @@ impl HQueueSubscriberServiceConsumeMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_84 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_84);
+            let list_elem_86 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_86);
           }
           i_prot.read_list_end()?;
           f_1 = Some(val);
@@ -12269,8 +12362,8 @@ impl HQueueServiceMessageScannerGetListResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_85 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_85);
+            let list_elem_87 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_87);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -12563,8 +12656,8 @@ impl HQueueServicePutMessagesArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_86 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_86);
+            let list_elem_88 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_88);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -12820,8 +12913,8 @@ impl HQueueServicePutMessagesWithPidArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_87 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_87);
+            let list_elem_89 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_89);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -13010,8 +13103,8 @@ impl HQueueServiceGetQueueLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_88 = i_prot.read_bytes()?;
-            val.push(list_elem_88);
+            let list_elem_90 = i_prot.read_bytes()?;
+            val.push(list_elem_90);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -13145,8 +13238,8 @@ impl HQueueServiceGetDataLocationsResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<Text> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_89 = i_prot.read_bytes()?;
-            val.push(list_elem_89);
+            let list_elem_91 = i_prot.read_bytes()?;
+            val.push(list_elem_91);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -13226,8 +13319,8 @@ impl HQueueServicePutMessagesForIdsArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_90 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_90);
+            let list_elem_92 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_92);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -14544,8 +14637,8 @@ impl HQueueServiceListDelayedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDelayedPut> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_91 = TDelayedPut::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_91);
+            let list_elem_93 = TDelayedPut::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_93);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -14903,8 +14996,8 @@ impl HQueueServicePublishManyArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishRequest> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_92 = TPublishRequest::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_92);
+            let list_elem_94 = TPublishRequest::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_94);
           }
           i_prot.read_list_end()?;
           f_2 = Some(val);
@@ -14984,8 +15077,8 @@ impl HQueueServicePublishManyResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TPublishOutcome> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_93 = TPublishOutcome::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_93);
+            let list_elem_95 = TPublishOutcome::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_95);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -15715,6 +15808,8 @@ pub trait THQueueAdminServiceSyncClient {
   fn decommission_broker(&mut self, broker: String, dry_run: bool) -> thrift::Result<Vec<TLostPartitions>>;
   /// Begins a backup of a standalone broker with the log store. It is closed after two minutes without a call.
   fn open_backup(&mut self) -> thrift::Result<TBackup>;
+  /// Like openBackup, but leaves out the messages of queues that are offline or cannot be written. They are offline in the copy.
+  fn open_partial_backup(&mut self) -> thrift::Result<TPartialBackup>;
   /// Returns the next parts, or none at the end. The first file, format, marks the copy as incomplete. The last file replaces it, and must
   /// be written only when all others are durable. If a reply is lost, begin another backup.
   fn read_backup(&mut self, id: i64) -> thrift::Result<Vec<TBackupPart>>;
@@ -16443,6 +16538,33 @@ impl <C: TThriftClient + THQueueAdminServiceSyncClientMarker> THQueueAdminServic
       result.ok_or()
     }
   }
+  fn open_partial_backup(&mut self) -> thrift::Result<TPartialBackup> {
+    (
+      {
+        self.increment_sequence_number();
+        let message_ident = TMessageIdentifier::new("openPartialBackup", TMessageType::Call, self.sequence_number());
+        let call_args = HQueueAdminServiceOpenPartialBackupArgs {  };
+        self.o_prot_mut().write_message_begin(&message_ident)?;
+        call_args.write_to_out_protocol(self.o_prot_mut())?;
+        self.o_prot_mut().write_message_end()?;
+        self.o_prot_mut().flush()
+      }
+    )?;
+    {
+      let message_ident = self.i_prot_mut().read_message_begin()?;
+      verify_expected_sequence_number(self.sequence_number(), message_ident.sequence_number)?;
+      verify_expected_service_call("openPartialBackup", &message_ident.name)?;
+      if message_ident.message_type == TMessageType::Exception {
+        let remote_error = thrift::Error::read_application_error_from_in_protocol(self.i_prot_mut())?;
+        self.i_prot_mut().read_message_end()?;
+        return Err(thrift::Error::Application(remote_error))
+      }
+      verify_expected_message_type(TMessageType::Reply, message_ident.message_type)?;
+      let result = HQueueAdminServiceOpenPartialBackupResult::read_from_in_protocol(self.i_prot_mut())?;
+      self.i_prot_mut().read_message_end()?;
+      result.ok_or()
+    }
+  }
   fn read_backup(&mut self, id: i64) -> thrift::Result<Vec<TBackupPart>> {
     (
       {
@@ -16821,6 +16943,8 @@ pub trait HQueueAdminServiceSyncHandler {
   fn handle_decommission_broker(&self, broker: String, dry_run: bool) -> thrift::Result<Vec<TLostPartitions>>;
   /// Begins a backup of a standalone broker with the log store. It is closed after two minutes without a call.
   fn handle_open_backup(&self) -> thrift::Result<TBackup>;
+  /// Like openBackup, but leaves out the messages of queues that are offline or cannot be written. They are offline in the copy.
+  fn handle_open_partial_backup(&self) -> thrift::Result<TPartialBackup>;
   /// Returns the next parts, or none at the end. The first file, format, marks the copy as incomplete. The last file replaces it, and must
   /// be written only when all others are durable. If a reply is lost, begin another backup.
   fn handle_read_backup(&self, id: i64) -> thrift::Result<Vec<TBackupPart>>;
@@ -16934,6 +17058,9 @@ impl <H: HQueueAdminServiceSyncHandler> HQueueAdminServiceSyncProcessor<H> {
   }
   fn process_open_backup(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_open_backup(&self.handler, incoming_sequence_number, i_prot, o_prot)
+  }
+  fn process_open_partial_backup(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    THQueueAdminServiceProcessFunctions::process_open_partial_backup(&self.handler, incoming_sequence_number, i_prot, o_prot)
   }
   fn process_read_backup(&self, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     THQueueAdminServiceProcessFunctions::process_read_backup(&self.handler, incoming_sequence_number, i_prot, o_prot)
@@ -18476,6 +18603,66 @@ impl THQueueAdminServiceProcessFunctions {
       },
     }
   }
+  pub fn process_open_partial_backup<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let _ = HQueueAdminServiceOpenPartialBackupArgs::read_from_in_protocol(i_prot)?;
+    match handler.handle_open_partial_backup() {
+      Ok(handler_return) => {
+        let message_ident = TMessageIdentifier::new("openPartialBackup", TMessageType::Reply, incoming_sequence_number);
+        o_prot.write_message_begin(&message_ident)?;
+        let ret = HQueueAdminServiceOpenPartialBackupResult { result_value: Some(handler_return), error: None };
+        ret.write_to_out_protocol(o_prot)?;
+        o_prot.write_message_end()?;
+        o_prot.flush()
+      },
+      Err(e) => {
+        match e {
+          thrift::Error::User(usr_err) => {
+            if usr_err.downcast_ref::<HQueueError>().is_some() {
+              let err = usr_err.downcast::<HQueueError>().expect("downcast already checked");
+              let ret_err = HQueueAdminServiceOpenPartialBackupResult{ result_value: None, error: Some(*err) };
+              let message_ident = TMessageIdentifier::new("openPartialBackup", TMessageType::Reply, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              ret_err.write_to_out_protocol(o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            } else {
+              let ret_err = {
+                ApplicationError::new(
+                  ApplicationErrorKind::Unknown,
+                  usr_err.to_string()
+                )
+              };
+              let message_ident = TMessageIdentifier::new("openPartialBackup", TMessageType::Exception, incoming_sequence_number);
+              o_prot.write_message_begin(&message_ident)?;
+              thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+              o_prot.write_message_end()?;
+              o_prot.flush()
+            }
+          },
+          thrift::Error::Application(app_err) => {
+            let message_ident = TMessageIdentifier::new("openPartialBackup", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&app_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+          _ => {
+            let ret_err = {
+              ApplicationError::new(
+                ApplicationErrorKind::Unknown,
+                e.to_string()
+              )
+            };
+            let message_ident = TMessageIdentifier::new("openPartialBackup", TMessageType::Exception, incoming_sequence_number);
+            o_prot.write_message_begin(&message_ident)?;
+            thrift::Error::write_application_error_to_out_protocol(&ret_err, o_prot)?;
+            o_prot.write_message_end()?;
+            o_prot.flush()
+          },
+        }
+      },
+    }
+  }
   pub fn process_read_backup<H: HQueueAdminServiceSyncHandler>(handler: &H, incoming_sequence_number: i32, i_prot: &mut dyn TInputProtocol, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
     let args = HQueueAdminServiceReadBackupArgs::read_from_in_protocol(i_prot)?;
     match handler.handle_read_backup(args.id) {
@@ -19277,6 +19464,9 @@ impl <H: HQueueAdminServiceSyncHandler> TProcessor for HQueueAdminServiceSyncPro
       "openBackup" => {
         self.process_open_backup(message_ident.sequence_number, i_prot, o_prot)
       },
+      "openPartialBackup" => {
+        self.process_open_partial_backup(message_ident.sequence_number, i_prot, o_prot)
+      },
       "readBackup" => {
         self.process_read_backup(message_ident.sequence_number, i_prot, o_prot)
       },
@@ -19418,8 +19608,8 @@ impl HQueueAdminServiceCreateQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_94 = i_prot.read_string()?;
-            val.push(list_elem_94);
+            let list_elem_96 = i_prot.read_string()?;
+            val.push(list_elem_96);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -19541,8 +19731,8 @@ impl HQueueAdminServiceListQueuesResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TQueueDescription> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_95 = TQueueDescription::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_95);
+            let list_elem_97 = TQueueDescription::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_97);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -20393,9 +20583,9 @@ impl HQueueAdminServiceSetSubscriberArgs {
           let map_ident = i_prot.read_map_begin()?;
           let mut val: BTreeMap<String, String> = BTreeMap::new();
           for _ in 0..map_ident.size {
-            let map_key_96 = i_prot.read_string()?;
-            let map_val_97 = i_prot.read_string()?;
-            val.insert(map_key_96, map_val_97);
+            let map_key_98 = i_prot.read_string()?;
+            let map_val_99 = i_prot.read_string()?;
+            val.insert(map_key_98, map_val_99);
           }
           i_prot.read_map_end()?;
           f_3 = Some(val);
@@ -20767,8 +20957,8 @@ impl HQueueAdminServiceSeekSubscriberArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_98 = i_prot.read_i16()?;
-            val.push(list_elem_98);
+            let list_elem_100 = i_prot.read_i16()?;
+            val.push(list_elem_100);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -20908,8 +21098,8 @@ impl HQueueAdminServiceRedriveDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_99 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_99);
+            let list_elem_101 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_101);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -21065,8 +21255,8 @@ impl HQueueAdminServiceDropDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_100 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_100);
+            let list_elem_102 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_102);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -21434,8 +21624,8 @@ impl HQueueAdminServiceListSubscribersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TSubscriptionStatus> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_101 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_101);
+            let list_elem_103 = TSubscriptionStatus::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_103);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -22297,8 +22487,8 @@ impl HQueueAdminServiceDecommissionBrokerResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TLostPartitions> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_102 = TLostPartitions::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_102);
+            let list_elem_104 = TLostPartitions::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_104);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -22456,6 +22646,119 @@ impl HQueueAdminServiceOpenBackupResult {
 }
 
 //
+// HQueueAdminServiceOpenPartialBackupArgs
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceOpenPartialBackupArgs {
+}
+
+impl HQueueAdminServiceOpenPartialBackupArgs {
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceOpenPartialBackupArgs> {
+    i_prot.read_struct_begin()?;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceOpenPartialBackupArgs {};
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("openPartialBackup_args");
+    o_prot.write_struct_begin(&struct_ident)?;
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
+// HQueueAdminServiceOpenPartialBackupResult
+//
+
+#[derive(Clone, Debug, Eq, Hash, Ord, PartialEq, PartialOrd)]
+struct HQueueAdminServiceOpenPartialBackupResult {
+  result_value: Option<TPartialBackup>,
+  error: Option<HQueueError>,
+}
+
+impl HQueueAdminServiceOpenPartialBackupResult {
+  fn ok_or(self) -> thrift::Result<TPartialBackup> {
+    if self.error.is_some() {
+      Err(thrift::Error::User(Box::new(self.error.unwrap())))
+    } else if self.result_value.is_some() {
+      Ok(self.result_value.unwrap())
+    } else {
+      Err(
+        thrift::Error::Application(
+          ApplicationError::new(
+            ApplicationErrorKind::MissingResult,
+            "no result received for HQueueAdminServiceOpenPartialBackup"
+          )
+        )
+      )
+    }
+  }
+  fn read_from_in_protocol(i_prot: &mut dyn TInputProtocol) -> thrift::Result<HQueueAdminServiceOpenPartialBackupResult> {
+    i_prot.read_struct_begin()?;
+    let mut f_0: Option<TPartialBackup> = None;
+    let mut f_1: Option<HQueueError> = None;
+    loop {
+      let field_ident = i_prot.read_field_begin()?;
+      if field_ident.field_type == TType::Stop {
+        break;
+      }
+      let field_id = field_id(&field_ident)?;
+      match field_id {
+        0 => {
+          let val = TPartialBackup::read_from_in_protocol(i_prot)?;
+          f_0 = Some(val);
+        },
+        1 => {
+          let val = HQueueError::read_from_in_protocol(i_prot)?;
+          f_1 = Some(val);
+        },
+        _ => {
+          i_prot.skip(field_ident.field_type)?;
+        },
+      };
+      i_prot.read_field_end()?;
+    }
+    i_prot.read_struct_end()?;
+    let ret = HQueueAdminServiceOpenPartialBackupResult {
+      result_value: f_0,
+      error: f_1,
+    };
+    Ok(ret)
+  }
+  fn write_to_out_protocol(&self, o_prot: &mut dyn TOutputProtocol) -> thrift::Result<()> {
+    let struct_ident = TStructIdentifier::new("HQueueAdminServiceOpenPartialBackupResult");
+    o_prot.write_struct_begin(&struct_ident)?;
+    if let Some(ref fld_var) = self.result_value {
+      o_prot.write_field_begin(&TFieldIdentifier::new("result_value", TType::Struct, 0))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    if let Some(ref fld_var) = self.error {
+      o_prot.write_field_begin(&TFieldIdentifier::new("error", TType::Struct, 1))?;
+      fld_var.write_to_out_protocol(o_prot)?;
+      o_prot.write_field_end()?
+    }
+    o_prot.write_field_stop()?;
+    o_prot.write_struct_end()
+  }
+}
+
+//
 // HQueueAdminServiceReadBackupArgs
 //
 
@@ -22545,8 +22848,8 @@ impl HQueueAdminServiceReadBackupResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TBackupPart> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_103 = TBackupPart::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_103);
+            let list_elem_105 = TBackupPart::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_105);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -22806,8 +23109,8 @@ impl HQueueAdminServiceAlterQueueResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<String> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_104 = i_prot.read_string()?;
-            val.push(list_elem_104);
+            let list_elem_106 = i_prot.read_string()?;
+            val.push(list_elem_106);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -23302,8 +23605,8 @@ impl HQueueAdminServicePreviewSeekArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_105 = i_prot.read_i16()?;
-            val.push(list_elem_105);
+            let list_elem_107 = i_prot.read_i16()?;
+            val.push(list_elem_107);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -23771,8 +24074,8 @@ impl HQueueAdminServiceContinueRedriveArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_106 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_106);
+            let list_elem_108 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_108);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -24106,8 +24409,8 @@ impl HQueueAdminServiceLocateDeadLettersArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessageID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_107 = TMessageID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_107);
+            let list_elem_109 = TMessageID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_109);
           }
           i_prot.read_list_end()?;
           f_3 = Some(val);
@@ -24192,8 +24495,8 @@ impl HQueueAdminServiceLocateDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TDeadLetterID> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_108 = TDeadLetterID::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_108);
+            let list_elem_110 = TDeadLetterID::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_110);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -26559,8 +26862,8 @@ impl HQueueBrokerServiceRedeliverArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TMessage> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_109 = TMessage::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_109);
+            let list_elem_111 = TMessage::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_111);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -26797,8 +27100,8 @@ impl HQueueBrokerServiceFindDeadLettersResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<TKeptLetter> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_110 = TKeptLetter::read_from_in_protocol(i_prot)?;
-            val.push(list_elem_110);
+            let list_elem_112 = TKeptLetter::read_from_in_protocol(i_prot)?;
+            val.push(list_elem_112);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);
@@ -26884,8 +27187,8 @@ impl HQueueBrokerServiceSeekOwnedArgs {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_111 = i_prot.read_i16()?;
-            val.push(list_elem_111);
+            let list_elem_113 = i_prot.read_i16()?;
+            val.push(list_elem_113);
           }
           i_prot.read_list_end()?;
           f_4 = Some(val);
@@ -26975,8 +27278,8 @@ impl HQueueBrokerServiceSeekOwnedResult {
           let list_ident = i_prot.read_list_begin()?;
           let mut val: Vec<i16> = Vec::with_capacity(list_ident.size as usize);
           for _ in 0..list_ident.size {
-            let list_elem_112 = i_prot.read_i16()?;
-            val.push(list_elem_112);
+            let list_elem_114 = i_prot.read_i16()?;
+            val.push(list_elem_114);
           }
           i_prot.read_list_end()?;
           f_0 = Some(val);

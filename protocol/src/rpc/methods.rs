@@ -145,6 +145,7 @@ methods! {
     IsBalancerOn = "isBalancerOn" IsBalancerOnArgs() -> bool;
     DecommissionBroker = "decommissionBroker" DecommissionBrokerArgs(1: broker: String, 2: dry_run: bool) -> Vec<TLostPartitions>;
     OpenBackup = "openBackup" OpenBackupArgs() -> TBackup;
+    OpenPartialBackup = "openPartialBackup" OpenPartialBackupArgs() -> TPartialBackup;
     ReadBackup = "readBackup" ReadBackupArgs(1: id: i64) -> Vec<TBackupPart>;
     CloseBackup = "closeBackup" CloseBackupArgs(1: id: i64) -> ();
     AlterQueue = "alterQueue" AlterQueueArgs(1: queue_name: Text, 2: changes: TQueueChanges, 3: dry_run: bool) -> Vec<String>;

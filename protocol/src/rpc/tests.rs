@@ -46,6 +46,7 @@ samples! {
     TQueueChanges = TQueueChanges { partitions: Some(4), ..Default::default() };
     TSubscriberChanges = TSubscriberChanges { topics: Some(texts()), ..Default::default() };
     TBackup = TBackup::new(7, 3, 1 << 40);
+    TPartialBackup = TPartialBackup::new(TBackup::new(7, 3, 9), BTreeMap::from([("q".to_owned(), "offline".to_owned())]));
     Vec<TBackupPart> = vec![TBackupPart::new("a/b".to_owned(), 9, 7, vec![0, 255])];
     TAttemptQuery = TAttemptQuery::new(vec!["failed".to_owned()], 3, None, 10);
     TAttempts = TAttempts::new(Vec::new(), true, vec!["down".to_owned()]);
@@ -225,6 +226,7 @@ same_bytes! {
     DecommissionBroker decommission_broker handle_decommission_broker
         DecommissionBrokerArgs(broker: String, dry_run: bool) -> Vec<TLostPartitions>;
     OpenBackup open_backup handle_open_backup OpenBackupArgs() -> TBackup;
+    OpenPartialBackup open_partial_backup handle_open_partial_backup OpenPartialBackupArgs() -> TPartialBackup;
     ReadBackup read_backup handle_read_backup ReadBackupArgs(id: i64) -> Vec<TBackupPart>;
     CloseBackup close_backup handle_close_backup CloseBackupArgs(id: i64) -> ();
     AlterQueue alter_queue handle_alter_queue AlterQueueArgs(queue_name: Text, changes: TQueueChanges, dry_run: bool) -> Vec<String>;

@@ -175,6 +175,7 @@ structs!(
     TLostPartitions,
     TBackup,
     TBackupPart,
+    TPartialBackup,
     HQueueError,
     TMessage,
     TMessageScan,

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::list::is_inside;
 use super::snapshot::Part;
 use crate::data_format::{FORMAT_FILE, invalid};
 use crate::disk::{Disk, DiskFile, create_dir_durably, write_all_at, write_file_atomically};
@@ -42,9 +43,8 @@ impl Destination {
     /// Blocks. After an error, the backup cannot be continued.
     pub fn write(&mut self, part: &Part) -> io::Result<()> {
         let (relative, path) = (Path::new(&part.path), self.root.join(&part.path));
-        let is_inside = relative.components().all(|component| matches!(component, Component::Normal(_)));
         let is_next = self.unfinished.as_ref().map_or(part.offset == 0, |open| open.path == path && open.len == part.offset);
-        if !is_inside || !is_next || self.is_complete() {
+        if !is_inside(relative) || !is_next || self.is_complete() {
             return Err(invalid(format!("unexpected part of {:?} at byte {}", part.path, part.offset)));
         }
         if self.files_left == 1 {

@@ -3,8 +3,10 @@
 use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use super::file::PinnedFile;
+use super::list::{FileList, LIST_FILE, ListedFile};
 use crate::data_format::{self, FORMAT_FILE, INCOMPLETE_BACKUP};
 use crate::disk::Disk;
 
@@ -29,18 +31,34 @@ impl Part {
 #[derive(Debug)]
 pub struct Snapshot {
     data: PathBuf,
-    files: VecDeque<PinnedFile>,
+    /// Each file with its index in the list, if the list needs its checksum.
+    files: VecDeque<(PinnedFile, Option<usize>)>,
     /// The position in the first file.
     offset: u64,
+    /// Its checksums cover what has been read.
+    list: FileList,
 }
 
 impl Snapshot {
-    /// Adds the format version. It is read after `files` were pinned, so it covers everything in them.
+    /// Adds the list of files and the format version. That is read after `files` were pinned, so it covers everything in them.
     pub fn new(disk: &dyn Disk, data: &Path, files: Vec<PinnedFile>) -> io::Result<Self> {
-        let version = data_format::without_journal(disk, data)?.to_string();
-        let format = |text: &str| PinnedFile::with_text(data.join(FORMAT_FILE), format!("{text}\n"));
-        let files = [format(INCOMPLETE_BACKUP)].into_iter().chain(files).chain([format(&version)]).collect();
-        Ok(Self { data: data.to_owned(), files, offset: 0 })
+        Self::without_queues(disk, data, files, Vec::new())
+    }
+
+    /// Like [`new`](Self::new), and records the names of the queues that `files` leaves out.
+    pub fn without_queues(disk: &dyn Disk, data: &Path, files: Vec<PinnedFile>, skipped_queues: Vec<String>) -> io::Result<Self> {
+        let version = format!("{}\n", data_format::without_journal(disk, data)?);
+        let mut list = FileList { skipped_queues, files: Vec::new() };
+        for file in &files {
+            list.files.push(ListedFile { path: relative(data, &file.path)?, len: file.len, checksum: 0 });
+        }
+        let checksum = crc32c::crc32c(version.as_bytes());
+        list.files.push(ListedFile { path: FORMAT_FILE.to_owned(), len: version.len() as u64, checksum });
+        let text = |name, text| (PinnedFile::with_text(data.join(name), text), None);
+        let first = [text(FORMAT_FILE, format!("{INCOMPLETE_BACKUP}\n"))];
+        let last = [text(LIST_FILE, list.encode()), text(FORMAT_FILE, version)];
+        let files = first.into_iter().chain(files.into_iter().zip((0..).map(Some))).chain(last).collect();
+        Ok(Self { data: data.to_owned(), files, offset: 0, list })
     }
 
     #[must_use]
@@ -50,15 +68,22 @@ impl Snapshot {
 
     #[must_use]
     pub fn bytes(&self) -> u64 {
-        self.files.iter().map(|file| file.len).sum()
+        self.files.iter().map(|(file, _)| file.len).sum()
     }
 
     /// Returns the next part, or `None` at the end. Blocks.
     pub fn read(&mut self, max_bytes: usize) -> io::Result<Option<Part>> {
-        let Some(file) = self.files.front() else { return Ok(None) };
-        let path = file.path.strip_prefix(&self.data).map_err(io::Error::other)?.to_string_lossy().into_owned();
+        let Some((file, index)) = self.files.front_mut() else { return Ok(None) };
+        let path = relative(&self.data, &file.path)?;
+        if path == LIST_FILE && self.offset == 0 {
+            // The checksums are known now, and do not change the length.
+            file.contents = Arc::new(self.list.encode());
+        }
         let mut data = vec![0; (file.len - self.offset).min(max_bytes as u64) as usize];
         file.contents.read(&mut data, self.offset).map_err(|error| io::Error::new(error.kind(), format!("{path}: {error}")))?;
+        if let Some(listed) = index.and_then(|index| self.list.files.get_mut(index)) {
+            listed.checksum = crc32c::crc32c_append(listed.checksum, &data);
+        }
         let part = Part { path, file_len: file.len, offset: self.offset, data };
         self.offset = part.end();
         if self.offset == part.file_len {
@@ -67,4 +92,8 @@ impl Snapshot {
         }
         Ok(Some(part))
     }
+}
+
+fn relative(data: &Path, path: &Path) -> io::Result<String> {
+    Ok(path.strip_prefix(data).map_err(io::Error::other)?.to_string_lossy().into_owned())
 }

@@ -6,12 +6,13 @@
 //!   [`JournalError::NoSpace`].
 //! * A torn tail, which a power cut leaves of an append that had not returned, is cut with a log line. Damage anywhere else refuses to
 //!   open and changes nothing: the error names file, byte and what to do. Damage to the very last batch after a hard end looks like a
-//!   torn append and is cut; after a clean end it is told apart.
+//!   torn append and is cut; after a clean end it is told apart, and so is a file that was cut within a block.
 //! * After a failed write or sync nothing more is taken until it is reopened or repaired. Without space it goes on where it was.
 //! * No lock: one process, one [`Journal`] for a file.
 
 mod error;
 mod format;
+mod known_end;
 mod recovery;
 mod rewrite;
 
@@ -75,6 +76,8 @@ impl Journal {
         } else {
             let file = disk.open(&path).map_err(|error| failed("opening", error))?;
             let found = recover(&*file, &path, replay)?;
+            known_end::check(&*disk, &path, &found)?;
+            known_end::forget(&*disk, &path).map_err(|error| failed("removing the recorded end of", error))?;
             cut_torn_tail(&*file, &path, found.end, found.torn).map_err(|error| failed("cutting", error))?;
             let written = Written { file, epoch: found.epoch, end: found.end, next_number: found.next_number };
             (written, found.last_block)
@@ -114,6 +117,7 @@ impl Journal {
     pub(crate) fn read(disk: &dyn Disk, path: &Path, replay: Replay<'_>) -> Result<Option<u64>, JournalError> {
         let file = disk.open_read_only(path).map_err(|error| JournalError::io("opening", path, &error))?;
         let found = recover(&*file, path, replay)?;
+        known_end::check(disk, path, &found)?;
         Ok(found.torn.map(|_| found.end))
     }
 
@@ -208,7 +212,16 @@ impl Journal {
     /// # Errors
     /// As [`append`](Self::append); nothing that was appended is touched by it.
     pub fn close(mut self) -> Result<(), JournalError> {
-        self.append(&RecordBatch::default())
+        self.mark_end()
+    }
+
+    /// Like [`close`](Self::close), for an owner that cannot give the journal away.
+    pub(crate) fn mark_end(&mut self) -> Result<(), JournalError> {
+        self.append(&RecordBatch::default())?;
+        if let Err(error) = known_end::record(&*self.disk, &self.path, self.epoch, self.end) {
+            tracing::debug!(path = %self.path.display(), %error, "cannot record the length of a journal");
+        }
+        Ok(())
     }
 
     /// Writes the block that was found last once more and syncs it, with the cut behind it. The sync of either may have failed in an

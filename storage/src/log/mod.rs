@@ -22,6 +22,7 @@ mod thread_pool;
 mod write;
 
 pub use options::{BadOption, StoreOptions};
+pub use pins::pin_skipped_queue;
 pub use recover::verify::{Finding, Report, VerifiedQueue, verify};
 pub use store::SegmentStore;
 

@@ -4,13 +4,15 @@
 //! needed, because it only repeats what has been written to the segments.
 
 use std::io;
+use std::path::Path;
 use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
+use uuid::Uuid;
 
 use super::format::header::{FIXED_LEN, SegmentHeader};
 use super::layout::folder;
-use super::layout::manifest::Expected;
+use super::layout::manifest::{self, Expected};
 use super::layout::segment::Segment;
 use super::state::LogState;
 use crate::backup::{Contents, PinnedFile};
@@ -26,6 +28,14 @@ struct PinnedSegment {
     segment: Arc<Segment>,
     /// Opened late, because a store can have more segments than file descriptors.
     file: OnceLock<Arc<dyn DiskFile>>,
+}
+
+/// What a backup needs in place of a queue that it leaves out, so that a restore takes that queue for offline and not for empty.
+#[doc(hidden)]
+#[must_use]
+pub fn pin_skipped_queue(data: &Path, name: &str, uid: Uuid) -> PinnedFile {
+    let entry = ((uid, name.to_owned()), Expected::default());
+    PinnedFile::with_text(data.join(manifest::DIR).join(manifest::file_name(&entry)), String::new())
 }
 
 impl Pins {

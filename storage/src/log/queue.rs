@@ -49,8 +49,8 @@ impl QueueLog {
         let (dir, expected) = (dirs.path(&spec.name), shared.data.manifest.get(&spec.name, spec.uid));
         dirs.claim(&spec.name, spec.uid, expected)?;
         shared.data.journal.redo(spec.uid, &spec.name)?;
-        let scan = Scan::read(&*shared.data.disk, &dir, spec.uid, spec.partitions(), ending)?;
-        scan.check_complete(expected.unwrap_or_default(), spec.cutoff_ms(&shared.now()))?;
+        let scan = Scan::read(&*shared.data.disk, &dir, spec.uid, spec.partitions(), ending, expected.unwrap_or_default())?;
+        scan.check_complete(spec.cutoff_ms(&shared.now()))?;
         let recovered = scan.recover(&spec.snapshot())?;
         shared.data.journal.release(spec.uid);
         // Before the manifest is updated, which removes the evidence.
@@ -315,6 +315,10 @@ impl QueueStore for QueueHandle {
 
     fn write_failure(&self) -> Option<String> {
         self.log().state.health.failure()
+    }
+
+    fn damage(&self) -> Option<String> {
+        self.log().state.damage()
     }
 
     fn disk_bytes(&self) -> Option<u64> {

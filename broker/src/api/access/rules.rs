@@ -181,6 +181,7 @@ rules! {
     MovePartition(a: MovePartitionArgs) => Cluster(Admin),
         audit format!("{}/{} to {}", shown(&a.queue_name), a.partition, shown(&a.broker));
     OpenBackup(a: OpenBackupArgs) => Cluster(Admin), audit "";
+    OpenPartialBackup(a: OpenPartialBackupArgs) => Cluster(Admin), audit "";
     ReadBackup(_: ReadBackupArgs) => Cluster(Admin);
     CloseBackup(_: CloseBackupArgs) => Cluster(Admin);
     SwitchBalancer(a: SwitchBalancerArgs) => Cluster(Admin), audit if a.on { "on" } else { "off" };

@@ -61,6 +61,9 @@ pub async fn queue_warnings(context: &Context, queue: &Queue) -> Vec<String> {
     let mut warnings = Vec::new();
     warnings.extend(context.registry.error(name).map(|error| format!("queue {name} on {broker}: {error}")));
     warnings.extend(holdups::warnings(holdups::of_queue(context, queue)));
+    warnings.extend(queue.store.damage().map(|place| {
+        format!("queue {name} on {broker} is damaged {place}, and the messages there are skipped: see docs/storage.md")
+    }));
     if let Placement::Pinned(_) = context.router.placement() {
         let mut stranded = 0;
         for p in (0..queue.partitions()).filter(|p| queue.assigned_broker(*p).is_some_and(|assigned| *assigned != *broker)) {

@@ -5,8 +5,9 @@ use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream;
 use hqueue_protocol::rpc;
+use serde::Deserialize;
 
-use super::extract::{Client, NoQuery, Result, call};
+use super::extract::{Client, Query, Result, boolean, call};
 use super::tar;
 use crate::refusal::Refusal;
 use crate::time::Moment;
@@ -15,15 +16,30 @@ routes! {
     "/backup" => get(backup),
 }
 
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::IntoParams))]
+#[cfg_attr(test, into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+struct BackupQuery {
+    /// Leave out the messages of offline queues, instead of failing.
+    #[serde(default, deserialize_with = "boolean")]
+    skip_offline: bool,
+}
+
 /// Download a backup of a standalone broker
 #[cfg_attr(test, utoipa::path(
     get,
     path = "/backup",
+    params(BackupQuery),
     responses((status = 200, description = "A data directory as a tar archive", content_type = "application/x-tar"))
 ))]
-async fn backup(client: Client, _: NoQuery) -> Result<Response> {
-    let id = call!(client.backups.open(rpc::OpenBackupArgs {}))?.id.unwrap_or_default();
-    let download = Download { client, id, started_seconds: Moment::now().0 / 1000, has_ended: false };
+async fn backup(client: Client, Query(query): Query<BackupQuery>) -> Result<Response> {
+    let id = if query.skip_offline {
+        call!(client.backups.open_partial(rpc::OpenPartialBackupArgs {}))?.backup.and_then(|backup| backup.id)
+    } else {
+        call!(client.backups.open(rpc::OpenBackupArgs {}))?.id
+    };
+    let download = Download { client, id: id.unwrap_or_default(), started_seconds: Moment::now().0 / 1000, has_ended: false };
     let headers = [(CONTENT_TYPE, "application/x-tar"), (CONTENT_DISPOSITION, "attachment; filename=hqueue-backup.tar")];
     Ok((headers, Body::from_stream(stream::try_unfold(download, Download::next))).into_response())
 }

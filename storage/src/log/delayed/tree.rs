@@ -171,7 +171,7 @@ impl Tree {
     pub(super) fn close(&self) {
         self.is_closed.store(true, SeqCst);
         drop(self.merging.lock());
-        if let Err(error) = self.writer.lock().journal.append(&RecordBatch::default()) {
+        if let Err(error) = self.writer.lock().journal.mark_end() {
             tracing::debug!(%error, "cannot close the journal of delayed messages cleanly; the next start recovers it");
         }
     }

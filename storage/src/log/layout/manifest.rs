@@ -14,6 +14,8 @@ use uuid::Uuid;
 
 use crate::disk::{Disk, list_if_exists};
 
+pub(crate) const DIR: &str = "manifest";
+
 /// The segments that a queue is known to have.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Expected {
@@ -39,7 +41,7 @@ pub(crate) struct Manifest {
 impl Manifest {
     /// Reads the manifest without writing anything.
     pub(crate) fn load(disk: Arc<dyn Disk>, data: &Path) -> io::Result<Self> {
-        let dir = data.join("manifest");
+        let dir = data.join(DIR);
         let mut entries: Vec<_> = list_if_exists(&*disk, &dir)?.iter().filter_map(|name| parse(name)).collect();
         // A backup copied over the directory leaves two entries for a queue. The later one wins.
         entries.sort_unstable();
@@ -62,8 +64,8 @@ impl Manifest {
         self.entries.lock().clone().into_iter().collect()
     }
 
-    pub(crate) fn path(&self, ((uid, name), expected): &Entry) -> PathBuf {
-        self.dir.join(format!("{uid}.{:x}.{:x}.{:x}.{name}", expected.floor, expected.newest, expected.end))
+    pub(crate) fn path(&self, entry: &Entry) -> PathBuf {
+        self.dir.join(file_name(entry))
     }
 
     /// Raises the entry of a queue. Calls for one queue must not overlap.
@@ -144,6 +146,10 @@ impl Manifest {
     fn sync(&self) -> io::Result<()> {
         self.dir.ancestors().take(2).try_for_each(|dir| self.disk.sync_dir(dir))
     }
+}
+
+pub(crate) fn file_name(((uid, name), expected): &Entry) -> String {
+    format!("{uid}.{:x}.{:x}.{:x}.{name}", expected.floor, expected.newest, expected.end)
 }
 
 fn parse(file_name: &str) -> Option<Entry> {

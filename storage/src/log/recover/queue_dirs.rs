@@ -146,7 +146,7 @@ impl<'a> QueueDirs<'a> {
 
     fn inspect(&self, dir: &QueueDir) -> io::Result<Option<Leftover>> {
         let Some(stored) = self.describe(dir)? else { return Ok(None) };
-        let scan = Scan::read(self.disk, &dir.path, stored.uid, 0, Ending::Killed)?;
+        let scan = Scan::read(self.disk, &dir.path, stored.uid, 0, Ending::Killed, Expected::default())?;
         let delayed = pending_messages(self.disk, &dir.path, stored.uid)?;
         let partitions: BTreeSet<i16> = scan.live_partitions().into_iter().chain(delayed.keys().copied()).collect();
         let leftover = Leftover {

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -56,6 +57,7 @@ pub(crate) struct Scan<'a> {
     dir: &'a Path,
     uid: Uuid,
     ending: Ending,
+    expected: Expected,
     log: Recovered,
     headers: BTreeMap<u64, SegmentHeader>,
     /// The segments that were read block by block.
@@ -64,7 +66,14 @@ pub(crate) struct Scan<'a> {
 
 impl<'a> Scan<'a> {
     /// Reads the directory of a queue with at least `partitions` partitions. Damage is no error, an unsupported format is.
-    pub(crate) fn read(disk: &'a dyn Disk, dir: &'a Path, uid: Uuid, partitions: i16, ending: Ending) -> io::Result<Self> {
+    pub(crate) fn read(
+        disk: &'a dyn Disk,
+        dir: &'a Path,
+        uid: Uuid,
+        partitions: i16,
+        ending: Ending,
+        expected: Expected,
+    ) -> io::Result<Self> {
         let listing = folder::list(disk, dir)?;
         let mut known = BTreeMap::new();
         for epoch in &listing.epochs {
@@ -85,7 +94,7 @@ impl<'a> Scan<'a> {
             ..Recovered::default()
         };
         let headers = known.iter().filter_map(|(epoch, segment)| Some((*epoch, segment.header?))).collect();
-        let mut scan = Self { disk, dir, uid, ending, log, headers, replays: BTreeMap::new() };
+        let mut scan = Self { disk, dir, uid, ending, expected, log, headers, replays: BTreeMap::new() };
         scan.read_segments(&known, ending)?;
         scan.trim_to_oldest(&known)?;
         Ok(scan)
@@ -135,7 +144,8 @@ impl<'a> Scan<'a> {
 
     /// Fails if a segment is missing or too short, unless its removal is recorded or its messages arrived before `expired_before_ms`.
     /// An empty file stands for a segment that was given up.
-    pub(crate) fn check_complete(&self, expected: Expected, expired_before_ms: i64) -> io::Result<()> {
+    pub(crate) fn check_complete(&self, expired_before_ms: i64) -> io::Result<()> {
+        let expected = self.expected;
         let floor = self.log.floor_epoch.max(expected.floor).max(1);
         let sealed = self.headers.values().filter_map(|header| header.previous);
         let sealed = sealed
@@ -222,7 +232,10 @@ impl<'a> Scan<'a> {
                 _ => {
                     let limit = told.map_or(segment.file_len, |previous| previous.end.min(segment.file_len));
                     let ending = if Some(*epoch) == newest { ending } else { Ending::Clean };
-                    self.read_segment(&found, segment, limit, must_read, ending)?;
+                    let recorded = (*epoch == self.expected.newest).then_some(self.expected.end);
+                    // A file that is too short for its end is reported by `check_complete`.
+                    let known_end = told.map(|previous| previous.end).or(recorded).filter(|end| *end <= limit).unwrap_or(0);
+                    self.read_segment(&found, segment, known_end..limit, must_read, ending)?;
                 }
             }
             self.log.segments.insert(*epoch, Arc::new(found));
@@ -258,19 +271,20 @@ impl<'a> Scan<'a> {
         segment
     }
 
+    /// The segment's blocks end somewhere in `ends`.
     fn read_segment(
         &mut self,
         segment: &Segment,
         known: &Known,
-        limit: u64,
+        ends: Range<u64>,
         changes_marks: bool,
         ending: Ending,
     ) -> io::Result<()> {
-        let mut source = Source::plain(Arc::clone(&known.file), limit);
+        let mut source = Source::plain(Arc::clone(&known.file), ends.end);
         let used_len = known.header.as_ref().map_or(0, |header| header.used_len);
         let mut last_arrival_ms = if changes_marks { self.log.last_arrival_ms } else { i64::MIN };
         let (mut controls, mut receipts) = (Vec::new(), Vec::new());
-        let found = replay(&mut source, &segment.place, segment.data_start, used_len, ending, |offset, header| {
+        let found = replay(&mut source, &segment.place, segment.data_start, used_len, ending, ends.start, |offset, header| {
             if header.kind == Kind::Control {
                 controls.push((offset, header.clone()));
                 return;
@@ -300,7 +314,7 @@ impl<'a> Scan<'a> {
             self.take_controls(&mut source, &controls)?;
         }
         if segment.epoch == self.log.newest_epoch {
-            check_end(segment, &mut source, ending)?;
+            check_end(segment, found.found_end, &mut source, ending)?;
         }
         self.replays.insert(segment.epoch, found);
         Ok(())
@@ -393,8 +407,8 @@ impl<'a> Scan<'a> {
 }
 
 /// Fails if the log may continue after the end that was found. The next write would make that end permanent.
-fn check_end(newest: &Segment, source: &mut Source<'_>, ending: Ending) -> io::Result<()> {
-    let (name, end) = (segment_name(newest.epoch), newest.end());
+fn check_end(newest: &Segment, end: u64, source: &mut Source<'_>, ending: Ending) -> io::Result<()> {
+    let name = segment_name(newest.epoch);
     if source.unreadable_until() > end {
         return Err(io::Error::other(format!("the disk cannot read {name} after byte {end}, so the end of the log is unknown")));
     }

@@ -2,6 +2,8 @@
 //!
 //! Where no block stands is either the end or damage: if there is a block behind, it is damage, which stays and is passed over. Blocks
 //! of groups that failed do not count: groups are numbered, rising with every try, so what was left by an earlier try shows.
+//!
+//! A stop, a backup or the next segment's header may have recorded an end. Whatever is wrong before that end is damage too.
 
 use std::io;
 
@@ -18,6 +20,8 @@ const SEARCHED: u64 = 32 << 20;
 pub(crate) struct Replay {
     /// Blocks end here.
     pub(crate) end: u64,
+    /// Where the blocks would end if no end was recorded.
+    pub(crate) found_end: u64,
     /// Bytes behind that were to become blocks.
     pub(crate) torn_bytes: u64,
     /// There are whole blocks behind the end, which a start that knows of no power cut would keep.
@@ -28,26 +32,37 @@ pub(crate) struct Replay {
     pub(crate) last_group: Vec<(u64, u64)>,
 }
 
-/// Shows every block from `start` on to `visit`. Bytes below `used_len` may be of an earlier use of the file.
+/// Shows every block from `start` on to `visit`. Bytes below `used_len` may be of an earlier use of the file. The blocks
+/// are known to reach `known_end`, which may be 0.
 pub(crate) fn replay(
     source: &mut Source<'_>,
     place: &Place,
     start: u64,
     used_len: u64,
     ending: Ending,
+    known_end: u64,
     mut visit: impl FnMut(u64, &BlockHeader),
 ) -> io::Result<Replay> {
-    let mut state = State { at: start, last: LastGroup { start, ..LastGroup::default() }, holes: Vec::new() };
-    loop {
+    let mut state = State { at: start, known_end, last: LastGroup { start, ..LastGroup::default() }, holes: Vec::new() };
+    let trailing = loop {
         let here = state.block_here(source, place, ending)?;
         if let Some(header) = here {
             state.take(header, &mut visit);
             continue;
         }
-        let Some(behind) = state.block_behind(source, place, ending)? else { break };
-        state.pass_hole(behind, &mut visit);
+        let mut damaged = Vec::new();
+        let Some(behind) = state.block_behind(source, place, ending, &mut damaged)? else { break damaged };
+        state.pass_hole(damaged, behind, &mut visit);
+    };
+    let found_end = state.end_of_last_group(source, ending)?;
+    let end = found_end.max(known_end);
+    // After a power cut every body was checked, so the damage before `at` is known already.
+    let unchecked = if ending == Ending::PowerCut { state.at } else { found_end };
+    if unchecked < known_end {
+        state.holes.retain(|(offset, _)| *offset < unchecked);
+        state.holes.push((unchecked, known_end - unchecked));
+        state.last.blocks.extend(trailing);
     }
-    let end = state.end_of_last_group(source, ending)?;
     state.last.blocks.retain(|(offset, _)| *offset < end);
     state.holes.retain(|(offset, _)| *offset < end);
     let mut last_group = Vec::with_capacity(state.last.blocks.len());
@@ -58,12 +73,14 @@ pub(crate) fn replay(
         }
     }
     let torn_bytes = torn_bytes(source, place, end, used_len)?;
-    Ok(Replay { end, torn_bytes, has_cut_blocks: ending == Ending::PowerCut && end < state.at, holes: state.holes, last_group })
+    let has_cut_blocks = ending == Ending::PowerCut && end < state.at;
+    Ok(Replay { end, found_end, torn_bytes, has_cut_blocks, holes: state.holes, last_group })
 }
 
 /// How far the blocks have been gone through.
 struct State {
     at: u64,
+    known_end: u64,
     last: LastGroup,
     holes: Vec<(u64, u64)>,
 }
@@ -79,8 +96,6 @@ struct LastGroup {
 
 /// The next whole block behind damage.
 struct Behind {
-    /// Blocks before it that have lost their messages. Their headers still say which numbers and ids are taken.
-    damaged: Vec<(u64, BlockHeader)>,
     offset: u64,
     group: u64,
 }
@@ -104,17 +119,23 @@ impl State {
         Ok(is_whole.then_some(header))
     }
 
-    fn block_behind(&self, source: &mut Source<'_>, place: &Place, ending: Ending) -> io::Result<Option<Behind>> {
-        let until = self.at.saturating_add(SEARCHED);
+    /// Collects the blocks on the way that have lost their messages. Their headers still say which numbers and ids are taken.
+    fn block_behind(
+        &self,
+        source: &mut Source<'_>,
+        place: &Place,
+        ending: Ending,
+        damaged: &mut Vec<(u64, BlockHeader)>,
+    ) -> io::Result<Option<Behind>> {
+        let until = self.at.saturating_add(SEARCHED).max(self.known_end);
         let mut from = self.at;
-        let mut damaged = Vec::new();
         while let Some((offset, header)) = next_block(source, place, from, until)? {
             from = offset + 1;
             if header.group < self.last.number {
                 continue;
             }
             if self.whole(source, offset, Some(header.clone()), ending)?.is_some() {
-                return Ok(Some(Behind { damaged, offset, group: header.group }));
+                return Ok(Some(Behind { offset, group: header.group }));
             }
             damaged.push((offset, header));
         }
@@ -140,8 +161,8 @@ impl State {
     }
 
     /// Notes the damage before the next block, and goes on there.
-    fn pass_hole(&mut self, behind: Behind, visit: &mut impl FnMut(u64, &BlockHeader)) {
-        for (offset, header) in behind.damaged {
+    fn pass_hole(&mut self, damaged: Vec<(u64, BlockHeader)>, behind: Behind, visit: &mut impl FnMut(u64, &BlockHeader)) {
+        for (offset, header) in damaged {
             let hole = if header.group == self.last.number { self.at } else { offset };
             self.enter_group(&header, offset, visit);
             self.last.first_hole.get_or_insert(hole);

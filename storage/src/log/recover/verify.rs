@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::queue_dirs::QueueDirs;
 use super::recovery::Scan;
+use crate::backup::{self, Listed};
 use crate::data_format;
 use crate::disk::Disk;
 use crate::log::cache::source::Source;
@@ -57,7 +58,8 @@ impl Finding {
     }
 }
 
-/// Verifies every checksum of every log under `data`, which no store may have open. `progress` receives bytes done and bytes in total.
+/// Verifies every checksum of every log under `data`, which no store may have open, and compares a backup with its list of files.
+/// `progress` receives bytes done and bytes in total.
 ///
 /// # Errors
 /// The directory cannot be listed, or has an unsupported format version. Everything else is in the report.
@@ -80,7 +82,11 @@ pub fn verify(disk: &Arc<dyn Disk>, data: &Path, progress: &mut dyn FnMut(u64, u
             report.problems.push(Finding::new(&folder::delayed_dir(&dirs.path(&name)), "the delayed messages are missing"));
         }
     }
-    let total = queues.iter().map(|queue| queue.bytes).sum();
+    let listed = Listed::read(&**disk, data).unwrap_or_else(|error| {
+        report.problems.push(Finding::new(&backup::list_path(data), error));
+        None
+    });
+    let total = queues.iter().map(|queue| queue.bytes).sum::<u64>().saturating_add(listed.as_ref().map_or(0, Listed::bytes));
     let incomplete = journal::incomplete_segments(&**disk, data).unwrap_or_else(|error| {
         report.problems.push(Finding::new(&folder::journal_dir(data), error));
         HashMap::new()
@@ -99,6 +105,9 @@ pub fn verify(disk: &Arc<dyn Disk>, data: &Path, progress: &mut dyn FnMut(u64, u
         );
         verifier.problem(&manifest.path(entry), text);
     }
+    if let Some(listed) = listed {
+        verifier.check_backup(&listed, &dirs);
+    }
     Ok(verifier.report)
 }
 
@@ -116,6 +125,19 @@ impl Verifier<'_> {
         self.report.problems.push(Finding::new(path, description));
     }
 
+    fn check_backup(&mut self, listed: &Listed<'_>, dirs: &QueueDirs<'_>) {
+        let mut advance = |bytes| {
+            self.done += bytes;
+            (self.progress)(self.done);
+        };
+        for (path, reason) in listed.mismatches(|_| true, &mut advance) {
+            self.report.queues.iter_mut().for_each(|queue| queue.intact &= !path.starts_with(&queue.stored.path));
+            self.problem(&path, reason);
+        }
+        let note = |name: &String| Finding::new(&dirs.path(name), "this queue was offline, and was left out of the backup");
+        self.report.notes.extend(listed.skipped_queues().iter().map(note));
+    }
+
     fn check_queue(&mut self, stored: StoredQueue, expected: Expected, ending: Ending, has_delayed: bool) {
         let (problems, done) = (self.report.problems.len(), self.done);
         let messages = self.check_log(&stored, expected, ending).map_err(|error| self.problem(&stored.path, error)).ok();
@@ -128,8 +150,8 @@ impl Verifier<'_> {
     }
 
     fn check_log(&mut self, stored: &StoredQueue, expected: Expected, ending: Ending) -> io::Result<u64> {
-        let scan = Scan::read(self.disk, &stored.path, stored.uid, 0, ending)?;
-        if let Err(error) = scan.check_complete(expected, i64::MIN) {
+        let scan = Scan::read(self.disk, &stored.path, stored.uid, 0, ending, expected)?;
+        if let Err(error) = scan.check_complete(i64::MIN) {
             self.problem(&stored.path, error);
         }
         let mut segments = scan.segments().peekable();

@@ -200,6 +200,15 @@ impl LogState {
         }
     }
 
+    /// Describes the damaged blocks that were found in segments that still exist. A damaged segment header costs no message.
+    pub(super) fn damage(&self) -> Option<String> {
+        let mut found: Vec<_> = self.damages.lock().iter().copied().filter(|at| at.offset > 0).collect();
+        found.retain(|at| self.segments.get(at.epoch).is_some());
+        let first = found.iter().min()?;
+        let others = if found.len() > 1 { format!(" and in {} more places", found.len() - 1) } else { String::new() };
+        Some(format!("at byte {} of {}{others}", first.offset, self.segments.get(first.epoch)?.path.display()))
+    }
+
     /// An I/O error that left the log unchanged.
     pub(super) fn rejected(&self, what: &'static str, path: &Path, error: &io::Error) -> Failure {
         Failure::Rejected(self.shared.data.error(what, path, error))

@@ -11,6 +11,7 @@ use crate::log::SegmentStore;
 use crate::log::cache::source::Source;
 use crate::log::layout::ending::Ending;
 use crate::log::layout::folder::segment_path;
+use crate::log::layout::manifest::Expected;
 use crate::log::layout::scan::block_at;
 use crate::log::recover::recovery::{Recovered, Scan};
 use crate::log::recover::replay::replay;
@@ -44,7 +45,7 @@ pub(super) fn block_ends(rig: &Rig, path: &Path) -> Vec<u64> {
 }
 
 fn recover(disk: &SimulatedDisk, rig: &Rig, ending: Ending) -> Recovered {
-    Scan::read(disk, &rig.dir(), UID, rig.spec.partitions, ending).unwrap().recover(&rig.spec).unwrap()
+    Scan::read(disk, &rig.dir(), UID, rig.spec.partitions, ending, Expected::default()).unwrap().recover(&rig.spec).unwrap()
 }
 
 /// A folder with one segment of these bytes.
@@ -106,7 +107,7 @@ async fn a_torn_tail_is_told_from_zeros_that_were_written_ahead() {
     for (behind, torn) in [(&[][..], 0), (&zeros, 0), (half, half_end), (&[half, &zeros].concat(), half_end)] {
         let file = folder_with(&rig, &[&bytes[..ends[6] as usize], behind].concat()).open(&segment_path(&rig.dir(), 1)).unwrap();
         let mut source = Source::plain(Arc::clone(&file), file.len().unwrap());
-        let found = replay(&mut source, &Place::new(UID, 1), ends[0], 0, Ending::PowerCut, |_, _| {}).unwrap();
+        let found = replay(&mut source, &Place::new(UID, 1), ends[0], 0, Ending::PowerCut, 0, |_, _| {}).unwrap();
         assert_eq!((found.end, found.torn_bytes), (ends[6], torn), "{} bytes behind", behind.len());
     }
 }
@@ -142,6 +143,48 @@ async fn a_changed_byte_costs_the_block_it_is_in_and_no_other() {
             assert!(told == missing || (is_last && told == 0), "byte {at}, partition {partition}: {told} of {missing}");
         }
         assert_eq!(store.counters().damaged_blocks, 1, "byte {at}");
+        store.close().await;
+    }
+}
+
+#[tokio::test]
+async fn a_bad_block_before_a_recorded_end_is_damage() {
+    let rig = Rig::simulated();
+    let (bytes, ends) = some_blocks(&rig).await;
+    let expected = Expected { newest: 1, end: ends[6], floor: 0 };
+    // Another magic is an unsupported format, not damage.
+    for (at, ending) in (ends[5] + 4..ends[6]).flat_map(|at| ENDINGS.map(|ending| (at, ending))) {
+        let mut changed = bytes.clone();
+        changed[at as usize] ^= 0x10;
+        let disk = folder_with(&rig, &changed);
+        let found = Scan::read(&disk, &rig.dir(), UID, 2, ending, expected).unwrap().recover(&rig.spec).unwrap();
+        let damages: Vec<_> = found.damages.iter().map(|at| at.offset).collect();
+        assert_eq!((found.segments[&1].end(), damages), (ends[6], vec![ends[5]]), "byte {at}, {ending:?}");
+        if at == ends[6] - 1 {
+            assert_eq!(found.marks[1].committed.next_number, 6, "the numbers of the damaged messages stay taken");
+        }
+    }
+}
+
+#[tokio::test]
+async fn damage_at_the_end_of_a_closed_log_is_reported_until_its_file_is_gone() {
+    let rig = Rig::simulated();
+    let (mut bytes, ends) = some_blocks(&rig).await;
+    bytes[ends[6] as usize - 1] ^= 1;
+    rig.replace(&segment_path(&rig.dir(), 1), &bytes);
+    for round in 0..3 {
+        let store = rig.open();
+        let queue = rig.queue(&store).await;
+        assert_eq!(queue.store.damage().is_some(), round < 2, "a start reads only the newest segment");
+        assert_eq!(numbers(&queue, 1).await.1, 3);
+        assert!(queue.store.damage().unwrap().contains(&format!("at byte {} ", ends[5])));
+        if round == 1 {
+            queue.put(1, &["later"]).await;
+        } else if round == 2 {
+            assert_eq!(numbers(&queue, 1).await.0, [0, 1, 2, 6]);
+            queue.store.truncate().await.unwrap();
+            assert_eq!(queue.store.damage(), None);
+        }
         store.close().await;
     }
 }

@@ -42,13 +42,20 @@ async fn missing_files_are_found() {
 }
 
 #[tokio::test]
-async fn a_torn_write_after_a_crash_is_only_a_note() {
-    let rig = Rig::simulated();
-    let path = &rig.three_segments().await[2];
-    drop(rig.open());
-    rig.replace(path, &[&rig.bytes(path)[..8000], &[0; 60_000]].concat());
-    let report = run(&rig);
-    assert_eq!((report.problems.len(), report.notes.len()), (0, 1));
+async fn a_torn_write_is_only_a_note_unless_a_stop_recorded_a_later_end() {
+    for (is_put_since, findings) in [(true, (0, 1)), (false, (1, 0))] {
+        let rig = Rig::simulated();
+        rig.three_segments().await;
+        let store = rig.open();
+        if is_put_since {
+            rig.queue(&store).await.put(0, &[&"x".repeat(5000)]).await;
+        }
+        drop(store);
+        let path = &rig.files(".segment").pop().unwrap();
+        rig.replace(path, &[&rig.bytes(path)[..8000], &[0; 60_000]].concat());
+        let report = run(&rig);
+        assert_eq!((report.problems.len().min(1), report.notes.len()), findings, "{report:?}");
+    }
 }
 
 #[tokio::test]

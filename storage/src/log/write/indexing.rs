@@ -49,7 +49,7 @@ fn entries_of(log: &LogState, segment: &Segment) -> io::Result<Vec<(i16, IndexEn
     let mut index = SegmentIndex::new(log.spec.partitions());
     let mut source = Source::plain(log.open_segment(segment)?, segment.end());
     let used_len = segment.end();
-    replay(&mut source, &segment.place, segment.data_start, used_len, Ending::Clean, |offset, header| {
+    replay(&mut source, &segment.place, segment.data_start, used_len, Ending::Clean, 0, |offset, header| {
         if header.kind == Kind::Messages {
             index.note(header, LogPosition { epoch: segment.epoch, offset });
         }

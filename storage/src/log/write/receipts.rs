@@ -189,7 +189,7 @@ fn read_sealed(log: &LogState, epoch: u64) -> io::Result<Vec<u8>> {
     let mut receipts = Vec::new();
     if let Some(segment) = log.segments.get(epoch) {
         let mut source = Source::plain(log.open_segment(&segment)?, segment.end());
-        replay(&mut source, &segment.place, segment.data_start, segment.end(), Ending::Clean, |_, header| {
+        replay(&mut source, &segment.place, segment.data_start, segment.end(), Ending::Clean, 0, |_, header| {
             receipts.extend_from_slice(&header.receipts);
         })?;
     }

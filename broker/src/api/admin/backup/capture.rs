@@ -8,9 +8,11 @@ use std::io::{self, ErrorKind};
 
 use hqueue_coordination::embedded::JOURNAL_NAME;
 use hqueue_metadata::QueueState;
+use hqueue_protocol::generated::TErrorCode;
 use hqueue_storage::backup::{PinnedFile, Snapshot};
 use hqueue_storage::data_format::BROKER_NAME_FILE;
 use hqueue_storage::disk::RealDisk;
+use hqueue_storage::log::pin_skipped_queue;
 use uuid::Uuid;
 
 use crate::api::context::Context;
@@ -23,10 +25,20 @@ const OTHER_FILES: [&str; 3] = [BROKER_NAME_FILE, "cluster", "attempts.jsonl"];
 /// A queue's uid and partition count, on which its record and its log must agree.
 type Shape = (Uuid, i16);
 
-pub(super) async fn capture(broker: &Context) -> Result<Snapshot, Refusal> {
+/// The queues that were left out, by name, each with the reason.
+pub(super) type Skipped = BTreeMap<String, String>;
+
+/// What to do about a queue whose files cannot be pinned.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum WhenOffline {
+    Fail,
+    Skip,
+}
+
+pub(super) async fn capture(broker: &Context, when_offline: WhenOffline) -> Result<(Snapshot, Skipped), Refusal> {
     broker.checkpoints.flush().await;
     for _ in 0..ATTEMPTS {
-        let Some(mut files) = pin_queues(broker).await? else { continue };
+        let Some((mut files, skipped)) = pin_queues(broker, when_offline).await? else { continue };
         let data = broker.identity.data.clone();
         let complete = move || {
             for name in OTHER_FILES {
@@ -35,7 +47,7 @@ pub(super) async fn capture(broker: &Context) -> Result<Snapshot, Refusal> {
                     file => files.insert(0, file?),
                 }
             }
-            Snapshot::new(&RealDisk, &data, files)
+            Ok((Snapshot::without_queues(&RealDisk, &data, files, skipped.keys().cloned().collect())?, skipped))
         };
         return blocking(complete).await;
     }
@@ -43,20 +55,37 @@ pub(super) async fn capture(broker: &Context) -> Result<Snapshot, Refusal> {
 }
 
 /// Pins the metadata and the log of every queue in it. Returns `None` if a concurrent command may have made them disagree.
-async fn pin_queues(broker: &Context) -> Result<Option<Vec<PinnedFile>>, Refusal> {
+async fn pin_queues(broker: &Context, when_offline: WhenOffline) -> Result<Option<(Vec<PinnedFile>, Skipped)>, Refusal> {
     let (queues, journal) = (shapes(broker).await?, broker.identity.data.join("coordination").join(JOURNAL_NAME));
     let mut files = vec![blocking(move || PinnedFile::journal(&RealDisk, &journal)).await?];
     if shapes(broker).await? != queues {
         return Ok(None);
     }
+    let mut skipped = Skipped::new();
     for (name, expected) in queues {
         let pinned = pin_queue(broker, &name, expected.0).await;
         if shape(broker, &name).await? != Some(expected) {
             return Ok(None);
         }
-        files.extend(pinned.map_err(|error| Refusal::new(error.code, format!("cannot back up queue {name}: {error}")))?);
+        match pinned {
+            Ok(pinned) => files.extend(pinned),
+            // A queue that is still being opened is not offline.
+            Err(error) if error.code == TErrorCode::BUSY => {
+                return Err(Refusal::busy(format!("cannot back up queue {name}: {error}")));
+            }
+            Err(error) if when_offline == WhenOffline::Fail => {
+                return Err(Refusal::new(
+                    error.code,
+                    format!("cannot back up queue {name}: {error}. --skip-offline leaves it out"),
+                ));
+            }
+            Err(error) => {
+                files.push(pin_skipped_queue(&broker.identity.data, &name, expected.0));
+                skipped.insert(name, error.message);
+            }
+        }
     }
-    Ok(Some(files))
+    Ok(Some((files, skipped)))
 }
 
 async fn pin_queue(broker: &Context, name: &str, uid: Uuid) -> Result<Vec<PinnedFile>, Refusal> {

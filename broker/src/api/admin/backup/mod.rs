@@ -8,12 +8,12 @@ mod capture;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hqueue_protocol::generated::{TBackup, TBackupPart, TErrorCode};
+use hqueue_protocol::generated::{TBackup, TBackupPart, TErrorCode, TPartialBackup};
 use hqueue_protocol::rpc;
 use hqueue_storage::backup::Snapshot;
 use tokio::sync::Mutex;
 
-use self::capture::{blocking, capture};
+use self::capture::{Skipped, WhenOffline, blocking, capture};
 use crate::api::RequestContext;
 use crate::api::context::Context;
 use crate::api::leases::Leases;
@@ -51,19 +51,31 @@ impl Backups {
     }
 
     pub async fn open(&self, context: RequestContext, _: rpc::OpenBackupArgs) -> Result<TBackup, Refusal> {
+        Ok(self.begin(context, WhenOffline::Fail).await?.0)
+    }
+
+    pub async fn open_partial(&self, context: RequestContext, _: rpc::OpenPartialBackupArgs) -> Result<TPartialBackup, Refusal> {
+        let (backup, skipped) = self.begin(context, WhenOffline::Skip).await?;
+        Ok(TPartialBackup::new(backup, skipped))
+    }
+
+    async fn begin(&self, context: RequestContext, when_offline: WhenOffline) -> Result<(TBackup, Skipped), Refusal> {
         self.check_standalone()?;
         let (tenant, seconds) = (context.tenant(b""), IDLE_TIMEOUT.as_secs());
         let slot = self.slots.try_fit(tenant, 1).map_err(|_| {
             Refusal::busy(format!("{MAX_BACKUPS} backups are running already; an interrupted one ends after {seconds} s"))
         })?;
-        let snapshot = capture(&self.broker).await?;
+        let (snapshot, skipped) = capture(&self.broker, when_offline).await?;
+        for (queue, reason) in &skipped {
+            tracing::warn!(queue, reason, "an offline queue is left out of a backup");
+        }
         let (files, bytes) = (snapshot.files(), snapshot.bytes());
         tracing::info!(peer = %context.peer, files, bytes, "a backup has started");
         let backup = Arc::new(Mutex::new(Backup { snapshot, _slot: slot, _memory: self.memory.count(tenant, cost::BACKUP) }));
         loop {
             let id = fastrand::i64(1..);
             if self.open.insert(id, Arc::clone(&backup)) {
-                return Ok(TBackup::new(id, to_i32(files), to_i64(bytes)));
+                return Ok((TBackup::new(id, to_i32(files), to_i64(bytes)), skipped));
             }
         }
     }

@@ -1,0 +1,48 @@
+//! Remembers where a closed journal ended, so that a file that was cut short is not taken for one with a torn tail.
+//!
+//! `<journal>.end` has one line: the journal's epoch and its length, in decimal. A journal only grows within an epoch, so the line stays
+//! true if a release that ignores it uses the journal. It is not synced, because losing it only loses the check.
+
+use std::io::{self, IoSlice};
+use std::path::{Path, PathBuf};
+
+use super::JournalError;
+use super::recovery::Recovered;
+use super::rewrite::remove_if_there;
+use crate::disk::{Disk, read_file, write_all_at};
+
+/// Two numbers of 20 digits fit.
+const MAX_BYTES: u64 = 64;
+
+pub(super) fn record(disk: &dyn Disk, journal: &Path, epoch: u64, end: u64) -> io::Result<()> {
+    forget(disk, journal)?;
+    write_all_at(&*disk.create(&path_of(journal))?, &mut [IoSlice::new(format!("{epoch} {end}\n").as_bytes())], 0)
+}
+
+pub(super) fn forget(disk: &dyn Disk, journal: &Path) -> io::Result<()> {
+    remove_if_there(disk, &path_of(journal))
+}
+
+/// Fails if the torn tail begins before the recorded end. A cut between two blocks passes, because that is how damage is given up.
+pub(super) fn check(disk: &dyn Disk, journal: &Path, found: &Recovered) -> Result<(), JournalError> {
+    let Some(why) = found.torn else { return Ok(()) };
+    match read(disk, journal) {
+        Some((epoch, end)) if epoch == found.epoch && found.end < end => {
+            let reason = format!("{why}, but the file had {end} intact bytes at the last stop");
+            Err(JournalError::Damaged { path: journal.to_owned(), offset: found.end, reason })
+        }
+        _ => Ok(()),
+    }
+}
+
+fn read(disk: &dyn Disk, journal: &Path) -> Option<(u64, u64)> {
+    let text = String::from_utf8(read_file(disk, &path_of(journal), MAX_BYTES).ok()?).ok()?;
+    let (epoch, end) = text.strip_suffix('\n')?.split_once(' ')?;
+    epoch.parse().ok().zip(end.parse().ok())
+}
+
+fn path_of(journal: &Path) -> PathBuf {
+    let mut name = journal.as_os_str().to_owned();
+    name.push(".end");
+    name.into()
+}
