@@ -94,7 +94,7 @@ pub fn of_queue(broker: &Context, queue: &Queue) -> Vec<Holdup> {
     if let Some(error) = delayed.error {
         let text = format!("queue {name} cannot release delayed messages on {broker}: {error}");
         all.push(Holdup::warning(Cause::Delayed, name, text));
-    } else if is_overdue(delayed.next_due_ms, Moment::now()) {
+    } else if is_overdue(delayed.next_due_ms, Moment(queue.store.now().earliest_ms)) {
         let text = format!("queue {name} has delayed messages on {broker} that are over a minute late");
         // A disabled queue releases nothing, on purpose.
         all.push(Holdup { is_warning: !queue.disabled.load(Relaxed), ..Holdup::state(Cause::Delayed, name, text) });
