@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use crate::backup::has_been_used;
 use crate::disk::{Disk, read_file, write_file_atomically};
 
 /// The version of a directory that this release has closed, unless it has compressed blocks.
@@ -25,6 +26,8 @@ pub const BROKER_NAME_FILE: &str = "broker-name";
 pub(crate) const FORMAT_FILE: &str = "format";
 /// What the format file of a backup says until all other files are written.
 pub(crate) const INCOMPLETE_BACKUP: &str = "incomplete backup";
+/// Precedes the version in a backup that has a list of its files. Earlier releases read the same number with it.
+pub(crate) const LISTED_BACKUP: &str = "0";
 const MAX_FILE_BYTES: u64 = 4096;
 
 /// The first release ignores the format file. It does read the broker's name before anything else, standalone or clustered, and
@@ -47,9 +50,17 @@ pub fn check(disk: &dyn Disk, data: &Path) -> io::Result<u32> {
         Err(_) if text.trim() == INCOMPLETE_BACKUP => {
             Err(invalid("it is an incomplete backup, which was interrupted or is still being written".to_owned()))
         }
+        Err(_) if text.is_empty() && !has_been_used(disk, data)? => {
+            Err(invalid(format!("it is an incomplete backup: {} is empty", path.display())))
+        }
         Ok(0) | Err(_) => Err(invalid(format!("{} must contain a format version, found {text:?}", path.display()))),
         Ok(version) => Err(unsupported(format_args!("data directory format version {version} (supported: 1 to {MAX_VERSION})"))),
     }
+}
+
+/// Whether the format file is that of a backup with a list of its files.
+pub(crate) fn promises_list(disk: &dyn Disk, data: &Path) -> io::Result<bool> {
+    Ok(read_file(disk, &data.join(FORMAT_FILE), MAX_FILE_BYTES)?.starts_with(LISTED_BACKUP.as_bytes()))
 }
 
 /// Raises a directory to `version`, after which no older release starts on it. The caller holds the data lock, and the broker has a
@@ -127,6 +138,9 @@ mod tests {
         assert_eq!(check_text("\u{feff}1\r\n"), Ok(1));
         assert_eq!(check_text("2\n"), Ok(2));
         assert!(check_text("5\n").unwrap_err().contains("version 5"));
+        assert_eq!(check_text("03\n"), Ok(3));
+        assert!(check_text("").unwrap_err().contains("incomplete backup"));
+        write_file_atomically(&disk, &data.join("lock"), b"").unwrap();
         for text in ["", "0", "two"] {
             assert!(check_text(text).unwrap_err().contains("must contain"), "{text}");
         }

@@ -103,7 +103,7 @@ fn prepare(session: &mut Session, name: &str) {
     }
     match name {
         "drop" | "enable" => script.push_str("hqueue disable q1\n"),
-        "verify" => script.push_str("mkdir -p hqueue-data/queues\n"),
+        "verify" => script.push_str("mkdir -p hqueue-data/queues && touch hqueue-data/lock\n"),
         "apply" => script.push_str("hqueue definitions > queues.toml\n"),
         "import" => script.push_str("hqueue put q1 --topic t v; hqueue scan q1 --format json > messages.jsonl\n"),
         "subscribe" => script.push_str("hqueue put q1 --topic greeting 'hello world'\n"),

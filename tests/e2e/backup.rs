@@ -53,8 +53,7 @@ fn any_file_that_is_changed_cut_or_missing_is_found() {
         let (last, cut) = good.split_last().unwrap_or((&0, &[][..]));
         let changed = [cut, &[last ^ 1]].concat();
         let damages = [Some(&changed[..]), Some(cut), None];
-        // Without its list, a backup is like one of an earlier release.
-        for bytes in damages.into_iter().filter(|bytes| *bytes != Some(&good[..]) && (bytes.is_some() || *path != list)) {
+        for bytes in damages.into_iter().filter(|bytes| *bytes != Some(&good[..])) {
             bytes.map_or_else(|| fs::remove_file(path), |bytes| fs::write(path, bytes)).unwrap();
             assert!(problems(copy).contains(name), "{name}");
             if !(name.ends_with(".segment") && bytes == Some(&changed[..])) {
@@ -71,11 +70,40 @@ fn any_file_that_is_changed_cut_or_missing_is_found() {
 }
 
 #[test]
+fn a_partial_copy_is_refused_until_the_operator_accepts_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let whole = dir.path().join("whole");
+    small_backup(&whole);
+    let copy_of = |names: &[&str]| {
+        let copy = tempfile::tempdir().unwrap();
+        assert!(Command::new("cp").arg("-a").args(names).arg(copy.path()).current_dir(&whole).status().unwrap().success());
+        copy
+    };
+    let usable = ["cluster", "broker-name", "coordination", "queues"];
+    let singles = usable.into_iter().chain(["manifest", "format", "backup-list"]).map(|name| vec![name]);
+    let others = [&[][..], &["manifest"], &["format"], &["manifest", "format"], &["backup-list"]];
+    for names in singles.chain(others.map(|more| [&usable[..], more].concat())) {
+        let copy = copy_of(&names);
+        problems(copy.path());
+        refuses_to_start(copy.path(), if names == ["queues"] { &[] } else { &["damaged backup", "lock"] });
+    }
+    let copy = copy_of(&usable);
+    fs::write(copy.path().join("lock"), "").unwrap();
+    assert_eq!(texts(&restore(copy.path()), 0), ["first", "last"]);
+
+    // A full disk has no room even for the first file's text.
+    fs::write(whole.join("format"), "").unwrap();
+    assert!(problems(&whole).contains("incomplete backup"));
+}
+
+#[test]
 fn damage_is_found_without_a_list_and_shown_in_the_status() {
     let dir = tempfile::tempdir().unwrap();
     let (copy, coordination) = (dir.path(), dir.path().join("coordination"));
     small_backup(copy);
+    // This makes it a backup of an earlier release.
     fs::remove_file(copy.join("backup-list")).unwrap();
+    fs::write(copy.join("format"), "1\n").unwrap();
     run(["verify", copy.to_str().unwrap()], b"").text();
 
     fs::rename(&coordination, copy.join("aside")).unwrap();

@@ -64,6 +64,7 @@ fn verify(dir: &Path) -> io::Result<Report> {
     });
     bar.finish_and_clear();
     let mut report = report?;
+    report.problems.extend(backup::missing_from_copy(&RealDisk, dir)?.map(|(path, reason)| Finding::new(&path, reason)));
     verify_metadata(dir, &mut report)?;
     Ok(report)
 }
@@ -85,7 +86,9 @@ fn verify_metadata(dir: &Path, report: &mut Report) -> io::Result<()> {
             report.problems.push(Finding::new(&path, format_args!("it is damaged or cut short at byte {end}")));
         }
         Ok(Some(end)) => {
-            report.notes.push(Finding::new(&path, format_args!("incomplete write at byte {end}, normal after a crash")));
+            report
+                .notes
+                .push(Finding::new(&path, format_args!("incomplete write at byte {end}, normal after a crash or a full disk")));
         }
         Err(error) => report.problems.push(Finding::new(&path, error)),
     }

@@ -2,15 +2,21 @@
 //!
 //! The list describes the directory only until a broker runs on it. This release then deletes the list, but earlier ones leave it there.
 //! Every release creates files that no backup has, so a list that is next to one of them is ignored.
+//!
+//! An interrupted copy of a backup can lack any files, including the list. The format file says whether there was a list, and every backup
+//! has a format file, so a copy that has neither is incomplete too.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use super::list::{FileList, LIST_FILE, ListedFile};
-use crate::data_format::{FORMAT_FILE, invalid};
+use crate::data_format::{self, BROKER_NAME_FILE, FORMAT_FILE, invalid};
 use crate::disk::{Disk, read_exact_at, read_file};
 
-const LEFT_BY_A_BROKER: [&str; 2] = ["lock", "checkpoint"];
+const LOCK_FILE: &str = "lock";
+const LEFT_BY_A_BROKER: [&str; 4] = [LOCK_FILE, "checkpoint", "index", "sessions"];
+/// What a backup has apart from its list, its format file and its queues, which a broker refuses without their metadata.
+const IN_A_BACKUP: [&str; 5] = [BROKER_NAME_FILE, "cluster", "attempts.jsonl", "manifest", "coordination/coordination.journal"];
 /// Enough for a few million files.
 const MAX_LIST_BYTES: u64 = 256 << 20;
 const READ_BYTES: usize = 1 << 20;
@@ -81,21 +87,35 @@ pub fn is_unused(disk: &dyn Disk, data: &Path) -> io::Result<bool> {
     Ok(disk.exists(&data.join(FORMAT_FILE))? && !has_been_used(disk, data)?)
 }
 
-/// Fails if the directory is a backup that differs from its list. Call it before anything is written there, including the lock.
+/// The missing file that shows that a directory without a list is an incomplete copy of a backup, if it is one.
+pub fn missing_from_copy(disk: &dyn Disk, data: &Path) -> io::Result<Option<(PathBuf, String)>> {
+    if has_been_used(disk, data)? || disk.exists(&list_path(data))? {
+        return Ok(None);
+    }
+    let format = data.join(FORMAT_FILE);
+    let missing =
+        if disk.exists(&format)? { data_format::promises_list(disk, data)?.then(|| list_path(data)) } else { Some(format) };
+    Ok(missing.map(|path| (path, "it is missing, so this is an incomplete copy of a backup".to_owned())))
+}
+
+/// Fails if the directory is a backup that is incomplete or differs from its list. Call it before anything is written there, including the lock.
 ///
 /// Segments are not read, so that a start does not take as long as a copy. The log finds and reports damage in them.
 pub fn check_before_start(disk: &dyn Disk, data: &Path) -> io::Result<()> {
     let is_read = |path: &Path| path.extension().is_none_or(|extension| extension != "segment");
-    let mismatches = match Listed::read(disk, data) {
+    let mut mismatches = match Listed::read(disk, data) {
         Ok(listed) => listed.map(|listed| listed.mismatches(is_read, &mut |_| {})).unwrap_or_default(),
         Err(error) => vec![(list_path(data), error.to_string())],
     };
+    if has_any(disk, data, &IN_A_BACKUP)? || disk.exists(&data.join(FORMAT_FILE))? {
+        mismatches.extend(missing_from_copy(disk, data)?);
+    }
     let Some((path, reason)) = mismatches.first() else { return Ok(()) };
     Err(invalid(format!(
         "it is a damaged backup: {}: {reason}. Nothing was changed, and `hqueue verify` lists all problems. Restore it again or, to \
-         start with what is left, delete {}",
+         start with what is left, create the empty file {}",
         path.display(),
-        list_path(data).display()
+        data.join(LOCK_FILE).display()
     )))
 }
 
@@ -109,6 +129,10 @@ pub(crate) fn list_path(data: &Path) -> PathBuf {
     data.join(LIST_FILE)
 }
 
-fn has_been_used(disk: &dyn Disk, data: &Path) -> io::Result<bool> {
-    LEFT_BY_A_BROKER.iter().try_fold(false, |is_used, name| Ok(is_used || disk.exists(&data.join(name))?))
+pub(crate) fn has_been_used(disk: &dyn Disk, data: &Path) -> io::Result<bool> {
+    has_any(disk, data, &LEFT_BY_A_BROKER)
+}
+
+fn has_any(disk: &dyn Disk, data: &Path, names: &[&str]) -> io::Result<bool> {
+    names.iter().try_fold(false, |is_found, name| Ok(is_found || disk.exists(&data.join(name))?))
 }

@@ -10,8 +10,8 @@ mod file;
 mod list;
 mod snapshot;
 
-pub(crate) use check::{Listed, list_path};
-pub use check::{check_before_start, discard_list, is_unused};
+pub(crate) use check::{Listed, has_been_used, list_path};
+pub use check::{check_before_start, discard_list, is_unused, missing_from_copy};
 pub use destination::Destination;
 pub(crate) use file::Contents;
 pub use file::PinnedFile;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::file::PinnedFile;
 use super::list::{FileList, LIST_FILE, ListedFile};
-use crate::data_format::{self, FORMAT_FILE, INCOMPLETE_BACKUP};
+use crate::data_format::{self, FORMAT_FILE, INCOMPLETE_BACKUP, LISTED_BACKUP};
 use crate::disk::Disk;
 
 /// A piece of one file. An empty file has one empty part.
@@ -47,7 +47,7 @@ impl Snapshot {
 
     /// Like [`new`](Self::new), and records the names of the queues that `files` leaves out.
     pub fn without_queues(disk: &dyn Disk, data: &Path, files: Vec<PinnedFile>, skipped_queues: Vec<String>) -> io::Result<Self> {
-        let version = format!("{}\n", data_format::without_journal(disk, data)?);
+        let version = format!("{LISTED_BACKUP}{}\n", data_format::without_journal(disk, data)?);
         let mut list = FileList { skipped_queues, files: Vec::new() };
         for file in &files {
             list.files.push(ListedFile { path: relative(data, &file.path)?, len: file.len, checksum: 0 });

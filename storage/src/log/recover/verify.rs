@@ -160,10 +160,9 @@ impl Verifier<'_> {
                 self.problem(&segment.path, error);
             }
             let (path, end) = (&segment.path, segment.end());
-            if bad_tail > 0 && segments.peek().is_none() && ending != Ending::Clean {
-                self.report.notes.push(Finding::new(path, format_args!("incomplete write at byte {end}, normal after a crash")));
-            } else if bad_tail > 0 && segment.epoch == expected.newest && (1..=end).contains(&expected.end) {
-                // Everything up to the end that the last stop recorded is there.
+            let may_be_torn = segments.peek().is_none() && ending != Ending::Clean;
+            let has_recorded_end = segment.epoch == expected.newest && (1..=end).contains(&expected.end);
+            if bad_tail > 0 && (may_be_torn || has_recorded_end) {
                 self.report.notes.push(Finding::new(
                     path,
                     format_args!("incomplete write at byte {end}, normal after a crash or a full disk"),
