@@ -104,7 +104,7 @@ fn a_dry_run_lists_what_the_broker_has_beyond_the_file_and_apply_keeps_it() {
 }
 
 #[test]
-fn a_dry_run_in_several_parts_lists_each_subscriber_once_also_of_the_dead_letters() {
+fn a_dry_run_in_several_parts_lists_each_subscriber_once_and_notes_those_of_the_dead_letters() {
     let broker = Broker::start();
     let consumer = hqueue_tests::Consumer::answering(|_| hqueue_tests::Answer::Value(-3));
     broker.create("q", 1);
@@ -117,7 +117,10 @@ fn a_dry_run_in_several_parts_lists_each_subscriber_once_also_of_the_dead_letter
         (0..250).map(|n| format!("[queues.q.subscribers.s{n}]\n")).chain(["[queues.q.subscribers.z]".into()]).collect();
     let kept = apply(&broker, file, &["--dry-run", "--format", "json"]).json()["kept"].take();
     let named = kept.as_array().unwrap().iter().filter_map(|kept| Some([kept["queue"].as_str()?, kept["subscriber"].as_str()?]));
-    assert_eq!(named.collect::<Vec<_>>(), [["q", "by-hand"], ["q.dlq", "archive"], ["q", "z"]]);
+    assert_eq!(named.collect::<Vec<_>>(), [["q", "by-hand"], ["q", "z"]]);
+    let exported = apply(&broker, definitions(&broker), &["--dry-run", "--format", "json"]);
+    assert_eq!(exported.json(), json!({"changes": [], "dry_run": true, "kept": []}));
+    assert!(exported.err.contains("q.dlq has the subscriber archive"), "{exported}");
 }
 
 #[test]

@@ -143,9 +143,7 @@ impl Applier<'_> {
             all.changes.extend(changes.into_iter().filter(|change| index == 0 || change.subscriber.is_some()));
             let is_news = |kept: &Kept| match &kept.subscriber {
                 // A part leaves out the subscribers of the other parts.
-                Some(subscriber) if kept.queue == name && queue.definition.subscribers.contains_key(subscriber) => {
-                    !kept.settings.is_empty()
-                }
+                Some(subscriber) if queue.definition.subscribers.contains_key(subscriber) => !kept.settings.is_empty(),
                 _ => index == 0,
             };
             all.kept.extend(kept.into_iter().filter(is_news));

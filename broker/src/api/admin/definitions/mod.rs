@@ -139,23 +139,27 @@ impl Definitions<'_> {
             }
         }
         report.kept.extend(others);
+        let letters = dead_letter_queue(&name);
+        for subscriber in self.running_subscribers(&letters) {
+            report.notices.push(format!("{letters} has the subscriber {subscriber}, which definitions do not cover"));
+        }
         Ok((Plan { queue, subscribers }, report))
     }
 
-    /// Includes those that no definition can have yet receive the queue's messages: the subscribers of its dead-letter queue.
     fn undefined_subscribers(self, queue: &str, stored: &[String], defined: &BTreeMap<String, Settings>) -> Vec<Kept> {
-        let running = |queue: &str| -> BTreeSet<String> {
-            let open = self.subscriptions.broker.registry.get(queue.as_bytes());
-            open.iter().flat_map(|open| open.subscriptions()).map(|found| found.reporter().name.clone()).collect()
-        };
         // A subscriber that was registered by writing znodes runs without a stored record.
-        let mut own = running(queue);
-        own.extend(stored.iter().cloned());
-        own.retain(|name| !defined.contains_key(name));
-        let letters = dead_letter_queue(queue);
-        let of_letters = running(&letters);
-        let whole = |queue: &str, name| Kept { queue: queue.to_owned(), subscriber: Some(name), settings: Settings::new() };
-        own.into_iter().map(|name| whole(queue, name)).chain(of_letters.into_iter().map(|name| whole(&letters, name))).collect()
+        let mut names = self.running_subscribers(queue);
+        names.extend(stored.iter().cloned());
+        names.retain(|name| !defined.contains_key(name));
+        names
+            .into_iter()
+            .map(|name| Kept { queue: queue.to_owned(), subscriber: Some(name), settings: Settings::new() })
+            .collect()
+    }
+
+    fn running_subscribers(self, queue: &str) -> BTreeSet<String> {
+        let open = self.subscriptions.broker.registry.get(queue.as_bytes());
+        open.iter().flat_map(|open| open.subscriptions()).map(|found| found.reporter().name.clone()).collect()
     }
 
     /// `queue` is `None` if it does not exist yet.
