@@ -21,9 +21,16 @@ pub struct PutCounters {
     no_room: Mutex<Option<Rejection>>,
 }
 
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LackOfRoom {
+    pub reason: String,
+    /// The put had a delay. Those have a limit of their own, so others may still be accepted.
+    pub is_delayed: bool,
+}
+
 #[derive(Debug)]
 struct Rejection {
-    reason: String,
+    lack: LackOfRoom,
     at: Instant,
     progress: Progress,
 }
@@ -42,13 +49,13 @@ impl PutCounters {
     }
 
     /// Records that a put found the queue or the disk full.
-    pub(super) fn found_no_room(&self, reason: String, progress: Progress) {
-        *self.no_room.lock() = Some(Rejection { reason, at: Instant::now(), progress });
+    pub(super) fn found_no_room(&self, lack: LackOfRoom, progress: Progress) {
+        *self.no_room.lock() = Some(Rejection { lack, at: Instant::now(), progress });
     }
 
-    pub(super) fn lack_of_room(&self, progress: Progress) -> Option<String> {
+    pub(super) fn lack_of_room(&self, progress: Progress) -> Option<LackOfRoom> {
         let is_current = |last: &&Rejection| last.progress == progress && last.at.elapsed() < REJECTION_LASTS;
-        self.no_room.lock().as_ref().filter(is_current).map(|last| last.reason.clone())
+        self.no_room.lock().as_ref().filter(is_current).map(|last| last.lack.clone())
     }
 }
 
@@ -60,8 +67,9 @@ mod tests {
     async fn a_lack_of_room_ends_with_progress_or_after_a_minute() {
         let puts = PutCounters::default();
         let progress = Progress { stored: 1, record_version: 1 };
-        puts.found_no_room("full".to_owned(), progress);
-        assert_eq!(puts.lack_of_room(progress).as_deref(), Some("full"));
+        let lack = LackOfRoom { reason: "full".to_owned(), is_delayed: false };
+        puts.found_no_room(lack.clone(), progress);
+        assert_eq!(puts.lack_of_room(progress), Some(lack));
         assert_eq!(puts.lack_of_room(Progress { stored: 2, ..progress }), None);
         tokio::time::advance(REJECTION_LASTS).await;
         assert_eq!(puts.lack_of_room(progress), None);

@@ -15,7 +15,7 @@ use parking_lot::{Mutex, RwLock};
 use uuid::Uuid;
 
 use super::letter_format::is_dead_letter_queue;
-use super::put_counters::{Progress, PutCounters};
+use super::put_counters::{LackOfRoom, Progress, PutCounters};
 use super::{Inbox, LetterIndex};
 use crate::cluster::{Lease, Ownership};
 use crate::delayed::Scheduler;
@@ -218,14 +218,23 @@ impl Queue {
 
     /// Counts a put that this broker has rejected as the partition's owner.
     pub fn count_rejection(&self, refusal: &Refusal) {
+        self.count_rejected_put(refusal, false);
+    }
+
+    /// Counts a put that the schedule of delayed messages has rejected.
+    pub fn count_delayed_rejection(&self, refusal: &Refusal) {
+        self.count_rejected_put(refusal, true);
+    }
+
+    fn count_rejected_put(&self, refusal: &Refusal, is_delayed: bool) {
         self.puts.refused.fetch_add(1, Ordering::Relaxed);
         if refusal.code == TErrorCode::NO_SPACE {
-            self.puts.found_no_room(refusal.message.clone(), self.progress());
+            self.puts.found_no_room(LackOfRoom { reason: refusal.message.clone(), is_delayed }, self.progress());
         }
     }
 
     /// The error of a recent put that found the queue or the disk full, unless something was stored or altered since.
-    pub fn lack_of_room(&self) -> Option<String> {
+    pub fn lack_of_room(&self) -> Option<LackOfRoom> {
         self.puts.lack_of_room(self.progress())
     }
 

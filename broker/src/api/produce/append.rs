@@ -128,7 +128,7 @@ fn schedule(
         {
             stored = Ok(Some(earlier));
         }
-        let scheduled = stored.map_err(|refusal| rejected(&queue, refusal))?;
+        let scheduled = stored.inspect_err(|refusal| queue.count_delayed_rejection(refusal))?;
         check_owned(&queue, partition, &guard)?;
         let duplicate = scheduled.is_some_and(|scheduled| scheduled.duplicate);
         if scheduled.is_some() && !duplicate {

@@ -87,8 +87,10 @@ pub fn of_queue(broker: &Context, queue: &Queue) -> Vec<Holdup> {
     let name = queue.name.as_str();
     let broker = &broker.identity.name;
     let mut all = Vec::new();
-    if let Some(reason) = queue.store.write_failure().or_else(|| queue.lack_of_room()) {
-        all.push(Holdup::warning(Cause::PutsRejected, name, format!("queue {name} rejects puts on {broker}: {reason}")));
+    let lack_of_room =
+        || queue.lack_of_room().map(|lack| (if lack.is_delayed { "puts with a delay" } else { "puts" }, lack.reason));
+    if let Some((puts, reason)) = queue.store.write_failure().map(|reason| ("puts", reason)).or_else(lack_of_room) {
+        all.push(Holdup::warning(Cause::PutsRejected, name, format!("queue {name} rejects {puts} on {broker}: {reason}")));
     }
     let delayed = queue.delayed.summary();
     if let Some(error) = delayed.error {
