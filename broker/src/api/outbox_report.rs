@@ -15,6 +15,8 @@ const LATE: Duration = Duration::from_secs(60);
 /// A failover or a short outage blocks rows for less than this, which is not worth a log line.
 const LOGGED_AGE: Duration = Duration::from_secs(5);
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
+/// The status of a cluster names this many queues of an outbox, which fit on a screen.
+const NAMED_QUEUES: usize = 20;
 
 #[derive(Clone, Debug)]
 pub enum RelayState {
@@ -141,20 +143,40 @@ impl OutboxReports {
         self.all().iter().flat_map(of).collect()
     }
 
-    pub fn warnings(&self, broker: &str) -> Vec<String> {
-        let of = |report: &Arc<OutboxReport>| match report.state() {
+    /// The warnings about relays that do not work. They concern every queue, because any may have rows.
+    pub fn relay_warnings(&self, broker: &str) -> Vec<String> {
+        let of = |report: &Arc<OutboxReport>| match &*report.state.lock() {
             // The hold has a warning of its own.
-            RelayState::Standby | RelayState::Held => Vec::new(),
-            RelayState::Active(backlogs) => backlogs.into_iter().flat_map(warnings).collect(),
-            RelayState::Failed(error) => vec![format!("{broker} cannot relay the outbox in {}: {error}", report.database)],
-            RelayState::Refused(reason) => vec![format!("{broker} does not relay the outbox in {}: {reason}", report.database)],
-            RelayState::Displaced(holder) => vec![format!(
+            RelayState::Standby | RelayState::Held | RelayState::Active(_) => None,
+            RelayState::Failed(error) => Some(format!("{broker} cannot relay the outbox in {}: {error}", report.database)),
+            RelayState::Refused(reason) => Some(format!("{broker} does not relay the outbox in {}: {reason}", report.database)),
+            RelayState::Displaced(holder) => Some(format!(
                 "the lock of the outbox in {} is held by {holder}, which is not a broker of this cluster: its messages may be going \
                  to another installation, such as a restored copy",
                 report.database
-            )],
+            )),
         };
-        self.all().iter().flat_map(of).collect()
+        self.all().iter().filter_map(of).collect()
+    }
+
+    /// The warnings about the rows of all queues. Those that have waited longest are named, and the others are summed up.
+    pub fn row_warnings(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        for report in self.all() {
+            let RelayState::Active(mut backlogs) = report.state() else { continue };
+            backlogs.retain(|backlog| cause(backlog).is_some() || backlog.failed > Some(0));
+            let others = backlogs.split_off(backlogs.len().min(NAMED_QUEUES));
+            lines.extend(backlogs.into_iter().flat_map(warnings));
+            let waiting = others.iter().filter(|backlog| cause(backlog).is_some()).count();
+            let failed = others.iter().filter(|backlog| backlog.failed > Some(0)).count();
+            for (kind, queues) in [("waiting", waiting), ("failed", failed)].into_iter().filter(|(_, queues)| *queues > 0) {
+                let database = &report.database;
+                lines.push(format!(
+                    "the outbox in {database} has {kind} rows for other queues too, at least {queues}: see --format json"
+                ));
+            }
+        }
+        lines
     }
 
     pub fn queue_warnings(&self, queue: &[u8]) -> Vec<String> {
@@ -176,6 +198,7 @@ fn warnings(backlog: TOutboxBacklog) -> impl Iterator<Item = String> {
     let age = age(&backlog);
     let cause = cause(&backlog);
     let (database, queue) = (backlog.database.unwrap_or_default(), backlog.queue.unwrap_or_default());
+    let queue = if queue.is_empty() { "\"\"" } else { queue.as_str() };
     let rows = |count: i64, kind: &str| {
         format!("the outbox in {database} has {count} {kind} row{} for queue {queue}", if count == 1 { "" } else { "s" })
     };

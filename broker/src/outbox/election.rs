@@ -46,7 +46,11 @@ impl Candidate {
                 Some(_) => {}
             }
             let state = match self.objection(&session.owner().await?) {
-                Some(objection) => RelayState::Refused(objection),
+                Some(objection) => {
+                    // After a hand-over, the former owner needs time to notice it, and may be frozen.
+                    warn_from = Instant::now() + MEMBER_GRACE;
+                    RelayState::Refused(objection)
+                }
                 None if session.try_lock().await? => return self.may_lead(session).await,
                 None => match holder.filter(|_| warn_from <= Instant::now()) {
                     Some(stranger) => RelayState::Displaced(stranger.description),

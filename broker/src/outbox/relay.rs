@@ -109,7 +109,7 @@ impl Relay {
         tokio::select! {
             result = self.lead(&term, &lanes, steps) => result,
             result = watch_owner(candidate, &term.session) => Ok(result?),
-            Err(error) = survey(&self.source, &self.host, &lanes) => Err(error.into()),
+            Err(error) = survey(&self.source, &term.session, &self.host, &lanes) => Err(error.into()),
         }
     }
 

@@ -126,8 +126,9 @@ impl Term {
             positions => positions?,
         };
         let sequence = self.sequence.fetch_add(1, Relaxed);
-        let claim =
-            Claim { producer: self.producer.clone(), sequence, queue, queue_uid: target.queue.uid.to_string(), rows, positions };
+        let due_ms = Some(messages.iter().filter_map(|message| Some((message.row.id, message.row.deliver_at_ms?))).collect());
+        let queue_uid = target.queue.uid.to_string();
+        let claim = Claim { producer: self.producer.clone(), sequence, queue, queue_uid, rows, positions, due_ms };
         let requests = Request::all_of(&claim, messages);
         let since = Instant::now();
         self.session.claim(progress.claim.insert(claim)).await?;

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use hqueue_postgres::Error;
-use hqueue_postgres::outbox::{Backlog, Census, Source};
+use hqueue_postgres::outbox::{Backlog, Census, Session, Source};
 use hqueue_protocol::generated::TOutboxBacklog;
 use hqueue_protocol::text::sanitized;
 use parking_lot::Mutex;
@@ -18,14 +18,25 @@ use crate::api::RelayState;
 const COUNT_INTERVAL: Duration = Duration::from_secs(1);
 /// A sweep may have to skip all deleted rows that an old snapshot keeps, so it takes at most a hundredth of the time.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(5);
+const NAMELESS: &str = "the queue name is empty";
 
-pub async fn survey(source: &Source, host: &Host, lanes: &Mutex<Lanes>) -> Result<Infallible, Error> {
+pub async fn survey(source: &Source, session: &Session, host: &Host, lanes: &Mutex<Lanes>) -> Result<Infallible, Error> {
     // A relay that fails at once keeps showing its error.
     sleep(COUNT_INTERVAL).await;
     let mut census = Census::open(source).await?;
     tracing::info!(database = host.report.database, "relaying the outbox");
     let mut next_sweep = Instant::now() + SWEEP_INTERVAL;
+    let mut next_nameless = next_sweep;
     loop {
+        if next_nameless <= Instant::now() {
+            let began = Instant::now();
+            let ids = census.nameless().await?;
+            next_nameless = Instant::now() + SWEEP_INTERVAL.max(99 * began.elapsed());
+            if !ids.is_empty() {
+                host.report.warn_of_failures("", ids.len(), NAMELESS);
+                session.fail(ids.into_iter().map(|id| (id, NAMELESS.to_owned())).collect()).await?;
+            }
+        }
         if next_sweep <= Instant::now() {
             let began = Instant::now();
             for (queue, first_id) in census.sweep().await? {

@@ -5,7 +5,10 @@ use crate::connection::Connection;
 use crate::error::Error;
 
 const COUNT: &str = "
-    SELECT queue, sum(waiting)::int8, greatest(date_part('epoch', clock_timestamp() - min(oldest)), 0), sum(failed)::int8 FROM (
+    SELECT queue, sum(waiting)::int8,
+        least(greatest(date_part('epoch', clock_timestamp()) - date_part('epoch', min(oldest)), 0), date_part('epoch', now())),
+        sum(failed)::int8
+    FROM (
         SELECT name AS queue, waiting, oldest, 0 AS failed FROM unnest($1::text[], $2::int8[]) AS lanes (name, after), LATERAL (
             SELECT count(*) AS waiting, min(created_at) AS oldest FROM hqueue_outbox.messages
             WHERE (queue, id) > (name, after) AND queue <= name AND queue <> ''
@@ -24,6 +27,9 @@ const FIRST_ROWS: &str = "
     SELECT name, id FROM heads WHERE id IS NOT NULL LIMIT $2";
 /// Bounds the memory for an outbox with very many mistyped names.
 const SWEEP_QUEUES: u16 = 1000;
+
+/// The index of queues leaves these rows out.
+const NAMELESS: &str = "SELECT id FROM hqueue_outbox.messages WHERE queue = '' ORDER BY id LIMIT 8192";
 
 /// The rows of one queue.
 #[derive(Debug)]
@@ -53,6 +59,11 @@ impl Census {
             query(&self.connection, FIRST_ROWS, &[&self.swept, &limit], |row| Ok((row.try_get(0)?, row.try_get(1)?))).await?;
         self.swept = heads.get(usize::from(SWEEP_QUEUES) - 1).map(|(name, _)| name.clone()).unwrap_or_default();
         Ok(heads)
+    }
+
+    /// The ids of the first rows whose queue name is empty. It reads the whole table.
+    pub async fn nameless(&self) -> Result<Vec<i64>, Error> {
+        query(&self.connection, NAMELESS, &[], |row| row.try_get(0)).await
     }
 
     /// Counts all failures, and the rows of each given queue above an id. Returns up to 1,000 queues, the longest waiting first.

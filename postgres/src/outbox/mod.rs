@@ -7,6 +7,7 @@ mod census;
 mod group;
 mod locks;
 mod owner;
+mod policies;
 mod rows;
 mod script;
 mod session;

@@ -29,7 +29,7 @@ pub enum Owner {
 }
 
 impl Session {
-    /// Fails if there is no outbox, or if it needs a newer relay.
+    /// Fails if there is no outbox, if it needs a newer relay, or if this role may not see all of it.
     pub async fn owner(&self) -> Result<Owner, Error> {
         let connection = &self.connection;
         if connection.text("SELECT to_regprocedure('hqueue_outbox.version()')").await?.is_none() {
@@ -41,6 +41,7 @@ impl Session {
             let message = format!("the outbox has version {version}, and this broker supports version 2: upgrade the broker");
             return Err(Error::new(ErrorKind::Configuration, message));
         }
+        self.check_policies().await?;
         if connection.text("SELECT to_regclass('hqueue_outbox.owner')").await?.is_none() {
             return Ok(Owner::Unsupported);
         }

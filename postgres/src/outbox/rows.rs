@@ -4,6 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use hqueue_protocol::id::MessageId;
 
+/// In `claims.positions`, this follows the positions and precedes an `ID=MILLISECONDS` for each delayed row. 0.1.2 ignores both.
+const DUE_TIMES: &str = "due";
+
 /// A message that waits in the outbox.
 #[derive(Debug)]
 pub struct Row {
@@ -18,8 +21,10 @@ pub struct Row {
 }
 
 impl Row {
-    pub(super) const COLUMNS: &str = "id, (date_part('epoch', created_at) * 1e6::float8)::int8,
-        ceil(date_part('epoch', deliver_at) * 1e3::float8)::int8, topic, key, headers::text, value";
+    /// The bounds keep infinite times within `int8`. Those of `deliver_at` are just outside PostgreSQL's finite times.
+    pub(super) const COLUMNS: &str = "id, least(greatest(date_part('epoch', created_at) * 1e6::float8, -9e18), 9e18)::int8,
+        CASE WHEN deliver_at IS NOT NULL THEN least(greatest(ceil(date_part('epoch', deliver_at) * 1e3::float8), -3e14), 1e16)::int8 END,
+        topic, key, headers::text, value";
     pub(super) const BYTES: &str = "128 + octet_length(topic) + octet_length(value)
         + coalesce(octet_length(key), 0) + coalesce(octet_length(headers::text), 0)";
 
@@ -64,15 +69,26 @@ pub struct Claim {
     pub rows: BTreeMap<i64, i16>,
     /// Where a search for the batch starts in each of those partitions.
     pub positions: BTreeMap<i16, MessageId>,
+    /// The due time of each row that was delayed when it was claimed, by id. A claim of 0.1.2 has no such record.
+    pub due_ms: Option<BTreeMap<i64, i64>>,
 }
 
 impl Claim {
     pub(super) const COLUMNS: &str = "producer::text, sequence, queue, queue_uid::text, ids, partitions, positions";
 
+    pub(super) fn encode_positions(&self) -> impl Iterator<Item = String> {
+        let heading = self.due_ms.iter().map(|_| DUE_TIMES.to_owned());
+        let times = self.due_ms.iter().flatten().map(|(id, due_ms)| format!("{id}={due_ms}"));
+        self.positions.values().map(ToString::to_string).chain(heading).chain(times)
+    }
+
     pub(super) fn decode(row: &tokio_postgres::Row) -> Result<Self, tokio_postgres::Error> {
         let (ids, partitions, positions): (Vec<i64>, Vec<i16>, Vec<&str>) = (row.try_get(4)?, row.try_get(5)?, row.try_get(6)?);
         let distinct: BTreeSet<_> = partitions.iter().copied().collect();
+        let mut rest = positions.iter().skip(distinct.len());
+        let due_ms = (rest.next() == Some(&DUE_TIMES)).then(|| rest.filter_map(|entry| decode_due_time(entry)).collect());
         Ok(Self {
+            due_ms,
             producer: row.try_get(0)?,
             sequence: row.try_get(1)?,
             queue: row.try_get(2)?,
@@ -81,4 +97,9 @@ impl Claim {
             positions: distinct.into_iter().zip(positions.iter().map(|id| id.parse().unwrap_or(MessageId::MIN))).collect(),
         })
     }
+}
+
+fn decode_due_time(entry: &str) -> Option<(i64, i64)> {
+    let (id, due_ms) = entry.split_once('=')?;
+    Some((id.parse().ok()?, due_ms.parse().ok()?))
 }

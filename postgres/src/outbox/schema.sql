@@ -36,7 +36,7 @@ BEGIN
         /* The rows in ascending order, and the partition of each. */
         ids bigint[] NOT NULL,
         partitions smallint[] NOT NULL,
-        /* For each distinct partition in ascending order, a message id at or before the batch. */
+        /* For each distinct partition in ascending order, a message id at or before the batch. The due times of delayed rows follow. */
         positions text[] NOT NULL,
         PRIMARY KEY (producer, sequence)
     ) WITH (vacuum_truncate = off, toast.vacuum_truncate = off);

@@ -73,10 +73,18 @@ impl Session {
     }
 
     /// The rows of a claim that are not settled yet, and that no administrator has moved to another queue.
+    ///
+    /// They have the due times with which they were claimed, because those decide which request a row belongs to.
     pub async fn read_claimed(&self, claim: &Claim) -> Result<Vec<Row>, Error> {
         let sql = format!("SELECT {} FROM hqueue_outbox.messages WHERE id = ANY($1) AND queue = $2 ORDER BY id", Row::COLUMNS);
         let ids: Vec<_> = claim.rows.keys().collect();
-        query(&self.connection, &sql, &[&ids, &claim.queue], Row::decode).await
+        let mut rows = query(&self.connection, &sql, &[&ids, &claim.queue], Row::decode).await?;
+        if let Some(due_ms) = &claim.due_ms {
+            for row in &mut rows {
+                row.deliver_at_ms = due_ms.get(&row.id).copied();
+            }
+        }
+        Ok(rows)
     }
 
     pub(super) async fn execute(&self, sql: &str, parameters: Parameters<'_>) -> Result<(), Error> {

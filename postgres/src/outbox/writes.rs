@@ -27,13 +27,15 @@ const CLAIM: &str = "
     FROM unnest($1::text[], $2::int8[], $3::text[], $4::text[], $5::text[], $6::text[], $7::text[])
         AS given (producer, sequence, queue, queue_uid, ids, partitions, positions)";
 
+/// Unless `$4` is true, the claims end only if every row was deleted. It returns whether they have ended.
 const SETTLE: &str = "
-    WITH stored AS (DELETE FROM hqueue_outbox.messages WHERE id = ANY($1)),
+    WITH stored AS (DELETE FROM hqueue_outbox.messages WHERE id = ANY($1) RETURNING 1),
+         outcome AS (SELECT $4 OR count(*) = cardinality($1) AS is_final FROM stored),
          ended AS (
             DELETE FROM hqueue_outbox.claims WHERE producer = ANY($2::text[]::uuid[]) AND sequence = ANY($3)
-                AND (producer, sequence) IN (SELECT * FROM unnest($2::text[]::uuid[], $3::int8[]))
+                AND (producer, sequence) IN (SELECT * FROM unnest($2::text[]::uuid[], $3::int8[])) AND (SELECT is_final FROM outcome)
          )
-    SELECT set_config('synchronous_commit', 'off', true)";
+    SELECT is_final, set_config('synchronous_commit', 'off', true) FROM outcome";
 
 const FAIL: &str = "
     WITH taken AS (DELETE FROM hqueue_outbox.messages WHERE id = ANY($1) RETURNING *),
@@ -83,7 +85,7 @@ impl Session {
             let uids = column(|claim| claim.queue_uid.clone());
             let ids = column(|claim| array(claim.rows.keys()));
             let partitions = column(|claim| array(claim.rows.values()));
-            let positions = column(|claim| array(claim.positions.values()));
+            let positions = column(|claim| array(claim.encode_positions()));
             self.execute(CLAIM, &[&producers, &sequences, &queues, &uids, &ids, &partitions, &positions]).await
         };
         self.writes.in_flight.lock().insert(claim.sequence);
@@ -95,7 +97,14 @@ impl Session {
         let write = |all: Vec<Settlement>| async move {
             let stored: Vec<i64> = all.iter().flat_map(|settlement| &settlement.stored).copied().collect();
             let (producers, sequences): (Vec<_>, Vec<_>) = all.into_iter().filter_map(|settlement| settlement.ended).unzip();
-            self.execute(SETTLE, &[&stored, &producers, &sequences]).await
+            let is_final: Vec<bool> =
+                query(&self.connection, SETTLE, &[&stored, &producers, &sequences, &false], |row| row.try_get(0)).await?;
+            if is_final == [true] {
+                return Ok(());
+            }
+            // An administrator has deleted a row, or a new policy protects it. Then its claim keeps it from being stored again.
+            self.check_policies().await?;
+            self.execute(SETTLE, &[&stored, &producers, &sequences, &true]).await
         };
         let ended = has_ended.then(|| (claim.producer.clone(), claim.sequence));
         self.writes.in_flight.lock().remove(&claim.sequence);

@@ -136,6 +136,20 @@ fn the_grants_of_the_principal_limit_the_queues() {
     wait("the status names the grant", PATIENCE, || status("admin").contains("produce:payroll"));
     server.wait_until("SELECT queue FROM hqueue_outbox.messages", "payroll");
     assert!(!status("watcher").contains("payroll"));
+
+    server.stop();
+    for check in [&["status", "--check"][..], &["status", "orders", "--check"]] {
+        wait("the check fails", PATIENCE, || security.run(&broker, "watcher", check).err.contains("cannot relay the outbox"));
+    }
+}
+
+#[test]
+fn the_status_sums_up_many_missing_queues() {
+    let server = database();
+    server.sql("SELECT count(hqueue_outbox.put('q' || n, 't', 'v')) FROM generate_series(1, 100) n");
+    let broker = relay(&server);
+    wait_for_status(&broker, "waiting rows for other queues too, at least 80");
+    assert_eq!(broker.run(&["status"]).text().matches("waiting row").count(), 21);
 }
 
 #[test]

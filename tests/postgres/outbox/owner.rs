@@ -47,6 +47,7 @@ fn another_cluster_refuses_until_the_outbox_is_handed_over() {
     wait_for_status(&staging, &format!("hqueue outbox hand-over URL {}", cluster_id(&staging)));
     assert!(staging.log().contains("outbox_refused"));
     assert_eq!(staging.run(&["status", "--check"]).code, Some(1));
+    assert!(staging.run(&["status", "q", "--check"]).err.contains("does not relay the outbox"));
 
     let hand_over = |cluster: &str| run(["outbox", "hand-over", &server.url(), cluster], b"");
     hand_over("mistyped").refused(1, &["no broker of cluster"]);
@@ -56,6 +57,12 @@ fn another_cluster_refuses_until_the_outbox_is_handed_over() {
     wait_until_relayed(&server);
     assert_eq!((values(&production, "q"), values(&staging, "q")), (numbers(1), numbers(2)));
     wait_for_state(&production, "refused");
+
+    // This broker has seen the other one hold the lock for longer than a stranger may.
+    server.wait_until("SELECT now() - since > '5 s' FROM hqueue_outbox.owner", "t");
+    assert_eq!(hand_over(&cluster_id(&production)).code, Some(0));
+    wait_for_state(&production, "active");
+    assert!(!production.log().contains("outbox_displaced") && !staging.log().contains("outbox_displaced"));
 }
 
 #[test]

@@ -117,6 +117,7 @@ impl Status {
         let mut warnings =
             unserved_data(&*self.broker.store, &self.broker.registry, &self.broker.identity.name, Some(&args.queue_name)).await;
         warnings.extend(self.broker.outboxes.queue_warnings(&args.queue_name));
+        warnings.extend(self.broker.outboxes.relay_warnings(&self.broker.identity.name));
         let mut delayed = None;
         let state = match self.broker.registry.find(&args.queue_name).await {
             Ok(queue) => {
@@ -231,8 +232,9 @@ impl Status {
         }
         warnings.of_queue(EVERY_QUEUE, self.broker.router.conflict());
         warnings.of_cluster(probe.warning(name));
-        warnings.of_cluster(self.broker.outboxes.warnings(name));
-        // These are among the outboxes' warnings above.
+        warnings.of_queue(EVERY_QUEUE, self.broker.outboxes.relay_warnings(name));
+        warnings.of_cluster(self.broker.outboxes.row_warnings());
+        // The warnings above cover these.
         let backlogs = self.broker.outboxes.backlogs();
         for queue in backlogs.iter().filter_map(|backlog| backlog.queue.as_ref()) {
             warnings.by_queue.entry(queue.clone()).or_default().extend(self.broker.outboxes.queue_warnings(queue.as_bytes()));
