@@ -45,7 +45,11 @@ impl Candidate {
                 Some(holder) if self.is_member(holder) => warn_from = Instant::now() + MEMBER_GRACE,
                 Some(_) => {}
             }
-            let state = match self.objection(&session.owner().await?) {
+            let objection = self.objection(&session.owner().await?);
+            if objection.is_none() && matches!(self.host.report.state(), RelayState::Refused(_)) {
+                self.host.report.set(RelayState::Standby);
+            }
+            let state = match objection {
                 Some(objection) => {
                     // After a hand-over, the former owner needs time to notice it, and may be frozen.
                     warn_from = Instant::now() + MEMBER_GRACE;

@@ -13,6 +13,8 @@ use crate::error::{Error, ErrorKind};
 const VERSIONS: [&str; 2] = ["1", "2"];
 /// Longer than the session of a frozen relay lasts.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(15);
+/// A waiting relay tries the lock twice a second.
+const TAKE_OVER_TIMEOUT: Duration = Duration::from_secs(5);
 const HAND_OVER_POLL: Duration = Duration::from_millis(100);
 
 const ADOPT: &str = "INSERT INTO hqueue_outbox.owner (cluster) VALUES ($1) ON CONFLICT DO NOTHING";
@@ -81,6 +83,11 @@ pub async fn hand_over(source: &Source, cluster: &str) -> Result<Owner, Error> {
             let message = format!("the new owner is recorded, but {holder} still relays the outbox: stop that broker");
             return Err(Error::new(ErrorKind::Unavailable, message));
         }
+        sleep(HAND_OVER_POLL).await;
+    }
+    // Until the new owner has noticed, its status says that it is refused.
+    let released = Instant::now();
+    while released.elapsed() < TAKE_OVER_TIMEOUT && session.holder().await?.is_none() {
         sleep(HAND_OVER_POLL).await;
     }
     Ok(former)

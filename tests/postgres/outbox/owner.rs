@@ -61,6 +61,7 @@ fn another_cluster_refuses_until_the_outbox_is_handed_over() {
     // This broker has seen the other one hold the lock for longer than a stranger may.
     server.wait_until("SELECT now() - since > '5 s' FROM hqueue_outbox.owner", "t");
     assert_eq!(hand_over(&cluster_id(&production)).code, Some(0));
+    assert!(!production.run(&["status"]).text().contains("outbox"));
     wait_for_state(&production, "active");
     assert!(!production.log().contains("outbox_displaced") && !staging.log().contains("outbox_displaced"));
 }
