@@ -82,6 +82,12 @@ pub trait MessageStore: Debug + Send + Sync + 'static {
     fn leftover(&self, _name: &str) -> BoxFuture<'_, Result<Option<Leftover>, StoreError>> {
         Box::pin(std::future::ready(Ok(None)))
     }
+
+    /// Deletes the [waiting table](QueueStore::waiting_table) of a leftover that is about to be adopted. Spares an open queue.
+    #[doc(hidden)]
+    fn forget_waiting<'a>(&'a self, _name: &'a str, _uid: Uuid) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 }
 
 /// An open queue. Methods that return no future never wait for I/O.
@@ -169,6 +175,17 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
         None
     }
 
+    /// Where subscribers record their waiting messages. Call it once per open queue.
+    ///
+    /// It is independent of the [delayed messages](Self::delay_table), and its calls may overlap. Scans and writes fail with
+    /// [`StoreError::NotHeld`] until the partition is acquired, which is required again after `clear` and after a write that failed or
+    /// was cancelled, and after a scan that failed so. `acquire` may find an older state than the last write, but always a whole one.
+    /// Lost rows are reported as [`StoreError::Damaged`]. `clear` affects only the partitions that this broker owns.
+    #[doc(hidden)]
+    fn waiting_table(&self) -> Option<Arc<dyn DelayTable>> {
+        None
+    }
+
     /// Makes acknowledged appends survive a power cut, whatever the [`Durability`]. Fails while a log waits to be reopened.
     fn sync(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(std::future::ready(Ok(())))
@@ -179,6 +196,12 @@ pub trait QueueStore: Debug + Send + Sync + 'static {
     fn pin_files(&self) -> BoxFuture<'_, Result<Vec<PinnedFile>, StoreError>> {
         let reason = "not supported by this store".to_owned();
         Box::pin(std::future::ready(Err(StoreError::Remote { what: "backing up a queue", reason, retryable: false })))
+    }
+
+    /// Pins the files of the [waiting table](Self::waiting_table), unless it is damaged.
+    #[doc(hidden)]
+    fn pin_waiting_files(&self) -> BoxFuture<'_, Result<Vec<PinnedFile>, StoreError>> {
+        Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
     /// New ids of the partition will be above `floor`.

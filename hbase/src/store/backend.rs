@@ -12,7 +12,7 @@ use hqueue_storage::store::{Count, PartitionStatistics, QueueSpec, ReadBatch, St
 use tokio::time::{Instant, timeout_at};
 
 use super::count::Counter;
-use super::delayed::HBaseDelayTable;
+use super::delayed::{HBaseDelayTable, HBaseWaitingTable};
 use super::intent_log::{IntentLog, lost};
 use super::owner::{self, Owner};
 use super::queue_table::QueueTable;
@@ -122,6 +122,10 @@ impl Backend for HBaseBackend {
 
     fn delay_table(&self, partitions: &Arc<Partitions<Owner>>) -> Option<Arc<dyn DelayTable>> {
         Some(Arc::new(HBaseDelayTable::new(Arc::clone(&self.table), Arc::clone(partitions))))
+    }
+
+    fn waiting_table(&self, partitions: &Arc<Partitions<Owner>>) -> Option<Arc<dyn DelayTable>> {
+        Some(Arc::new(HBaseWaitingTable::new(Arc::clone(&self.table), Arc::clone(partitions))))
     }
 
     fn reconfigured(&self, spec: &QueueSpec) {

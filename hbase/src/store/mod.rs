@@ -307,6 +307,13 @@ impl MessageStore for HBaseStore {
         Box::pin(async { leftover::find(&self.shared, table?).await })
     }
 
+    fn forget_waiting<'a>(&'a self, name: &'a str, uid: Uuid) -> BoxFuture<'a, Result<(), StoreError>> {
+        let is_open = self.engine.backend(name).is_some_and(|backend| backend.table.identity.uid == uid);
+        Box::pin(
+            async move { if is_open { Ok(()) } else { delayed::forget_waiting(&self.shared, &self.table(name), uid).await } },
+        )
+    }
+
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.engine.close())
     }

@@ -16,6 +16,7 @@ use super::page::Pages;
 use super::queue::Queue;
 use super::shared::{failed, fenced};
 use super::sweep::Sweep;
+use super::waiting::WaitingRows;
 use super::{count, read, save, takeover, write};
 
 #[derive(Debug)]
@@ -78,5 +79,9 @@ impl Backend for PostgresBackend {
 
     fn delay_table(&self, owned: &Arc<Owned>) -> Option<Arc<dyn DelayTable>> {
         Some(Arc::new(DelayedRows { queue: Arc::clone(&self.queue), owned: Arc::clone(owned) }))
+    }
+
+    fn waiting_table(&self, owned: &Arc<Owned>) -> Option<Arc<dyn DelayTable>> {
+        Some(Arc::new(WaitingRows { queue: Arc::clone(&self.queue), owned: Arc::clone(owned) }))
     }
 }

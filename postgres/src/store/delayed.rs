@@ -1,39 +1,25 @@
-//! Delayed messages: the rows of all queues are in the table `delayed`, and each write is one fenced statement.
+//! Delayed messages: the rows of all queues are in the table `delayed`. [`rows`] has the fenced write.
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use hqueue_storage::delayed::{Change, DelayTable, Row, Value};
+use hqueue_storage::delayed::{Change, DelayTable, Row};
 use hqueue_storage::store::{IdRuns, StoreError};
 
-use super::columns::{Joined, signed};
+use super::columns::signed;
 use super::owner::{Owned, with_owner};
 use super::pool::{Parameters, Role};
 use super::queue::Queue;
+use super::rows::{self, DELAYED_BITS, Fence};
 use super::shared::{failed, fenced};
 use super::state_row::{HORIZON, MOVE_BACK, StateRow};
+use super::tables::Table;
 use super::takeover;
 
 const READING: &str = "reading delayed messages from PostgreSQL";
 const WRITING: &str = "writing delayed messages to PostgreSQL";
-
-const ACQUIRE: &str =
-    "UPDATE owners SET delay_token = $4 WHERE queue = $1 AND partition = $2 AND owner = $3 AND delay_token <= $4";
-
-/// With `key = ANY($5)`, a plan that is made while the table is small would scan the whole partition.
-const WRITE: &str = "
-    WITH ours AS MATERIALIZED (
-        SELECT FROM owners WHERE queue = $1 AND partition = $2 AND owner = $3 AND delay_token = $4 FOR SHARE
-    ), deleted AS (
-        DELETE FROM delayed WHERE ctid = ANY(ARRAY(
-            SELECT (SELECT ctid FROM delayed WHERE queue = $1 AND partition = $2 AND key = old) FROM ours, unnest($5::bytea[]) AS old))
-    ), stored AS (
-        INSERT INTO delayed SELECT $1, $2, unnest($6::bytea[]), unnest($7::bytea[]) FROM ours
-        ON CONFLICT (queue, partition, key) DO UPDATE SET value = excluded.value
-    )
-    SELECT FROM ours";
 
 /// The owners are those that were read before, so a broker that was paused cannot delete what a later owner has stored.
 const HAS_SAME_OWNER: &str =
@@ -58,8 +44,8 @@ async fn acquire(queue: &Queue, owned: &Owned, partition: i16) -> Result<(), Sto
         held.state.state_row = StateRow::default();
         (held.state.id, held.state.delay_token)
     })?;
-    let parameters: Parameters<'_> = &[&queue.table.key, &partition, &owner, &token];
-    queue.client().query(Role::Write, ACQUIRE, parameters).await.map_err(failed(WRITING))?;
+    let parameters: Parameters<'_> = &[&queue.table.key, &partition, &owner, &DELAYED_BITS, &token];
+    queue.client().query(Role::Write, Fence::RAISE, parameters).await.map_err(failed(WRITING))?;
     // Not repeated: the first attempt could still be applied after a later write.
     let answer = queue.client().attempt(Role::Write, MOVE_BACK, parameters).await.map_err(failed(WRITING))?;
     if answer.rows.is_empty() { Err(fenced(partition)) } else { Ok(()) }
@@ -77,13 +63,9 @@ pub(super) async fn hand_over(queue: &Queue, owned: &Owned, which: &[i16]) -> Re
 
 impl DelayTable for DelayedRows {
     fn partitions(&self) -> BoxFuture<'_, Result<Vec<i16>, StoreError>> {
-        const SQL: &str = "
-            SELECT partition FROM owners o, LATERAL (SELECT FROM delayed WHERE queue = $1 AND partition = o.partition LIMIT 1) d
-            WHERE queue = $1 ORDER BY partition";
         Box::pin(async move {
             self.check_open()?;
-            let rows = self.queue.client().query(Role::Read, SQL, &[&self.queue.table.key]).await.map_err(failed(READING))?;
-            Ok(rows.iter().map(|row| row.get(0)).collect())
+            rows::partitions(&self.queue, &self.queue.table.key).await.map_err(failed(READING))
         })
     }
 
@@ -100,10 +82,9 @@ impl DelayTable for DelayedRows {
         Box::pin(async move {
             self.check_open()?;
             let (start, end, limit) = (keys.start.to_vec(), keys.end.to_vec(), signed(limit));
-            let rows =
+            let found =
                 self.queue.client().query(Role::Read, SQL, &[&self.queue.table.key, &partition, &start, &end, &limit]).await;
-            let decode = |row: &tokio_postgres::Row| (Bytes::copy_from_slice(row.get(0)), Bytes::copy_from_slice(row.get(1)));
-            Ok(rows.map_err(failed(READING))?.iter().map(decode).collect())
+            Ok(found.map_err(failed(READING))?.iter().filter_map(rows::decode).collect())
         })
     }
 
@@ -115,17 +96,7 @@ impl DelayTable for DelayedRows {
                 (state.id, state.delay_token, state.state_row.place(state.delay_token, &mut changes))
             })?;
             let client = self.queue.client().transferring(changes.iter().map(Change::encoded_len).sum());
-            let (mut deleted, mut keys, mut values) = (Vec::new(), Vec::new(), Vec::new());
-            for change in changes {
-                match change.value {
-                    Value::Present(value) => {
-                        keys.push(change.key.to_vec());
-                        values.push(Joined(vec![value]));
-                    }
-                    Value::Deleted { .. } => deleted.push(change.key.to_vec()),
-                }
-            }
-            let parameters: Parameters<'_> = &[&self.queue.table.key, &partition, &owner, &token, &deleted, &keys, &values];
+            let fence = Fence { partition, owner, bits: DELAYED_BITS, token, server: None };
             let check = async {
                 if is_check_due
                     && let Ok(answer) = self.queue.client().attempt(Role::Write, HORIZON, &[]).await
@@ -134,9 +105,8 @@ impl DelayTable for DelayedRows {
                     with_owner(&self.owned, partition, owner, |held| held.state.state_row.observe(row.get(0), row.get(1)));
                 }
             };
-            // Not repeated: the first attempt could still be applied after a later write.
-            let (answer, ()) = tokio::join!(client.attempt(Role::Write, WRITE, parameters), check);
-            if answer.map_err(failed(WRITING))?.rows.is_empty() { Err(fenced(partition)) } else { Ok(()) }
+            let (written, ()) = tokio::join!(fence.write(client, &self.queue, &self.queue.table.key, changes, WRITING), check);
+            written
         })
     }
 
@@ -151,7 +121,7 @@ impl DelayTable for DelayedRows {
                 return Err(StoreError::Remote { what: WRITING, reason: "the session has ended".to_owned(), retryable: true });
             }
             let owners: Vec<i64> = owners.iter().map(|row| row.get(0)).collect();
-            self.queue.table.delete_delayed(client, HAS_SAME_OWNER, &[&owners]).await.map_err(failed(WRITING))
+            Table::delete_rows(client, key, HAS_SAME_OWNER, &[&owners]).await.map_err(failed(WRITING))
         })
     }
 

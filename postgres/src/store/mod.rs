@@ -14,6 +14,7 @@ mod pool;
 mod queue;
 mod read;
 mod reserve;
+mod rows;
 mod save;
 mod saved;
 mod shared;
@@ -23,6 +24,7 @@ mod sweep;
 mod tables;
 mod takeover;
 mod upkeep;
+mod waiting;
 mod witness_file;
 mod write;
 
@@ -105,7 +107,7 @@ impl PostgresStore {
         let options = EngineOptions { waiting_bytes, tail_bytes, write_timeout, owns_everything };
         let shared = Arc::new(Shared::new(Pool::new(&database, Arc::clone(&marks)), reserves_space));
         let engine = Arc::new(Engine::new(options, clock, Arc::clone(&marks)));
-        let upkeep = AbortOnDropHandle::new(tokio::spawn(upkeep::sweep(Arc::clone(&shared), Arc::clone(&engine), marks)));
+        let upkeep = AbortOnDropHandle::new(tokio::spawn(upkeep::run(Arc::clone(&shared), Arc::clone(&engine), marks)));
         Self { shared, engine, upkeep, opening: tokio::sync::Mutex::default() }
     }
 
@@ -168,6 +170,11 @@ impl MessageStore for PostgresStore {
     fn leftover(&self, name: &str) -> BoxFuture<'_, Result<Option<Leftover>, StoreError>> {
         let name = name.to_owned();
         Box::pin(async move { tables::leftover(&self.shared.pool, &name).await })
+    }
+
+    fn forget_waiting<'a>(&'a self, name: &'a str, uid: Uuid) -> BoxFuture<'a, Result<(), StoreError>> {
+        let is_open = self.engine.backend(name).is_some_and(|backend| backend.queue.table.uid == uid);
+        Box::pin(async move { if is_open { Ok(()) } else { waiting::forget(&self.shared.pool, uid).await } })
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {

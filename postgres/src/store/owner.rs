@@ -4,6 +4,7 @@ use hqueue_protocol::id::MessageId;
 use hqueue_storage::dedup::Receipt;
 use hqueue_storage::engine::{Partition, PartitionState, Partitions, Pending, Position};
 
+use super::rows::Fence;
 use super::saved::Saved;
 use super::state_row::StateRow;
 
@@ -20,6 +21,10 @@ pub(super) struct Owner {
     /// The same for the delay table.
     pub(super) delay_token: i64,
     pub(super) state_row: StateRow,
+    /// The same for the table of waiting messages.
+    pub(super) waiting_token: i64,
+    /// Set once that table is acquired.
+    pub(super) waiting: Option<Fence>,
     /// Orders this owner's saves.
     pub(super) revision: i64,
     /// An insert has an unknown outcome, so there may be rows after `written`.

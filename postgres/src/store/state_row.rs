@@ -25,10 +25,10 @@ pub(super) const HORIZON: &str = "
         (SELECT max(age(backend_xmin)) FROM pg_stat_activity WHERE usesysid IS NOT NULL AND (datname <> current_database()) IS NOT TRUE),
         (SELECT max(age(xmin)) FROM pg_replication_slots))::int8";
 
-/// Moves the state back, if it has moved. The parameters are the queue, the partition, the owner and the delay token.
+/// Moves the state back, if it has moved. The parameters are the queue, the partition, the owner, the token's bits and the token.
 pub(super) const MOVE_BACK: &str = r"
     WITH ours AS MATERIALIZED (
-        SELECT FROM owners WHERE queue = $1 AND partition = $2 AND owner = $3 AND delay_token = $4 FOR SHARE
+        SELECT FROM owners WHERE queue = $1 AND partition = $2 AND owner = $3 AND (delay_token & $4::int8) = $5 FOR SHARE
     ), moved AS (
         DELETE FROM delayed WHERE queue = $1 AND partition = $2 AND key > E'\\000moved:' AND key < E'\\000moved;'
         AND EXISTS (SELECT FROM ours) RETURNING value

@@ -6,7 +6,7 @@
 //! | `owners` | partition | on a takeover, and when retention advances; a put only locks it |
 //! | `blocks_<uid>` | run of messages of a partition, in the stored format | inserted by puts, deleted by retention |
 //! | `receipts` | batch of receipts that were copied out of `blocks` | with `owners` |
-//! | `delayed` | row of a partition's delay table | by delayed puts and their release |
+//! | `delayed` | row of a partition's delayed or waiting messages | by delayed puts and their release, and with checkpoints |
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::connection::DEADLINE;
 use crate::error::Error;
 use crate::schema::quoted;
 
-const LONG_STATEMENT: Duration = Duration::from_secs(120);
+pub(super) const LONG_STATEMENT: Duration = Duration::from_secs(120);
 
 /// A queue's identity in the database.
 #[derive(Clone, Debug)]
@@ -36,6 +36,11 @@ pub(super) struct Table {
 impl Table {
     pub(super) fn of(uid: Uuid) -> Self {
         Self { uid, key: uid.as_bytes().to_vec(), name: quoted(&format!("blocks_{}", uid.simple())) }
+    }
+
+    /// The value of `delayed.queue` for its waiting messages.
+    pub(super) fn waiting_key(&self) -> Vec<u8> {
+        [self.key.as_slice(), b"w".as_slice()].concat()
     }
 
     /// Creates the table unless the queue has had one. Other brokers may do the same concurrently.
@@ -119,12 +124,18 @@ impl Table {
             result => result?,
         }
         client.query(Role::Write, "DELETE FROM queues WHERE uid = $1", &[&self.key]).await?;
-        self.delete_delayed(client, "true", &[]).await
+        Self::delete_rows(client, &self.key, "true", &[]).await?;
+        Self::delete_rows(client, &self.waiting_key(), "true", &[]).await
     }
 
-    /// Deletes the queue's rows in `delayed` that match `condition`, whose parameters start at `$4`. Each batch continues after the
+    /// Deletes the rows under `queue` in `delayed` that match `condition`, whose parameters start at `$4`. Each batch continues after the
     /// previous one, and so does not visit its dead rows.
-    pub(super) async fn delete_delayed(&self, client: Client<'_>, condition: &str, more: Parameters<'_>) -> Result<(), Error> {
+    pub(super) async fn delete_rows(
+        client: Client<'_>,
+        queue: &[u8],
+        condition: &str,
+        more: Parameters<'_>,
+    ) -> Result<(), Error> {
         let sql = format!(
             "WITH deleted AS (
                  DELETE FROM delayed WHERE ctid = ANY(ARRAY(
@@ -135,7 +146,7 @@ impl Table {
 );
         let (mut partition, mut key) = (-1_i16, Vec::<u8>::new());
         loop {
-            let usual: Parameters<'_> = &[&self.key, &partition, &key];
+            let usual: Parameters<'_> = &[&queue.to_vec(), &partition, &key];
             let answer = client.alone().attempt(Role::Admin, &sql, &[usual, more].concat()).await?;
             let Some(last) = answer.rows.first() else { return Ok(()) };
             (partition, key) = (last.get(0), last.get(1));

@@ -18,6 +18,7 @@ use super::columns::{Id, unsigned};
 use super::owner::{Front, Owned, Owner, with_owner};
 use super::pool::Role;
 use super::queue::Queue;
+use super::rows::{DELAYED_BITS, WAITING_BITS};
 use super::saved::Saved;
 use super::shared::{damaged, failed, fenced};
 use super::state_row::StateRow;
@@ -117,8 +118,10 @@ fn recover(queue: &Queue, name: &str, row: &Row, replaced: i64) -> Result<Acquir
         id,
         replaced,
         token: id,
-        delay_token: row.get("delay_token"),
+        delay_token: row.get::<_, i64>("delay_token") & DELAYED_BITS,
         state_row: StateRow::default(),
+        waiting_token: row.get::<_, i64>("delay_token") & WAITING_BITS,
+        waiting: None,
         revision: row.get("revision"),
         is_uncertain: false,
         written: summary.last,

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::backend::PostgresBackend;
 use super::pool::is_transient;
 use super::shared::Shared;
+use super::waiting;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// Longer than the time between two renewals of a session, within which a restore is noticed.
@@ -20,8 +21,12 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Their statements share round trips, and a locked queue does not hold up the others.
 const CONCURRENT_QUEUES: usize = 16;
 
+pub(super) async fn run(shared: Arc<Shared>, engine: Arc<Engine<PostgresBackend>>, marks: Arc<dyn Marks>) {
+    tokio::join!(sweep(&shared, &engine, &*marks), waiting::delete_orphans(&shared, &*marks));
+}
+
 /// Runs retention, keeps the reserve, and looks for lost commits.
-pub(super) async fn sweep(shared: Arc<Shared>, engine: Arc<Engine<PostgresBackend>>, marks: Arc<dyn Marks>) {
+async fn sweep(shared: &Shared, engine: &Engine<PostgresBackend>, marks: &dyn Marks) {
     let (mut has_more, warnings) = (false, LogGate::new(LOG_INTERVAL));
     let mut session = marks.current().map(|mark| mark.session);
     let mut saved_at = Instant::now();
@@ -37,13 +42,13 @@ pub(super) async fn sweep(shared: Arc<Shared>, engine: Arc<Engine<PostgresBacken
             shared.reserve.replenish(&shared.pool).await;
         }
         if saved_at.elapsed() >= WITNESS_INTERVAL {
-            save_witnesses(&shared, &engine.open_queues()).await;
+            save_witnesses(shared, &engine.open_queues()).await;
             saved_at = Instant::now();
         }
         let (mut queues, mut running) = (engine.open_queues().into_iter(), FuturesUnordered::new());
         loop {
             for queue in queues.by_ref().take(CONCURRENT_QUEUES - running.len()) {
-                running.push(sweep_queue(queue, &*marks, &warnings));
+                running.push(sweep_queue(queue, marks, &warnings));
             }
             let Some(more) = running.next().await else { break };
             has_more |= more;

@@ -71,7 +71,8 @@ impl<'a> Listed<'a> {
         if !is_read {
             return Ok(());
         }
-        let (mut buffer, mut checksum) = (Vec::new(), 0);
+        let mut buffer = Vec::new();
+        let mut checksum = 0;
         for offset in (0..len).step_by(READ_BYTES) {
             buffer.resize((len - offset).min(READ_BYTES as u64) as usize, 0);
             read_exact_at(&*file, &mut buffer, offset)?;

@@ -48,7 +48,8 @@ impl FileList {
         if end != end_line(body) {
             return Err(damaged());
         }
-        let (mut lines, mut list) = (body.lines(), Self::default());
+        let mut lines = body.lines();
+        let mut list = Self::default();
         let version = lines.next().and_then(|line| line.strip_prefix(MAGIC)).ok_or_else(damaged)?;
         if version != VERSION {
             return Err(unsupported(format_args!("backup list version {version:?} (supported: {VERSION})")));

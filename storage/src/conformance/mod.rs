@@ -27,6 +27,7 @@ mod scan;
 mod table;
 mod truncation;
 mod ttl;
+mod waiting;
 mod world;
 
 use std::sync::Arc;

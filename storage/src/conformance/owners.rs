@@ -9,9 +9,9 @@ use hqueue_protocol::id::MessageId;
 use uuid::Uuid;
 
 use super::scan::open_block;
+use super::waiting::{acquired, row, rows, set};
 use super::{Queue, START_MS, World, batch};
 use crate::dedup::{Skipped, Tag};
-use crate::delayed::Change;
 use crate::marks::{Mark, MarkError, Marks};
 use crate::store::{Cursor, IdRuns, MessageStore, QueueSpec, StoreError};
 
@@ -175,7 +175,6 @@ pub(super) async fn a_former_owner_cannot_change_delayed_rows(world: &mut World)
     let [former, owner] = brokers(world).await;
     // Delayed messages are optional.
     let Some((old, new)) = former.queue.store.delay_table().zip(owner.queue.store.delay_table()) else { return };
-    let set = |value: &'static str| vec![Change::put(Bytes::from_static(b"k"), value)];
     old.acquire(0).await.unwrap();
     old.write(0, set("before")).await.unwrap();
     owner.take_over_from(&former).await;
@@ -183,6 +182,20 @@ pub(super) async fn a_former_owner_cannot_change_delayed_rows(world: &mut World)
     assert!(old.write(0, set("late")).await.is_err(), "the former owner is fenced");
     assert_eq!(new.partitions().await.unwrap(), [0]);
     assert_eq!(new.scan(0, "a".into().."z".into(), 10).await.unwrap(), [(Bytes::from("k"), Bytes::from("before"))]);
+}
+
+pub(super) async fn only_the_owner_changes_waiting_rows(world: &mut World) {
+    let [former, owner] = brokers(world).await;
+    let old = acquired(&former.queue).await;
+    old.write(0, set("before")).await.unwrap();
+    owner.take_over_from(&former).await;
+    let new = acquired(&owner.queue).await;
+    assert!(old.write(0, set("late")).await.is_err(), "the former owner is fenced");
+    drop(former.queue.store.release(0).await);
+    assert!(matches!(old.acquire(0).await, Err(StoreError::NotHeld { .. })));
+    old.clear().await.unwrap();
+    assert_eq!(rows(&*new, 0).await.unwrap(), row("before"));
+    new.write(0, set("after")).await.unwrap();
 }
 
 pub(super) async fn added_partitions_and_a_new_ttl_apply_to_every_owner(world: &mut World) {

@@ -1,6 +1,6 @@
 //! Every case once: from here come the table and the tests of each implementation.
 
-use super::{Case, appends, concurrency, counts, cursors, ids, lifecycle, limits, owners, retention, truncation, ttl};
+use super::{Case, appends, concurrency, counts, cursors, ids, lifecycle, limits, owners, retention, truncation, ttl, waiting};
 
 /// Hands the names of all cases to another macro.
 #[doc(hidden)]
@@ -90,6 +90,14 @@ macro_rules! each_conformance_case {
                 the_largest_put,
                 more_topics_than_are_noted,
             }
+            waiting::{
+                scans_show_every_write_across_reopenings,
+                the_largest_write_and_the_outermost_keys_are_kept,
+                it_is_independent_of_messages_and_delayed_puts,
+                it_must_be_acquired_at_first_and_after_a_clear,
+                it_goes_away_with_its_queue,
+                it_is_forgotten_for_an_adoption_unless_the_queue_is_open,
+            }
         }
     };
 }
@@ -130,6 +138,7 @@ macro_rules! each_shared_case {
                 a_former_owner_overwrites_nothing,
                 the_next_owner_knows_tags_until_a_truncation,
                 a_former_owner_cannot_change_delayed_rows,
+                only_the_owner_changes_waiting_rows,
                 added_partitions_and_a_new_ttl_apply_to_every_owner,
             }
         }

@@ -3,6 +3,7 @@
 //! Each store provides a [`DelayTable`], an ordered map with atomic writes. A [`Schedule`] keeps one partition's puts in that table
 //! and releases each of them once. It has no task or clock of its own, and its memory does not depend on the number of puts.
 
+mod fronts;
 mod handle;
 mod idempotency;
 mod origins;
@@ -12,6 +13,7 @@ mod rows;
 mod schedule;
 mod stamp;
 mod table;
+mod waiting;
 
 pub use handle::{Handle, InvalidHandle};
 pub use idempotency::PutKey;
@@ -21,3 +23,4 @@ pub(crate) use rows::{KEY_ROWS, STATE_KEY, State};
 pub use schedule::{GROUP_BYTES, GROUP_PUTS, Schedule};
 pub use stamp::HEADER;
 pub use table::{Change, DelayTable, Row, Value};
+pub(crate) use waiting::WaitingTable;

@@ -85,6 +85,13 @@ pub trait Backend: Debug + Send + Sync + 'static {
         None
     }
 
+    /// Where subscribers record their waiting messages. It must be independent of the delayed messages, and only a partition's owner
+    /// may acquire or clear it. The engine keeps the calls for a partition apart, and refuses those that need `acquire` first.
+    #[doc(hidden)]
+    fn waiting_table(&self, _partitions: &Arc<Partitions<Self::State>>) -> Option<Arc<dyn DelayTable>> {
+        None
+    }
+
     /// Reports a change of the queue's settings.
     fn reconfigured(&self, _spec: &QueueSpec) {}
 }

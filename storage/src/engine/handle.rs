@@ -10,7 +10,7 @@ use super::queue::Queue;
 use super::reader::Reader;
 use super::{Backend, ownership, truncate, writer};
 use crate::dedup::{Tag, TaggedAppend};
-use crate::delayed::DelayTable;
+use crate::delayed::{DelayTable, WaitingTable};
 use crate::expiry::GuardedTime;
 use crate::live_spec::FormerTtl;
 use crate::store::{
@@ -132,6 +132,10 @@ impl<B: Backend> QueueStore for Handle<B> {
 
     fn delay_table(&self) -> Option<Arc<dyn DelayTable>> {
         self.0.backend.delay_table(&self.0.partitions)
+    }
+
+    fn waiting_table(&self) -> Option<Arc<dyn DelayTable>> {
+        self.0.backend.waiting_table(&self.0.partitions).map(WaitingTable::around)
     }
 
     fn now(&self) -> GuardedTime {

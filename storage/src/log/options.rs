@@ -27,7 +27,7 @@ pub struct StoreOptions {
     /// Recent messages of all queues that stay in memory, in bytes. Default: 192 MiB.
     pub tail_cache_bytes: usize,
     /// Bounds all caches for reading old messages (windows, block directories, free buffers), in bytes. Default: 64 MiB; at least 4 MiB.
-    /// The journals of delayed messages may use half as much in addition.
+    /// The journals of delayed and waiting messages may use half as much in addition.
     pub window_cache_bytes: usize,
     /// Segment files that are kept open. Default: 256; at least 8.
     pub open_files: usize,

@@ -12,6 +12,7 @@ use parking_lot::{RwLock, RwLockReadGuard};
 
 use super::delayed::LocalTable;
 use super::layout::manifest::Expected;
+use super::layout::table_kind::TableKind;
 use super::pins::Pins;
 use super::read::{Counter, LogReader};
 use super::recover::queue_dirs::QueueDirs;
@@ -25,7 +26,7 @@ use super::write::intake::Command;
 use super::write::receipts::{self, Receipts};
 use crate::backup::PinnedFile;
 use crate::dedup::{Tag, TaggedAppend};
-use crate::delayed::DelayTable;
+use crate::delayed::{DelayTable, WaitingTable};
 use crate::expiry::GuardedTime;
 use crate::live_spec::{FormerTtl, LiveSpec};
 use crate::log::layout::ending::Ending;
@@ -56,7 +57,7 @@ impl QueueLog {
         // Before the manifest is updated, which removes the evidence.
         if shared.data.downgrade.suspects_truncation(expected, recovered.floor_epoch) {
             receipts::delete_below(&*shared.data.disk, &dir, recovered.floor_epoch)?;
-            let delayed = LocalTable::new(Arc::clone(shared), dir.clone(), spec.uid);
+            let delayed = LocalTable::new(Arc::clone(shared), dir.clone(), spec.uid, TableKind::Delayed);
             // A damaged table or a full disk must not take the whole queue offline.
             if let Err(error) = delayed.forget_keys() {
                 tracing::warn!(
@@ -93,6 +94,7 @@ pub(super) struct QueueHandle {
     /// Write-locked only to swap in a recovered log.
     log: RwLock<QueueLog>,
     delayed: Arc<LocalTable>,
+    waiting: Arc<LocalTable>,
     pub(super) pins: Arc<Pins>,
     closed: AtomicBool,
 }
@@ -106,8 +108,10 @@ impl QueueHandle {
     ) -> io::Result<Self> {
         let spec = Arc::new(LiveSpec::new(spec));
         let log = QueueLog::recover(shared, spec, listener, ending)?;
-        let delayed = LocalTable::new(Arc::clone(shared), log.state.dir.clone(), log.state.spec.uid);
-        Ok(Self { log: RwLock::new(log), delayed, pins: Arc::default(), closed: AtomicBool::new(false) })
+        let table = |kind| LocalTable::new(Arc::clone(shared), log.state.dir.clone(), log.state.spec.uid, kind);
+        let delayed = table(TableKind::Delayed);
+        let waiting = table(TableKind::Waiting);
+        Ok(Self { log: RwLock::new(log), delayed, waiting, pins: Arc::default(), closed: AtomicBool::new(false) })
     }
 
     pub(super) fn state(&self) -> Arc<LogState> {
@@ -153,6 +157,7 @@ impl QueueHandle {
     pub(super) fn close(&self) -> bool {
         self.closed.store(true, Release);
         self.delayed.close();
+        self.waiting.close();
         let is_durable = self.committer().close();
         let log = self.state();
         log.close_files();
@@ -296,6 +301,10 @@ impl QueueStore for QueueHandle {
         Some(Arc::clone(&self.delayed) as _)
     }
 
+    fn waiting_table(&self) -> Option<Arc<dyn DelayTable>> {
+        Some(WaitingTable::around(Arc::clone(&self.waiting) as _))
+    }
+
     fn sync(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(self.committer().sync())
     }
@@ -303,6 +312,10 @@ impl QueueStore for QueueHandle {
     fn pin_files(&self) -> BoxFuture<'_, Result<Vec<PinnedFile>, StoreError>> {
         let (delayed, pins) = (Arc::clone(&self.delayed), Arc::clone(&self.pins));
         self.read_blocking(0, move |log| delayed.pin_with(|| log.committer.between_commits(|| pins.pin(&log.state))))
+    }
+
+    fn pin_waiting_files(&self) -> BoxFuture<'_, Result<Vec<PinnedFile>, StoreError>> {
+        self.waiting.run(LocalTable::pin)
     }
 
     fn now(&self) -> GuardedTime {

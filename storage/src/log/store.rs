@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::layout::folder;
 use super::layout::manifest::Expected;
+use super::layout::table_kind::TableKind;
 use super::options::StoreOptions;
 use super::queue::QueueHandle;
 use super::recover::queue_dirs::{QueueDir, QueueDirs};
@@ -241,6 +242,17 @@ impl Core {
         leftover.map_err(|error| self.shared.data.error("read", &dirs.path(name), &error))
     }
 
+    fn forget_waiting(&self, name: &str, uid: Uuid) -> Result<(), StoreError> {
+        let (slot, dirs) = (self.slot(name), self.dirs());
+        let slot = slot.lock();
+        if slot.get(name).is_some_and(|queue| queue.state().spec.uid == uid) {
+            return Ok(());
+        }
+        let removed =
+            self.shared.data.manifest.remove_table(uid, TableKind::Waiting).and_then(|()| dirs.delete_waiting(name, uid));
+        removed.map_err(|error| self.shared.data.error("remove", &TableKind::Waiting.dir(&dirs.path(name)), &error))
+    }
+
     /// A directory that was copied from another broker may have its last messages only in the journal that came with it.
     fn complete_copy(&self, name: &str) -> std::io::Result<()> {
         let DataDir { disk, manifest, journal, .. } = &self.shared.data;
@@ -310,6 +322,11 @@ impl MessageStore for SegmentStore {
     fn leftover(&self, name: &str) -> BoxFuture<'_, Result<Option<Leftover>, StoreError>> {
         let name = name.to_owned();
         self.run_blocking(move |core| core.leftover(&name))
+    }
+
+    fn forget_waiting<'a>(&'a self, name: &'a str, uid: Uuid) -> BoxFuture<'a, Result<(), StoreError>> {
+        let name = name.to_owned();
+        self.run_blocking(move |core| core.forget_waiting(&name, uid))
     }
 
     fn close(&self) -> BoxFuture<'_, ()> {

@@ -8,6 +8,7 @@ mod expiry;
 mod partition;
 mod queue;
 mod retention;
+mod table;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -18,6 +19,8 @@ use parking_lot::Mutex;
 use uuid::Uuid;
 
 use self::queue::{MemoryQueue, QueueData};
+#[doc(hidden)]
+pub use self::table::{MemoryTable, TableRows};
 use crate::clock::{Clock, SystemClock};
 use crate::expiry::{GuardedTime, SharedExpiryClock};
 use crate::store::{CommitListener, MessageStore, QueueSpec, QueueStore, StoreCounters, StoreError};

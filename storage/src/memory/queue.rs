@@ -14,6 +14,8 @@ use uuid::Uuid;
 use super::Shared;
 use super::partition::Partition;
 use super::retention;
+use super::table::{MemoryTable, TableRows};
+use crate::delayed::{DelayTable, WaitingTable};
 use crate::expiry::GuardedTime;
 use crate::store::{
     Append, CommitListener, Committed, Count, Cursor, PartitionStatistics, QueueSpec, QueueStore, ReadBatch, StoreError,
@@ -28,11 +30,12 @@ pub(super) struct QueueData {
     appends: AtomicU64,
     /// Partitions are made when they are first spoken of. `None` once the queue is removed.
     partitions: Mutex<Option<BTreeMap<i16, Partition>>>,
+    waiting: Arc<TableRows>,
 }
 
 impl QueueData {
     pub(super) fn new(uid: Uuid) -> Self {
-        Self { uid, appends: AtomicU64::new(0), partitions: Mutex::new(Some(BTreeMap::new())) }
+        Self { uid, appends: AtomicU64::new(0), partitions: Mutex::new(Some(BTreeMap::new())), waiting: Arc::default() }
     }
 
     /// Lets go of the messages; every handle answers `Closed` from now on.
@@ -172,6 +175,13 @@ impl QueueStore for MemoryQueue {
 
     fn read(&self, partition: i16, from: Cursor, max_bytes: usize) -> BoxFuture<'_, Result<ReadBatch, StoreError>> {
         Box::pin(async move { self.with(partition, |state, _| state.read(from.from, max_bytes)) })
+    }
+
+    fn waiting_table(&self) -> Option<Arc<dyn DelayTable>> {
+        let data = Arc::clone(&self.data);
+        let shared = Arc::clone(&self.shared);
+        let check = move |_| if shared.closed.load(Relaxed) || data.lock().is_none() { Err(StoreError::Closed) } else { Ok(()) };
+        Some(WaitingTable::around(Arc::new(MemoryTable::new(Arc::clone(&self.data.waiting), check))))
     }
 
     fn raise_ids(&self, partition: i16, floor: MessageId) -> Result<(), StoreError> {

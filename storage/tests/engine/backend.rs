@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use hqueue_protocol::id::MessageId;
 use hqueue_storage::dedup::Receipt;
+use hqueue_storage::delayed::DelayTable;
 use hqueue_storage::engine::{Acquired, Backend, Chunk, Claim, PartitionState, Partitions, Summary, View};
+use hqueue_storage::memory::{MemoryTable, TableRows};
 use hqueue_storage::store::{Block, Count, Cursor, Missing, PartitionStatistics, ReadBatch, StoreError};
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -15,6 +17,7 @@ use tokio::time::Instant;
 #[derive(Debug, Default)]
 pub(crate) struct Table {
     partitions: Mutex<HashMap<i16, Stored>>,
+    waiting: Arc<TableRows>,
     /// The error of the next write.
     pub(crate) failure: Mutex<Option<StoreError>>,
     /// Writes wait for it.
@@ -146,5 +149,20 @@ impl Backend for Fenced {
         let (first, last) = (messages.first().map(|(id, _)| *id), messages.last().map(|(id, _)| *id));
         let bytes = messages.iter().map(|(_, bytes)| *bytes as u64).sum();
         Ok(PartitionStatistics { first, last, messages: messages.len() as u64, bytes })
+    }
+
+    fn waiting_table(&self, owned: &Arc<Partitions<Token>>) -> Option<Arc<dyn DelayTable>> {
+        let table = Arc::clone(&self.0);
+        let owned = Arc::clone(owned);
+        let check = move |partition: Option<i16>| {
+            if owned.is_closed() {
+                return Err(StoreError::Closed);
+            }
+            let Some(partition) = partition else { return Ok(()) };
+            let token = owned.with(partition, |held| held.state.0)?;
+            let is_ours = table.partitions.lock()[&partition].token == token;
+            if is_ours { Ok(()) } else { Err(StoreError::NotHeld { partition, reason: "its token has changed" }) }
+        };
+        Some(Arc::new(MemoryTable::new(Arc::clone(&self.0.waiting), check)))
     }
 }

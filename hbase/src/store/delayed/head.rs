@@ -20,10 +20,6 @@ impl Head {
         Self { version, floor: previous.map_or(version, |previous| previous.floor), nonce: Uuid::new_v4().as_u128() }
     }
 
-    pub(super) const fn truncating(self) -> Self {
-        Self { floor: self.version, ..self }
-    }
-
     pub(super) fn encode(self) -> Vec<u8> {
         [&self.version.to_be_bytes()[..], &self.floor.to_be_bytes(), &self.nonce.to_be_bytes()].concat()
     }

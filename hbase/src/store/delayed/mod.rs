@@ -1,4 +1,4 @@
-//! Delayed messages in HBase. All queues share one table, by default `hqueue:delayed`, which the first delayed put creates.
+//! Delayed and waiting messages in HBase. All queues share one table, by default `hqueue:delayed`, which its first use creates.
 //!
 //! ```text
 //! row key                                        columns
@@ -6,6 +6,9 @@
 //! incarnation (16)  r  partition (2)  key        s:v  the value
 //! incarnation (16)  ff fe  partition (2)         s:v  empty; in `hqueue:partitions`, to detect that the rows above are lost
 //! ```
+//!
+//! The record of waiting messages has the same rows with `H` and `R`. Its marker is that of the partition, followed by `w` and the
+//! partition again. An older broker thus deletes them all with the queue, and at most takes the partition for one with delayed messages.
 //!
 //! HBase changes only single rows atomically. A write therefore commits by a compare-and-set on the partition's head row, which also
 //! fences former owners. Its changes are then applied with the version as their timestamp, so applying them late or twice is harmless,
@@ -17,6 +20,8 @@
 mod head;
 mod rows;
 mod table;
+mod waiting;
 
 pub(super) use rows::DelayedRows;
 pub(super) use table::HBaseDelayTable;
+pub(super) use waiting::{HBaseWaitingTable, forget_waiting};

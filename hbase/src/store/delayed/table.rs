@@ -42,7 +42,8 @@ impl HBaseDelayTable {
 
     async fn commit(&self, partition: i16, old: Option<Head>, changes: &[Change]) -> Result<Head, GatewayError> {
         let (new, durability) = (Head::after(old, self.queue.shared.clock.now_ms()), self.queue.policy.durability());
-        self.rows.swap_head(partition, (old, new), changes, durability).await?;
+        let old = old.map(Head::encode);
+        self.rows.swap_head(partition, (old.as_deref(), new), changes, durability).await?;
         match changes {
             [Change { key, value: Value::Present(rows), .. }] if *key == RETRACTION => {
                 let keys: Vec<_> = rows.chunks(KEY_LEN).map(<[u8]>::to_vec).collect();
@@ -76,7 +77,7 @@ impl DelayTable for HBaseDelayTable {
         self.run(async move {
             self.heads.lock().remove(&partition);
             let is_marked = self.rows.is_marked(partition).await?;
-            let Some((old, last_write)) = self.rows.head(partition).await? else {
+            let Some(stored) = self.rows.stored_head(partition).await? else {
                 let message = format!(
                     "the rows of partition {partition} are missing from table {}. Restore it from a snapshot, \
                      or truncate the queue to give up all of its messages",
@@ -84,6 +85,7 @@ impl DelayTable for HBaseDelayTable {
                 );
                 return if is_marked { Err(GatewayError::Failed { message, can_retry: false }) } else { Ok(()) };
             };
+            let (old, last_write) = stored.decode().ok_or_else(unreadable)?;
             let new = self.commit(partition, Some(old), &Change::decode_all(last_write).ok_or_else(unreadable)?).await?;
             if is_marked { Ok(()) } else { self.rows.mark(partition, new.version).await }
         })
@@ -92,7 +94,7 @@ impl DelayTable for HBaseDelayTable {
     fn scan(&self, partition: i16, keys: Range<Bytes>, limit: usize) -> BoxFuture<'_, Result<Vec<Row>, StoreError>> {
         self.run(async move {
             let Some(head) = self.head(partition) else { return Ok(Vec::new()) };
-            self.rows.scan(partition, keys, head.floor, limit).await
+            self.rows.scan(partition, keys, head.floor, limit).await?.ok_or_else(unreadable)
         })
     }
 
@@ -108,26 +110,7 @@ impl DelayTable for HBaseDelayTable {
     }
 
     fn clear(&self) -> BoxFuture<'_, Result<(), StoreError>> {
-        self.run(async {
-            let (shared, mut floors) = (&self.queue.shared, Vec::new());
-            for partition in self.rows.partitions().await? {
-                self.rows.create_table().await?;
-                let old = self.rows.head(partition).await?.map(|(head, _)| head);
-                let new = Head::after(old, shared.clock.now_ms()).truncating();
-                self.rows.swap_head(partition, (old, new), &[], self.queue.policy.durability()).await?;
-                floors.push((partition, new.floor));
-            }
-            // The rows are already hidden, and the queue is offline until this returns.
-            let rows = self.rows.clone();
-            shared.runtime.spawn(async move {
-                for (partition, floor) in floors {
-                    if let Err(error) = rows.purge(partition, floor).await {
-                        return tracing::warn!(%error, "truncated delayed messages use space until the next truncate or drop");
-                    }
-                }
-            });
-            Ok(())
-        })
+        self.run(self.rows.truncate(|_| true, self.queue.policy.durability()))
     }
 
     fn retract<'a>(&'a self, partition: i16, ids: &'a IdRuns) -> BoxFuture<'a, Result<(), StoreError>> {

@@ -14,16 +14,17 @@ use crate::data_format::unsupported;
 use crate::delayed::{STATE_KEY, State};
 use crate::disk::{Disk, list_if_exists};
 use crate::journal::Journal;
-use crate::log::layout::folder;
+use crate::log::layout::table_kind::TableKind;
 
 /// Checks every checksum. `is_expected` is what the manifest says.
-pub(crate) fn verify(disk: &dyn Disk, queue_dir: &Path, uid: Uuid, is_expected: bool) -> io::Result<()> {
-    read(disk, queue_dir, uid, is_expected).map(drop)
+pub(crate) fn verify(disk: &dyn Disk, queue_dir: &Path, uid: Uuid, kind: TableKind, is_expected: bool) -> io::Result<()> {
+    read(disk, queue_dir, uid, kind, is_expected).map(drop)
 }
 
 /// The number of delayed messages in each partition that has any.
 pub(crate) fn pending_messages(disk: &dyn Disk, queue_dir: &Path, uid: Uuid) -> io::Result<BTreeMap<i16, u64>> {
-    let (view, mut pending) = (read(disk, queue_dir, uid, false)?, BTreeMap::new());
+    let view = read(disk, queue_dir, uid, TableKind::Delayed, false)?;
+    let mut pending = BTreeMap::new();
     for partition in view.partitions(disk)? {
         let row = view.scan(disk, None, &(key_in(partition, STATE_KEY)..ALL_KEYS.end.clone()), 1)?.pop();
         let state = row.and_then(|(_, value)| State::decode(partition, &value));
@@ -33,14 +34,15 @@ pub(crate) fn pending_messages(disk: &dyn Disk, queue_dir: &Path, uid: Uuid) -> 
     Ok(pending)
 }
 
-fn read(disk: &dyn Disk, queue_dir: &Path, uid: Uuid, is_expected: bool) -> io::Result<View> {
-    let (dir, mut replay) = (folder::delayed_dir(queue_dir), Replay::default());
+fn read(disk: &dyn Disk, queue_dir: &Path, uid: Uuid, kind: TableKind, is_expected: bool) -> io::Result<View> {
+    let dir = kind.dir(queue_dir);
+    let mut replay = Replay::new(kind);
     let names = list_if_exists(disk, &dir)?;
     if names.iter().any(|name| name == JOURNAL) {
         Journal::read(disk, &dir.join(JOURNAL), &mut |record| replay.push(uid, record)).map_err(to_io)?;
     }
     if replay.is_empty() && !is_expected && !names.iter().any(|name| name.ends_with(EXTENSION)) {
-        return Ok(View::default());
+        return Ok(View::new(kind));
     }
     replay.finish(|info| Run::open(disk, &dir, info, None))
 }

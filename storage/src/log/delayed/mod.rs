@@ -1,4 +1,5 @@
-//! The table of delayed messages on the local disk: a small log-structured merge tree, created by a queue's first delayed put.
+//! A table on the local disk: a small log-structured merge tree, created by its first write. A queue has one for its delayed messages,
+//! and one under the name `waiting` for the messages that wait for its subscribers.
 //!
 //! ```text
 //! <data>/queues/<name>/delayed/journal     the list of runs, then the changes that are in no run yet

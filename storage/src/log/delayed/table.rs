@@ -16,7 +16,9 @@ use super::tree::Tree;
 use super::view::key_in;
 use crate::backup::PinnedFile;
 use crate::delayed::{Change, DelayTable, GROUP_PUTS, KEY_ROWS, Row};
+use crate::disk::is_no_space;
 use crate::log::layout::folder;
+use crate::log::layout::table_kind::TableKind;
 use crate::log::shared::Shared;
 use crate::store::{IdRuns, StoreError};
 
@@ -29,6 +31,7 @@ pub(crate) struct LocalTable {
     shared: Arc<Shared>,
     queue_dir: PathBuf,
     uid: Uuid,
+    kind: TableKind,
     /// Read-locked while the tree is in use.
     state: RwLock<State>,
     /// `Some` while a commit is scheduled or running.
@@ -50,9 +53,9 @@ struct Write {
 }
 
 impl LocalTable {
-    pub(crate) fn new(shared: Arc<Shared>, queue_dir: PathBuf, uid: Uuid) -> Arc<Self> {
+    pub(crate) fn new(shared: Arc<Shared>, queue_dir: PathBuf, uid: Uuid, kind: TableKind) -> Arc<Self> {
         let (state, waiting) = (RwLock::new(State::Unopened), Mutex::default());
-        Arc::new_cyclic(|this| Self { this: this.clone(), shared, queue_dir, uid, state, waiting })
+        Arc::new_cyclic(|this| Self { this: this.clone(), shared, queue_dir, uid, kind, state, waiting })
     }
 
     /// Blocks until no file is in use.
@@ -84,8 +87,19 @@ impl LocalTable {
         self.with_tree(false, |tree| Ok(Some(tree.pin_with(&pin_log)))).map_err(io::Error::other)?.unwrap_or_else(pin_log)
     }
 
+    /// Pins the table alone. A damaged one is left out, which a copy takes for an empty one. Blocks.
+    pub(crate) fn pin(&self) -> Result<Vec<PinnedFile>, StoreError> {
+        match self.with_tree(false, |tree| tree.pin_with(|| Ok(Vec::new()))) {
+            Err(error @ StoreError::Damaged { .. }) => {
+                tracing::warn!(%error, "the backup omits the damaged record of {}", self.kind);
+                Ok(Vec::new())
+            }
+            pinned => pinned,
+        }
+    }
+
     fn dir(&self) -> PathBuf {
-        folder::delayed_dir(&self.queue_dir)
+        self.kind.dir(&self.queue_dir)
     }
 
     /// Returns the default if there is no table. An open that failed is tried again, so restored files need no restart.
@@ -99,7 +113,7 @@ impl LocalTable {
             let mut state = self.state.write();
             if matches!(*state, State::Unopened) {
                 let opened = folder::delete_removed(&*self.shared.data.disk, &self.queue_dir)
-                    .and_then(|()| Tree::open(&self.shared, self.dir(), self.uid, create));
+                    .and_then(|()| Tree::open(&self.shared, self.dir(), self.uid, self.kind, create));
                 let Some(tree) = opened.map_err(|error| self.error(&error))? else { return Ok(T::default()) };
                 *state = State::Open(tree);
                 drop(state);
@@ -109,9 +123,12 @@ impl LocalTable {
     }
 
     fn error(&self, error: &io::Error) -> StoreError {
+        // A file was deleted or cut off while the table was open.
+        let is_lost = matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof);
         match self.shared.data.error("access", &self.dir(), error) {
-            StoreError::Damaged { path, reason } => {
-                let marker = self.shared.data.manifest.delayed_path(self.uid);
+            StoreError::Io { path, reason, .. } if is_lost => StoreError::Damaged { path, reason },
+            StoreError::Damaged { path, reason } if self.kind == TableKind::Delayed => {
+                let marker = self.shared.data.manifest.table_path(self.uid, self.kind);
                 let remedy =
                     "Restore the directory. To give up the delayed messages, stop the broker and delete the directory and";
                 StoreError::Damaged { path, reason: format!("{reason}. {remedy} {}", marker.display()) }
@@ -120,7 +137,7 @@ impl LocalTable {
         }
     }
 
-    fn run<T: Send + 'static>(
+    pub(crate) fn run<T: Send + 'static>(
         &self,
         job: impl FnOnce(&Self) -> Result<T, StoreError> + Send + 'static,
     ) -> BoxFuture<'_, Result<T, StoreError>> {
@@ -147,12 +164,34 @@ impl LocalTable {
                 replies.push(write.done);
             }
         }
-        let result = self.with_tree(true, |tree| self.shared.data.downgrade.close().and_then(|()| tree.write(changes)));
+        let write = |tree: &Arc<Tree>, changes| {
+            if self.kind == TableKind::Delayed {
+                self.shared.data.downgrade.close()?;
+            }
+            tree.write(changes)
+        };
+        let result = if changes.is_empty() { Ok(()) } else { self.with_tree(true, |tree| write(tree, changes)) };
         replies.into_iter().for_each(|done| drop(done.send(result.clone())));
         self.shared.caches.delayed.enforce();
         if self.waiting.lock().take_if(|waiting| waiting.is_empty()).is_none() {
             self.schedule_commit();
         }
+    }
+
+    /// Waits for the writes that are queued, whose callers may have been cancelled.
+    async fn drain(&self) {
+        let is_busy = self.waiting.lock().is_some();
+        if is_busy {
+            drop(self.write(0, Vec::new()).await);
+        }
+    }
+
+    /// Undoes a failed write. On a full disk, waiting messages must stay readable, so that is left to their next write.
+    fn repair(&self) -> Result<(), StoreError> {
+        self.with_tree(false, |tree| match tree.repair() {
+            Err(error) if self.kind == TableKind::Waiting && is_no_space(&error) => Ok(()),
+            repaired => repaired,
+        })
     }
 
     /// Needs no free space.
@@ -167,9 +206,8 @@ impl LocalTable {
             State::Unopened => {}
         }
         *state = State::Unopened;
-        let (disk, dir) = (&*self.shared.data.disk, self.dir());
-        let remove = |()| if disk.exists(&dir)? { folder::remove(disk, &dir) } else { Ok(()) };
-        self.shared.data.manifest.remove_delayed(self.uid).and_then(remove).map_err(|error| self.error(&error))
+        let remove = |()| folder::remove_table(&*self.shared.data.disk, &self.queue_dir, self.kind);
+        self.shared.data.manifest.remove_table(self.uid, self.kind).and_then(remove).map_err(|error| self.error(&error))
     }
 }
 
@@ -179,7 +217,10 @@ impl DelayTable for LocalTable {
     }
 
     fn acquire(&self, _: i16) -> BoxFuture<'_, Result<(), StoreError>> {
-        self.run(|table| table.with_tree(false, |tree| tree.repair()))
+        Box::pin(async {
+            self.drain().await;
+            self.run(Self::repair).await
+        })
     }
 
     fn scan(&self, partition: i16, keys: Range<Bytes>, limit: usize) -> BoxFuture<'_, Result<Vec<Row>, StoreError>> {
@@ -205,7 +246,10 @@ impl DelayTable for LocalTable {
     }
 
     fn clear(&self) -> BoxFuture<'_, Result<(), StoreError>> {
-        self.run(Self::delete_files)
+        Box::pin(async {
+            self.drain().await;
+            self.run(Self::delete_files).await
+        })
     }
 
     /// Reopening the log decides a failed append for all readers.

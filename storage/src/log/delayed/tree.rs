@@ -22,6 +22,7 @@ use crate::data_format::invalid;
 use crate::delayed::{Change, Row, Value};
 use crate::disk::list_if_exists;
 use crate::journal::{Journal, JournalError, RecordBatch};
+use crate::log::layout::table_kind::TableKind;
 use crate::log::shared::Shared;
 use crate::log::shared::table_memory::MemoryUser;
 
@@ -39,6 +40,7 @@ pub(super) struct Tree {
     shared: Arc<Shared>,
     dir: PathBuf,
     uid: Uuid,
+    kind: TableKind,
     /// Locked before `view`, which changes only under this lock.
     writer: Mutex<Writer>,
     view: RwLock<View>,
@@ -62,20 +64,30 @@ struct Writer {
 
 impl Tree {
     /// Returns `None` if the queue never had a table, unless `create` is set.
-    pub(super) fn open(shared: &Arc<Shared>, dir: PathBuf, uid: Uuid, create: bool) -> io::Result<Option<Arc<Self>>> {
+    pub(super) fn open(
+        shared: &Arc<Shared>,
+        dir: PathBuf,
+        uid: Uuid,
+        kind: TableKind,
+        create: bool,
+    ) -> io::Result<Option<Arc<Self>>> {
         let disk = &*shared.data.disk;
         let names = list_if_exists(disk, &dir)?;
         let mut run_files: Vec<_> = names.iter().filter(|name| name.ends_with(EXTENSION)).map(|name| dir.join(name)).collect();
-        let is_expected = !run_files.is_empty() || shared.data.manifest.has_delayed(uid)?;
+        let is_expected = !run_files.is_empty() || shared.data.manifest.has_table(uid, kind)?;
         if !names.iter().any(|name| name == JOURNAL) && (is_expected || !create) {
-            return if is_expected { Err(missing_journal()) } else { Ok(None) };
+            return if is_expected { Err(missing_journal(kind)) } else { Ok(None) };
         }
-        let mut replay = Replay::default();
+        let mut replay = Replay::new(kind);
         let mut journal =
             Journal::open(Arc::clone(&shared.data.disk), &dir, JOURNAL, &mut |record| replay.push(uid, record)).map_err(to_io)?;
+        // Its creation was interrupted, and completing that takes space.
+        if !create && !is_expected && !replay.has_rows() {
+            return Ok(None);
+        }
         let view = if replay.is_empty() && !is_expected {
-            journal.rewrite(&mut |snapshot| View::default().snapshot(uid, snapshot)).map_err(to_io)?;
-            View::default()
+            journal.rewrite(&mut |snapshot| View::new(kind).snapshot(uid, snapshot)).map_err(to_io)?;
+            View::new(kind)
         } else {
             replay.finish(|info| {
                 let index = shared.data.index.run_index(uid, info.id);
@@ -86,8 +98,10 @@ impl Tree {
                 Ok(run)
             })?
         };
-        shared.data.manifest.record_delayed(uid)?;
-        shared.data.downgrade.close_if_possible();
+        shared.data.manifest.record_table(uid, kind)?;
+        if kind == TableKind::Delayed {
+            shared.data.downgrade.close_if_possible();
+        }
         // Left by an interrupted flush or merge.
         run_files.retain(|path| view.runs().iter().all(|run| run.info().path(&dir) != *path));
         run_files.iter().try_for_each(|path| disk.remove_file(path))?;
@@ -97,6 +111,7 @@ impl Tree {
             shared: Arc::clone(shared),
             dir,
             uid,
+            kind,
             writer,
             view: RwLock::new(view),
             partitions: Mutex::new(partitions),
@@ -159,7 +174,7 @@ impl Tree {
     pub(super) fn pin_with(&self, pin_log: impl Fn() -> io::Result<Vec<PinnedFile>>) -> io::Result<Vec<PinnedFile>> {
         self.repair()?;
         let (_writer, data) = (self.writer.lock(), &self.shared.data);
-        let mut files = vec![PinnedFile::with_text(data.manifest.delayed_path(self.uid), String::new())];
+        let mut files = vec![PinnedFile::with_text(data.manifest.table_path(self.uid, self.kind), String::new())];
         for path in self.view().runs().iter().map(|run| run.info().path(&self.dir)).chain([self.dir.join(JOURNAL)]) {
             files.push(PinnedFile::open(&*data.disk, &path)?);
         }
@@ -172,7 +187,7 @@ impl Tree {
         self.is_closed.store(true, SeqCst);
         drop(self.merging.lock());
         if let Err(error) = self.writer.lock().journal.mark_end() {
-            tracing::debug!(%error, "cannot close the journal of delayed messages cleanly; the next start recovers it");
+            tracing::debug!(%error, "cannot close the journal of {} cleanly; the next start recovers it", self.kind);
         }
     }
 
@@ -187,7 +202,7 @@ impl Tree {
     }
 
     fn back_off(&self, writer: &mut Writer, error: &io::Error) {
-        tracing::warn!(path = %self.dir.display(), %error, "cannot compact delayed messages");
+        tracing::warn!(path = %self.dir.display(), %error, "cannot compact {}", self.kind);
         writer.merge_after_ms = self.shared.clock.monotonic_ms() + RETRY_MS;
     }
 
@@ -195,7 +210,7 @@ impl Tree {
     fn flush(&self, journal: &mut Journal) -> io::Result<()> {
         let view = self.view();
         let run = self.write_run(view.recent(ALL_KEYS.clone()).map(Ok), view.runs().is_empty())?;
-        let flushed = View::default().with_runs([view.runs(), &[Arc::clone(&run)]].concat());
+        let flushed = View::new(self.kind).with_runs([view.runs(), &[Arc::clone(&run)]].concat());
         drop(view);
         self.install(journal, flushed, &run)
     }
@@ -284,8 +299,8 @@ impl Tree {
             return Err(io::Error::new(io::ErrorKind::StorageFull, format!("it needs {needed} bytes of free space")));
         }
         let sources = inputs.iter().map(|run| Box::new(run.scan(&*self.shared.data.disk, None, &ALL_KEYS)) as Source<'_>);
-        let changes =
-            merge(sources).map(|change| if self.is_stopping() { Err(io::ErrorKind::Interrupted.into()) } else { change });
+        let changes = merge(sources, self.kind)
+            .map(|change| if self.is_stopping() { Err(io::ErrorKind::Interrupted.into()) } else { change });
         let run = self.write_run(changes, first == 0)?;
         let mut writer = self.writer.lock();
         let view = self.view().clone();

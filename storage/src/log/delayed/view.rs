@@ -4,6 +4,9 @@
 //! first record    version (1), uid of the queue (16), and for each run from the oldest: id (8), bytes (8), garbage (8)
 //! other records   changes, whose keys start with the partition (2)
 //! ```
+//!
+//! A rewritten journal has its rows in key order, so a part of them is no state that the table ever had. In a table of waiting messages,
+//! an empty record follows them, which shows that the file was not cut off there.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,6 +23,7 @@ use crate::delayed::{Change, Row, Value};
 use crate::disk::Disk;
 use crate::journal::Snapshot;
 use crate::log::cache::read_cache::ReadCache;
+use crate::log::layout::table_kind::TableKind;
 
 const VERSION: u8 = 1;
 
@@ -30,8 +34,9 @@ pub(super) fn key_in(partition: i16, key: &[u8]) -> Bytes {
     [&partition.to_be_bytes(), key].concat().into()
 }
 
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(super) struct View {
+    kind: TableKind,
     /// Oldest first.
     runs: Vec<Arc<Run>>,
     /// The changes that are only in the journal.
@@ -41,6 +46,10 @@ pub(super) struct View {
 }
 
 impl View {
+    pub(super) const fn new(kind: TableKind) -> Self {
+        Self { kind, runs: Vec::new(), recent: BTreeMap::new(), freed: 0 }
+    }
+
     pub(super) fn with_runs(self, runs: Vec<Arc<Run>>) -> Self {
         Self { runs, ..self }
     }
@@ -58,7 +67,7 @@ impl View {
     }
 
     pub(super) fn apply(&mut self, Change { key, value }: Change) {
-        let value = if self.recent.contains_key(&key) { superseding(value) } else { value };
+        let value = if self.recent.contains_key(&key) { superseding(value, self.kind) } else { value };
         if let Value::Deleted { freed } = value {
             self.freed += u64::from(freed);
         }
@@ -86,7 +95,7 @@ impl View {
             Ok(_) => None,
             Err(error) => Some(Err(error)),
         };
-        merge(runs.chain([recent])).filter_map(row).take(limit).collect()
+        merge(runs.chain([recent]), self.kind).filter_map(row).take(limit).collect()
     }
 
     pub(super) fn partitions(&self, disk: &dyn Disk) -> io::Result<Vec<i16>> {
@@ -110,19 +119,28 @@ impl View {
             change.encode(&mut record);
             snapshot.push(&[&record]);
         }
+        if self.kind == TableKind::Waiting {
+            snapshot.push(&[]);
+        }
     }
 }
 
 /// Builds a view from the records of a journal.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Replay {
     runs: Option<Vec<RunInfo>>,
     view: View,
+    is_whole: bool,
 }
 
 impl Replay {
+    pub(super) fn new(kind: TableKind) -> Self {
+        Self { runs: None, view: View::new(kind), is_whole: kind == TableKind::Delayed }
+    }
+
     pub(super) fn push(&mut self, uid: Uuid, record: &[u8]) -> Result<(), String> {
         if self.runs.is_some() {
+            self.is_whole |= record.is_empty();
             let changes = Change::decode_all(Bytes::copy_from_slice(record)).ok_or("invalid record")?;
             changes.into_iter().for_each(|change| self.view.apply(change));
             return Ok(());
@@ -138,12 +156,19 @@ impl Replay {
         self.runs.is_none()
     }
 
+    pub(super) fn has_rows(&self) -> bool {
+        self.view.recent_rows() > 0 || self.runs.as_ref().is_some_and(|runs| !runs.is_empty())
+    }
+
     pub(super) fn finish(self, mut open: impl FnMut(RunInfo) -> io::Result<Run>) -> io::Result<View> {
-        let runs = self.runs.ok_or_else(missing_journal)?;
+        let runs = self.runs.ok_or_else(|| missing_journal(self.view.kind))?;
+        if !self.is_whole {
+            return Err(invalid(format!("the journal of the {} is cut off", self.view.kind)));
+        }
         Ok(self.view.with_runs(runs.into_iter().map(|info| open(info).map(Arc::new)).collect::<io::Result<_>>()?))
     }
 }
 
-pub(super) fn missing_journal() -> io::Error {
-    invalid("the journal of the delayed messages is missing or empty".to_owned())
+pub(super) fn missing_journal(kind: TableKind) -> io::Error {
+    invalid(format!("the journal of the {kind} is missing or empty"))
 }

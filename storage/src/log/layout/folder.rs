@@ -5,6 +5,7 @@
 //! <data>/queues/<name>/<epoch, 16 hex digits>.segment
 //! <data>/queues/<name>/<epoch, 16 hex digits>.spare    has been a segment, or is about to become one
 //! <data>/queues/<name>/delayed/                  delayed messages
+//! <data>/queues/<name>/waiting/                  the record of the messages that wait for subscribers
 //! <data>/queues/<name>/<epoch, 16 hex digits>.receipts  the idempotency keys of a sealed segment
 //! <data>/queues/.removed-<number>/               what is being removed
 //! <data>/queues/.journal/                        recent writes whose segments are not synced yet
@@ -17,6 +18,7 @@ use std::path::{Path, PathBuf};
 
 use uuid::Uuid;
 
+use super::table_kind::TableKind;
 use crate::disk::{Disk, create_dir_durably, read_exact_at, read_file, write_file_atomically};
 use crate::log::format::header::{FIXED_LEN, SegmentHeader};
 
@@ -78,10 +80,6 @@ pub(crate) fn journal_dir(data: &Path) -> PathBuf {
     queues_dir(data).join(".journal")
 }
 
-pub(crate) fn delayed_dir(dir: &Path) -> PathBuf {
-    dir.join("delayed")
-}
-
 pub(crate) fn segment_path(dir: &Path, epoch: u64) -> PathBuf {
     dir.join(segment_name(epoch))
 }
@@ -137,7 +135,7 @@ pub(crate) fn contents(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Content
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::FileTooLarge) => None,
         Err(error) => return Err(error),
     };
-    let mut contents = Contents { label, has_delayed: disk.exists(&delayed_dir(dir))?, ..Contents::default() };
+    let mut contents = Contents { label, has_delayed: disk.exists(&TableKind::Delayed.dir(dir))?, ..Contents::default() };
     for epoch in list(disk, dir)?.epochs {
         let file = disk.open_read_only(&segment_path(dir, epoch))?;
         contents.bytes += file.len()?;
@@ -166,6 +164,12 @@ pub(crate) fn remove(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     disk.sync_dir(queues)?;
     delete_aside(disk, &aside);
     Ok(())
+}
+
+/// Removes a table's directory, if it exists. Needs no free space.
+pub(crate) fn remove_table(disk: &dyn Disk, dir: &Path, kind: TableKind) -> io::Result<()> {
+    let table = kind.dir(dir);
+    if disk.exists(&table)? { remove(disk, &table) } else { Ok(()) }
 }
 
 /// Deletes what earlier removals have left.

@@ -4,7 +4,7 @@
 //! Each queue has an empty file `<data>/manifest/<uid>.<floor>.<newest>.<end>.<name>`. It is updated by a rename, which
 //! also works on a full disk. An entry is recorded after the segment is durable, so it may lag but never claims too much.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
+use super::table_kind::TableKind;
 use crate::disk::{Disk, list_if_exists};
 
 pub(crate) const DIR: &str = "manifest";
@@ -84,7 +85,8 @@ impl Manifest {
 
     /// Durably removes the entry of a dropped queue.
     pub(crate) fn remove(&self, name: &str, uid: Uuid) -> io::Result<()> {
-        self.remove_delayed(uid)?;
+        self.remove_table(uid, TableKind::Delayed)?;
+        self.remove_table(uid, TableKind::Waiting)?;
         let Some(entry) = self.find(name, uid) else { return Ok(()) };
         match self.disk.remove_file(&self.path(&entry)).and_then(|()| self.disk.sync_dir(&self.dir)) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
@@ -93,29 +95,38 @@ impl Manifest {
         Ok(())
     }
 
-    /// The empty file that says that a queue has a table of delayed messages.
-    pub(crate) fn delayed_path(&self, uid: Uuid) -> PathBuf {
-        self.dir.join(format!("{uid}.delayed"))
+    /// The empty file that says that a queue has a table.
+    pub(crate) fn table_path(&self, uid: Uuid, kind: TableKind) -> PathBuf {
+        self.dir.join(format!("{uid}.{}", kind.name()))
     }
 
-    pub(crate) fn has_delayed(&self, uid: Uuid) -> io::Result<bool> {
-        self.disk.exists(&self.delayed_path(uid))
+    pub(crate) fn has_table(&self, uid: Uuid, kind: TableKind) -> io::Result<bool> {
+        self.disk.exists(&self.table_path(uid, kind))
     }
 
-    pub(crate) fn record_delayed(&self, uid: Uuid) -> io::Result<()> {
-        if self.has_delayed(uid)? {
+    pub(crate) fn record_table(&self, uid: Uuid, kind: TableKind) -> io::Result<()> {
+        if self.has_table(uid, kind)? {
             return Ok(());
         }
         self.disk.create_dir_all(&self.dir)?;
-        self.disk.create(&self.delayed_path(uid))?;
+        self.disk.create(&self.table_path(uid, kind))?;
         self.sync()
     }
 
-    pub(crate) fn remove_delayed(&self, uid: Uuid) -> io::Result<()> {
-        match self.disk.remove_file(&self.delayed_path(uid)) {
+    pub(crate) fn remove_table(&self, uid: Uuid, kind: TableKind) -> io::Result<()> {
+        match self.disk.remove_file(&self.table_path(uid, kind)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             removed => removed.and_then(|()| self.disk.sync_dir(&self.dir)),
         }
+    }
+
+    /// Removes the files for the waiting tables of queues that an older release has dropped.
+    pub(crate) fn remove_orphans(&self) -> io::Result<()> {
+        let known: BTreeSet<Uuid> = self.entries.lock().keys().map(|(uid, _)| *uid).collect();
+        let names = list_if_exists(&*self.disk, &self.dir)?;
+        let markers = names.iter().filter_map(|name| name.split_once('.')).filter(|(_, rest)| *rest == TableKind::Waiting.name());
+        let mut orphans = markers.filter_map(|(uid, _)| Uuid::try_parse(uid).ok()).filter(|uid| !known.contains(uid));
+        orphans.try_for_each(|uid| self.remove_table(uid, TableKind::Waiting))
     }
 
     fn find(&self, name: &str, uid: Uuid) -> Option<Entry> {

@@ -10,3 +10,4 @@ pub(super) mod manifest;
 pub(super) mod scan;
 pub(super) mod segment;
 pub(super) mod segments;
+pub(super) mod table_kind;

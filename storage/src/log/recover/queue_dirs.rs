@@ -14,6 +14,7 @@ use crate::log::delayed::pending_messages;
 use crate::log::layout::ending::Ending;
 use crate::log::layout::folder::{self, Contents};
 use crate::log::layout::manifest::Expected;
+use crate::log::layout::table_kind::TableKind;
 use crate::store::{Leftover, StoredQueue};
 
 /// The directories under `<data>/queues`. The caller serializes changes for names that differ only in case.
@@ -55,6 +56,9 @@ impl<'a> QueueDirs<'a> {
             }
             if is_ours || self.can_take_over(&contents, uid, expected)? {
                 self.quarantine_foreign_segments(name, uid, &contents)?;
+                if contents.label.is_some_and(|label| label != uid) {
+                    folder::remove_table(self.disk, &dir, TableKind::Waiting)?;
+                }
                 // It may be the mount point of a missing volume, so nothing is written to it.
                 let lacks_data = contents.segments.is_empty() && expected.is_some_and(|expected| expected.newest > 0);
                 return if contents.label == Some(uid) || lacks_data { Ok(()) } else { folder::make(self.disk, &dir, uid) };
@@ -100,6 +104,16 @@ impl<'a> QueueDirs<'a> {
         };
         self.quarantine_foreign_segments(name, uid, &contents)?;
         folder::remove(self.disk, &dir)
+    }
+
+    /// Deletes a queue's record of waiting messages, also in the quarantine.
+    pub(crate) fn delete_waiting(&self, name: &str, uid: Uuid) -> io::Result<()> {
+        for QueueDir { path, .. } in self.list_named(name)? {
+            if matches!(folder::contents(self.disk, &path), Ok(Some(contents)) if contents.has_files_of(uid)) {
+                folder::remove_table(self.disk, &path, TableKind::Waiting)?;
+            }
+        }
+        Ok(())
     }
 
     /// All directories by name, followed by the quarantined ones.

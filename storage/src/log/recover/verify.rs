@@ -19,6 +19,7 @@ use crate::log::layout::folder;
 use crate::log::layout::manifest::{Expected, Manifest};
 use crate::log::layout::scan::{block_at, body_of, next_block, original};
 use crate::log::layout::segment::Segment;
+use crate::log::layout::table_kind::TableKind;
 use crate::log::shared_sync::journal;
 use crate::store::StoredQueue;
 
@@ -78,8 +79,8 @@ pub fn verify(disk: &Arc<dyn Disk>, data: &Path, progress: &mut dyn FnMut(u64, u
     let mut absent = manifest.entries();
     absent.retain(|((uid, _), expected)| expected.newest > 0 && queues.iter().all(|queue| queue.uid != *uid));
     for ((uid, name), _) in manifest.entries() {
-        if queues.iter().all(|queue| queue.uid != uid) && manifest.has_delayed(uid)? {
-            report.problems.push(Finding::new(&folder::delayed_dir(&dirs.path(&name)), "the delayed messages are missing"));
+        if queues.iter().all(|queue| queue.uid != uid) && manifest.has_table(uid, TableKind::Delayed)? {
+            report.problems.push(Finding::new(&TableKind::Delayed.dir(&dirs.path(&name)), "the delayed messages are missing"));
         }
     }
     let listed = Listed::read(&**disk, data).unwrap_or_else(|error| {
@@ -95,8 +96,7 @@ pub fn verify(disk: &Arc<dyn Disk>, data: &Path, progress: &mut dyn FnMut(u64, u
     for stored in queues {
         let ending = if closed.contains(&stored.uid) { Ending::Clean } else { Ending::Killed };
         let expected = manifest.get(&stored.name, stored.uid).unwrap_or_default();
-        let has_delayed = manifest.has_delayed(stored.uid)?;
-        verifier.check_queue(stored, expected, ending, has_delayed);
+        verifier.check_queue(stored, expected, ending, &manifest);
     }
     for entry @ ((_, name), _) in &absent {
         let text = format!(
@@ -138,11 +138,14 @@ impl Verifier<'_> {
         self.report.notes.extend(listed.skipped_queues().iter().map(note));
     }
 
-    fn check_queue(&mut self, stored: StoredQueue, expected: Expected, ending: Ending, has_delayed: bool) {
+    fn check_queue(&mut self, stored: StoredQueue, expected: Expected, ending: Ending, manifest: &Manifest) {
         let (problems, done) = (self.report.problems.len(), self.done);
         let messages = self.check_log(&stored, expected, ending).map_err(|error| self.problem(&stored.path, error)).ok();
-        if let Err(error) = delayed::verify(self.disk, &stored.path, stored.uid, has_delayed) {
-            self.problem(&folder::delayed_dir(&stored.path), error);
+        for kind in [TableKind::Delayed, TableKind::Waiting] {
+            let check = |is_expected| delayed::verify(self.disk, &stored.path, stored.uid, kind, is_expected);
+            if let Err(error) = manifest.has_table(stored.uid, kind).and_then(check) {
+                self.problem(&kind.dir(&stored.path), error);
+            }
         }
         self.done = done + stored.bytes;
         (self.progress)(self.done);

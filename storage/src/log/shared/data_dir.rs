@@ -30,6 +30,9 @@ impl DataDir {
         let index = Index::open(Arc::clone(&disk), &options.data, options.index_cache_bytes)?;
         let manifest = Manifest::load(Arc::clone(&disk), &options.data)?;
         manifest.seed(index.queues())?;
+        if let Err(error) = manifest.remove_orphans() {
+            tracing::debug!(%error, "unused files stay in the manifest until the next start");
+        }
         let downgrade = Arc::new(DowngradeGuard::new(Arc::clone(&disk), &options.data)?);
         let journal = Arc::new(SyncJournal::open(Arc::clone(&disk), options, &manifest, Arc::clone(&downgrade))?);
         let reserve_bytes = (options.segment_bytes / 64).clamp(4 * PAGE, MAX_LEN);

@@ -1,4 +1,4 @@
-//! Bounds the memory that the delayed-message tables of all queues use together.
+//! Bounds the memory that the tables of delayed and waiting messages of all queues use together.
 
 use std::cmp::Reverse;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 
-/// An open table of delayed messages.
+/// An open table.
 pub(crate) trait MemoryUser: Send + Sync {
     fn memory(&self) -> usize;
 

@@ -18,7 +18,7 @@ pub(crate) struct Threads {
     pub(crate) readers: ThreadPool,
     /// Runs the sweep and updates the index.
     pub(crate) upkeep: ThreadPool,
-    /// Compacts the delayed messages of all queues. Its size bounds the memory of their buffers.
+    /// Compacts the tables of all queues. Its size bounds the memory of their buffers.
     pub(crate) merges: ThreadPool,
     pub(crate) compressor: Compressor,
     /// The number of queues that `io` is committing, or that wait for it.

@@ -18,6 +18,7 @@ mod recycling;
 mod reopening;
 mod reserve;
 mod verify;
+mod waiting;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

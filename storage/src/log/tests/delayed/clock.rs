@@ -140,7 +140,8 @@ async fn a_named_time_has_to_pass_on_both_clocks_while_a_jump_is_doubted() {
         rig.clock.set_wall(START_MS + by_ms);
         owner.delay(3000, "delay").await;
         for (due_ms, value) in [(by_ms.max(0) + 2000, "later"), (by_ms.min(0) + 2000, "earlier")] {
-            let (put, now) = (NewPut::new(START_MS + due_ms, batch("t", &[value]), None), owner.queue.store.now());
+            let put = NewPut::new(START_MS + due_ms, batch("t", &[value]), None);
+            let now = owner.queue.store.now();
             owner.ready().await.unwrap().put(vec![put], now.earliest_ms, |_| true).await.unwrap();
         }
         rig.clock.advance(3001);
